@@ -7,7 +7,7 @@ import {
   fidelityRows,
   fidelityWords,
 } from '../../experiments/fidelity/fidelity.ts';
-import { Usage } from '../../live/client/replay/usage.ts';
+import { Usage } from '../../live/client/replay/gpus-in-use.ts';
 import { CHART_COLUMNS, type Comparison, type PlayerOrders } from '../../live/workload-types.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';

@@ -1,15 +1,15 @@
 import { within } from '../within.ts';
-import { CLOCK } from './checks/clock.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engine.ts';
+import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPUS } from './checks/gpus.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
-import { PORTS } from './checks/ports.ts';
 import { PYTHON } from './checks/python.ts';
 import { STORE } from './checks/store.ts';
+import { CLOCK } from './checks/system-time.ts';
 import { VOLUME } from './checks/volume.ts';
 import { WORKSPACE } from './checks/workspace.ts';
 import { type Check, type Finding, problem, problemOf, type Told } from './finding.ts';

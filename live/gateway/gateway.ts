@@ -35,7 +35,7 @@ import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
 import { firstFolders, type WorkspaceSettings } from './user-folders.ts';
 import { openUsers } from './users.ts';
-import { openWorkloads, type WorkloadParts } from './workloads/open.ts';
+import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
 
 export interface GatewayOptions {
   /** data directory of the system */

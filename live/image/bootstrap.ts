@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { Engine } from '../agent/container/engine.ts';
-import { followAnswers } from './answers.ts';
+import { followAnswers } from './engine-progress.ts';
 
 /** The image that `--bootstrap` makes, of Debian's own packages. */
 export const BOOTSTRAPPED_BASE = 'notebookos/base:bookworm';

@@ -4,8 +4,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { type Engine, statusOf } from '../agent/container/engine.ts';
-import { followAnswers } from './answers.ts';
 import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
+import { followAnswers } from './engine-progress.ts';
 
 /** Tells from which recipe an image was made. */
 const RECIPE_LABEL = 'org.notebookos.recipe';

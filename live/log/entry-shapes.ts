@@ -8,7 +8,7 @@ import {
   isObject,
   isText,
   optional,
-} from './shapes.ts';
+} from './value-checks.ts';
 
 type Shape = Readonly<Record<string, (field: unknown) => boolean>>;
 

@@ -2,7 +2,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { DecidedCell } from '../wire/messages.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
-import { areAll, isCount, isObject, isText } from './shapes.ts';
+import { areAll, isCount, isObject, isText } from './value-checks.ts';
 
 /** The format of a kernel's state in snapshots that this build writes, and the newest it reads. */
 export const STATE_FORMAT = 1;

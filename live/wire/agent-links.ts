@@ -11,7 +11,7 @@ import type {
 } from './messages.ts';
 import type { Nearby } from './nearby.ts';
 import { type Answer, Requests } from './requests.ts';
-import { agentWords } from './shapes.ts';
+import { agentWords } from './vocabularies.ts';
 import type { Gatekeeper } from './zap.ts';
 
 export interface AgentLinksOptions {

@@ -12,7 +12,7 @@ import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
 import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
-import type { WorkloadParts } from '../../../live/gateway/workloads/open.ts';
+import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
 import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, printNote, textOf } from '../../arguments.ts';

@@ -4,11 +4,11 @@ import type { Blob } from '../../log/entries.ts';
 import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
 import type { Blobs } from '../ports.ts';
-import { adopt } from './adoption.ts';
 import { BlobFiles, HASH } from './files.ts';
+import { type BlobSource, fetchBlob, restored } from './from-store.ts';
+import { adopt } from './hard-links.ts';
 import { BlobOffers } from './offers.ts';
 import { BlobReceiver } from './receiver.ts';
-import { type BlobSource, fetchBlob, restored } from './restore.ts';
 import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
 
 export interface BlobLimits {

@@ -1,8 +1,8 @@
 import type Docker from 'dockerode';
 import { describeExit } from '../../doctor/exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
+import { startTime } from '../kernel/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
-import { startTime } from '../kernel/process.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';

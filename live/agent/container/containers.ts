@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess } from '../gpu/access.ts';
-import { kernelsFolder } from '../kernel/connection.ts';
+import { kernelsFolder } from '../kernel/connection-file.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
 import { KernelFactory } from '../kernel/processes.ts';

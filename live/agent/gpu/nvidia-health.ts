@@ -1,6 +1,6 @@
 import type { GpuFinding } from './access.ts';
-import { busOf, KernelLog } from './kernel-log.ts';
 import { askNvidia, linesOf, type NvidiaPlaces, unusable } from './nvidia.ts';
+import { busOf, KernelLog } from './xid-errors.ts';
 
 /**
  * Xid errors after which nothing runs on the card until it is reset. Those that a program causes by

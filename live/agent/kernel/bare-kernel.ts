@@ -5,7 +5,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
-import { holdSockets, writeConnection } from './connection.ts';
+import { holdSockets, writeConnection } from './connection-file.ts';
 import { helperProgram, injection } from './injection.ts';
 import type { KernelLimits } from './limits.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';

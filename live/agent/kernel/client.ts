@@ -5,7 +5,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../jupyter/zmq-message.ts';
 import { turnBegins } from '../../wire/loop-turns.ts';
 import { receiveAll } from '../../wire/receive.ts';
-import type { Connection } from './connection.ts';
+import type { Connection } from './connection-file.ts';
 import type { Log } from './place.ts';
 
 export type KernelChannel = 'shell' | 'control' | 'stdin' | 'iopub';

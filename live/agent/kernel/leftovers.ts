@@ -1,6 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { startTime } from './process.ts';
+import { startTime } from './os-process.ts';
 import { removeTree } from './remove-tree.ts';
 
 /**

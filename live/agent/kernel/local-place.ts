@@ -1,8 +1,8 @@
 import { canPrioritize } from './cpu-share.ts';
 import { type LaunchHost, launchOf, prepareLaunch } from './launch.ts';
 import { endLeftovers } from './leftovers.ts';
+import { KernelProcess } from './os-process.ts';
 import type { KernelPlace } from './place.ts';
-import { KernelProcess } from './process.ts';
 
 /** Kernels as plain processes of this machine. */
 export function localPlace(host: LaunchHost): KernelPlace {

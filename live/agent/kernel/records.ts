@@ -7,7 +7,7 @@ import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
-import { isDuration } from '../../log/shapes.ts';
+import { isDuration } from '../../log/value-checks.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
 /** The helper puts more than a few megabytes into files of their own. */

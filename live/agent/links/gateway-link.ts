@@ -4,7 +4,7 @@ import type { KeyPair } from '../../wire/keys.ts';
 import { LinkClient } from '../../wire/link-client.ts';
 import type { AgentHello, AgentNotice, ManyNotices } from '../../wire/messages.ts';
 import type { Nearby } from '../../wire/nearby.ts';
-import { gatewayWords } from '../../wire/shapes.ts';
+import { gatewayWords } from '../../wire/vocabularies.ts';
 import type { LinkFaults } from './faults.ts';
 
 export interface GatewayLinkOptions {

@@ -9,7 +9,7 @@ import { type LinkCounts, LinkServer } from '../../wire/link-server.ts';
 import { type HostAddress, type PeerMessage, WIRE_FORMAT } from '../../wire/messages.ts';
 import type { Nearby } from '../../wire/nearby.ts';
 import { packGroups, unpackGroups } from '../../wire/raft-frames.ts';
-import { peerWords } from '../../wire/shapes.ts';
+import { peerWords } from '../../wire/vocabularies.ts';
 import type { Gatekeeper } from '../../wire/zap.ts';
 import type { BlobMessage } from '../blobs/blobs.ts';
 import { unreachable } from '../blobs/sender.ts';

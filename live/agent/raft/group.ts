@@ -21,7 +21,7 @@ import {
   type GroupIdentity,
   parseSnapshot,
 } from './identity.ts';
-import { isAlone, MemberChange } from './members.ts';
+import { isAlone, MemberChange } from './member-change.ts';
 import type { GroupMachine, GroupOptions } from './options.ts';
 import { Proposals, type ProposalsOf } from './proposals.ts';
 import { memoryOf, stoppedError, updateOf } from './storage.ts';

@@ -8,7 +8,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
-import { areAll, isCount, isObject, isText } from '../../log/shapes.ts';
+import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
 

@@ -4,7 +4,7 @@ import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelProcess } from './process.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './state-table.ts';
 
 export interface ChangesOf {
   readonly kernel: string;

@@ -5,11 +5,11 @@ import type { AbortEntry, AbortReason, EndEntry, LogEntry, StartEntry } from '..
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { Outcome } from './cell.ts';
+import type { Outcome } from './cell-runner.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { OutputGate } from './outputs.ts';
-import type { KernelTable } from './table.ts';
+import type { OutputGate } from './output-gate.ts';
+import type { KernelTable } from './state-table.ts';
 import type { Ticks } from './ticks.ts';
 
 export interface DeciderOf {

@@ -7,7 +7,7 @@ import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import { Lane, ProcessEnded } from './lane.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './state-table.ts';
 import { type FailedUnit, ProcessUnits } from './units.ts';
 
 export interface ProcessOf {

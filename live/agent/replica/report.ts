@@ -6,7 +6,7 @@ import type { Group } from '../raft/group.ts';
 import type { ReplicaOutputs } from './options.ts';
 import type { KernelProcess } from './process.ts';
 import type { ReplicaSaving } from './saving.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './state-table.ts';
 
 export interface ReporterOf {
   /** for a kernel whose log has not come yet */

@@ -6,7 +6,7 @@ import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Savable } from '../saving/saved-kernel.ts';
 import type { Saver } from '../saving/saver.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './state-table.ts';
 
 export interface SavingOf {
   readonly kernel: string;

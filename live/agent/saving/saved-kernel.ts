@@ -11,7 +11,7 @@ import {
   type StoredTable,
 } from '../../stores/kernel-store.ts';
 import type { Blobs } from '../ports.ts';
-import { SavingFence } from './fence.ts';
+import { SavingFence } from './store-claim.ts';
 
 export interface SaverLimits {
   /** ms after a change, for more of them to come */

@@ -1,7 +1,7 @@
 import { type CellCounts, CHART_COLUMNS, LETTERS, type SessionRow } from '../../workload-types.ts';
 import type { WorkloadClock } from './clock.ts';
+import { merged, Usage } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
-import { merged, Usage } from './usage.ts';
 
 /** More rows than this nobody looks at. */
 const MOST_ROWS = 200;

@@ -1,5 +1,5 @@
 import { Worker } from 'node:worker_threads';
-import { Refusal } from '../http/answers.ts';
+import { Refusal } from '../http/responses.ts';
 
 /**
  * Source of the thread, as text: a file of its own would need another loader in development than

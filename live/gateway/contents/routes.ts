@@ -1,9 +1,9 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
 import { holdsFolders } from '../../open-folder.ts';
-import { type ApiContext, Refusal, type Route } from '../http/answers.ts';
 import { readBody, readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
 import { ContentsThread, type ShownContent } from './json-thread.ts';

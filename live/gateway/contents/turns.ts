@@ -1,5 +1,5 @@
-import { type ApiContext, Refusal } from '../http/answers.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal } from '../http/responses.ts';
 
 interface Turns {
   running: number;

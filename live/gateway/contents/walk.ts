@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs';
 import { lstat, readlink, stat } from 'node:fs/promises';
 import { relative, resolve, sep } from 'node:path';
 import { OpenFolder } from '../../open-folder.ts';
-import { Refusal } from '../http/answers.ts';
+import { Refusal } from '../http/responses.ts';
 
 const PATH_CHARS = 4096;
 /** Links on the way to one file; as many as Linux follows. */

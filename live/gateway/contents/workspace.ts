@@ -4,7 +4,7 @@ import { dirname } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { OpenFolder } from '../../open-folder.ts';
 import { writeWhole } from '../../write-whole.ts';
-import { Refusal } from '../http/answers.ts';
+import { Refusal } from '../http/responses.ts';
 import { identityOf, missing, type Place, partsOf, type View, Walk } from './walk.ts';
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK } = constants;

@@ -1,11 +1,11 @@
 import type { IncomingMessage } from 'node:http';
 import { isVouched, type Pass, type Users } from '../users.ts';
-import { withoutSecret } from './access.ts';
-import { forbidden, Refusal } from './answers.ts';
 import { Guesses } from './guesses.ts';
 import type { JupyterHub } from './jupyterhub.ts';
 import type { HttpLimits } from './limits.ts';
 import type { HttpMetrics } from './metrics.ts';
+import { forbidden, Refusal } from './responses.ts';
+import { withoutSecret } from './secret-path.ts';
 
 const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
 

@@ -10,9 +10,14 @@ import type { WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
 import { workloadRoutes } from '../workloads/routes.ts';
 import type { Workloads } from '../workloads/workloads.ts';
-import { hostAllowed, redacted, routingPath } from './access.ts';
-import { adminRoutes } from './admin.ts';
+import { adminRoutes } from './admin-routes.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from './admission.ts';
+import { frontPage, isFrontDoor } from './front-page.ts';
+import { kernelRoutes } from './kernel-routes.ts';
+import { kernelspecRoutes } from './kernelspec-routes.ts';
+import type { HttpLimits } from './limits.ts';
+import type { HttpMetrics } from './metrics.ts';
+import { pageRoutes } from './page.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
@@ -22,13 +27,8 @@ import {
   refuse,
   unavailable,
   wrongHost,
-} from './answers.ts';
-import { frontPage, isFrontDoor } from './front-page.ts';
-import { kernelRoutes } from './kernels.ts';
-import { kernelspecRoutes } from './kernelspecs.ts';
-import type { HttpLimits } from './limits.ts';
-import type { HttpMetrics } from './metrics.ts';
-import { pageRoutes } from './page.ts';
+} from './responses.ts';
+import { hostAllowed, redacted, routingPath } from './secret-path.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
 import type { Streams } from './stream.ts';

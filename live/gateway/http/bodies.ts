@@ -1,5 +1,5 @@
 import type { z } from 'zod';
-import { type ApiContext, Refusal } from './answers.ts';
+import { type ApiContext, Refusal } from './responses.ts';
 
 /**
  * The body of a request as JSON of the given shape; an absent body counts as `{}`.

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { Pass, Users } from '../users.ts';
-import { forbidden, Refusal, unavailable } from './answers.ts';
 import type { HttpLimits } from './limits.ts';
+import { forbidden, Refusal, unavailable } from './responses.ts';
 
 /** Shorter ones could be found out by trying, so the hub is not asked about them. */
 const TOKEN = /^[\x21-\x7e]{24,256}$/;

@@ -14,13 +14,13 @@ import type { WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
 import { Channels } from '../websocket/upgrade.ts';
 import type { Workloads } from '../workloads/workloads.ts';
-import { isLoopback } from './access.ts';
 import { Admission } from './admission.ts';
-import { unavailable } from './answers.ts';
 import { type AppParts, httpApp } from './app.ts';
 import { type HubSettings, JupyterHub } from './jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from './limits.ts';
 import { type HttpMetrics, httpMetrics } from './metrics.ts';
+import { unavailable } from './responses.ts';
+import { isLoopback } from './secret-path.ts';
 import { Streams } from './stream.ts';
 
 const READY_POLL_MS = 25;

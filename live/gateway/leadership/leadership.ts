@@ -14,7 +14,7 @@ import {
   STANDBY,
   type StateVersion,
 } from '../../wire/leadership.ts';
-import { Refusal, unavailable } from '../http/answers.ts';
+import { Refusal, unavailable } from '../http/responses.ts';
 import { StateSeal, sharedFiles, takeFiles } from './shared-state.ts';
 import { Standby, type StandbyOptions } from './standby.ts';
 import { Voters } from './voters.ts';

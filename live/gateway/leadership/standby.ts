@@ -6,7 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { AgentLinks } from '../../wire/agent-links.ts';
 import { refusalOf } from '../../wire/key-proof.ts';
 import { AllowList, type KeyPair } from '../../wire/keys.ts';
-import type { Refusal } from '../http/answers.ts';
+import type { Refusal } from '../http/responses.ts';
 
 export interface StandbyOptions {
   data: string;

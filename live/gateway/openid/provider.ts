@@ -1,7 +1,7 @@
 import * as client from 'openid-client';
 import { z } from 'zod';
-import { isLoopback } from '../http/access.ts';
-import { forbidden, Refusal } from '../http/answers.ts';
+import { forbidden, Refusal } from '../http/responses.ts';
+import { isLoopback } from '../http/secret-path.ts';
 
 /** The code and the token of a person who signs in travel there. */
 const SAFE_URL = z.url({ protocol: /^https?$/ }).refine(

@@ -3,14 +3,14 @@ import { getCookie, setCookie } from 'hono/cookie';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { type Admission, cookieName, isPageOpened } from '../http/admission.ts';
+import type { HttpLimits } from '../http/limits.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
   forbidden,
   Refusal,
   type Route,
-} from '../http/answers.ts';
-import type { HttpLimits } from '../http/limits.ts';
+} from '../http/responses.ts';
 import type { Users } from '../users.ts';
 import { accountPage, doorPage, tokenPage } from './pages.ts';
 import { type Attempt, type OpenIdSettings, Provider } from './provider.ts';

@@ -1,8 +1,8 @@
 import { z } from 'zod';
 import { CHART_COLUMNS, type PlayerReport } from '../../workload-types.ts';
-import { type ApiContext, Refusal, type Route } from '../http/answers.ts';
 import { readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import { TooLarge } from './traces.ts';
 import type { Workloads } from './workloads.ts';
 

@@ -15,8 +15,8 @@ import type {
 import type { KernelService } from '../kernels/service.ts';
 import type { WorkloadLimits } from './limits.ts';
 import { lastWords, type Program } from './program.ts';
-import { type Entry, Records } from './records.ts';
 import type { Traces } from './traces.ts';
+import { type Entry, Records } from './workload-list.ts';
 
 const LOOK_MS = 1_000;
 /** How long players may take to close their notebooks when the whole system ends. */

@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Publisher } from 'zeromq';
 import { KernelClient } from '../../../live/agent/kernel/client.ts';
-import { kernelsFolder, writeConnection } from '../../../live/agent/kernel/connection.ts';
+import { kernelsFolder, writeConnection } from '../../../live/agent/kernel/connection-file.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { testWithPart } from '../../skip.ts';

@@ -16,7 +16,7 @@ import { AllowList, allow, type KeyPair, newKeyPair, storePair } from '../../../
 import type { LeadershipRequest } from '../../../live/wire/leadership.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
 import { answerError, answerOk } from '../../../live/wire/requests.ts';
-import { gatewayWords } from '../../../live/wire/shapes.ts';
+import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { seeded } from '../jupyter/seeded.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 

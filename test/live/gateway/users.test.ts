@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { redacted } from '../../../live/gateway/http/access.ts';
+import { redacted } from '../../../live/gateway/http/secret-path.ts';
 import { FIRST_USER, openUsers, pathSecret } from '../../../live/gateway/users.ts';
 
 let keys: string;

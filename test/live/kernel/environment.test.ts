@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { writeConnection } from '../../../live/agent/kernel/connection.ts';
+import { writeConnection } from '../../../live/agent/kernel/connection-file.ts';
 import { kernelEnvironment, validEnvironment } from '../../../live/agent/kernel/environment.ts';
 import { findKernelSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';

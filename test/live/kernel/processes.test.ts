@@ -14,7 +14,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import { endLeftovers } from '../../../live/agent/kernel/leftovers.ts';
-import { startTime } from '../../../live/agent/kernel/process.ts';
+import { startTime } from '../../../live/agent/kernel/os-process.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { pickRecord } from '../../../live/agent/kernel/records.ts';
 import type { KernelEvents, PooledOptions } from '../../../live/agent/kernel/runtime.ts';

@@ -12,10 +12,10 @@ import {
   parseIdentity,
   parseSnapshot,
 } from '../../../live/agent/raft/identity.ts';
-import { type CellOf, CellRunner } from '../../../live/agent/replica/cell.ts';
+import { type CellOf, CellRunner } from '../../../live/agent/replica/cell-runner.ts';
 import { Fence, silenceOf } from '../../../live/agent/replica/fence.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
-import { KernelTable } from '../../../live/agent/replica/table.ts';
+import { KernelTable } from '../../../live/agent/replica/state-table.ts';
 import {
   differenceOf,
   filesOf,

@@ -20,7 +20,7 @@ import { LinkClient } from '../../../live/wire/link-client.ts';
 import type { AgentHello, AgentNotice } from '../../../live/wire/messages.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';
 import { answerError, answerOk } from '../../../live/wire/requests.ts';
-import { gatewayWords } from '../../../live/wire/shapes.ts';
+import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { errorOf, eventually } from './eventually.ts';
 
 const log = pino({ level: 'silent' });

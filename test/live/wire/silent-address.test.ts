@@ -8,7 +8,7 @@ import { Router } from 'zeromq';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { newKeyPair } from '../../../live/wire/keys.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
-import { agentWords } from '../../../live/wire/shapes.ts';
+import { agentWords } from '../../../live/wire/vocabularies.ts';
 import { testWithPart } from '../../skip.ts';
 
 const test = suite('silent-address');

@@ -2,9 +2,9 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminService } from '../admin-service.ts';
 import type { Users } from '../users.ts';
-import type { Route } from './answers.ts';
 import { readJson } from './bodies.ts';
 import type { HttpLimits } from './limits.ts';
+import type { Route } from './responses.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
 const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });

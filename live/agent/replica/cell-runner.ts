@@ -8,7 +8,7 @@ import { Fence } from './fence.ts';
 import { ProcessEnded } from './lane.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelProcess } from './process.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './state-table.ts';
 import type { Ticks } from './ticks.ts';
 
 export interface CellOf {

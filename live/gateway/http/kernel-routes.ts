@@ -3,10 +3,10 @@ import { z } from 'zod';
 import { within } from '../../within.ts';
 import type { KernelModel, KernelService } from '../kernels/service.ts';
 import { isIn, type WorkspaceSettings } from '../user-folders.ts';
-import { type ApiContext, noSuchKernel, Refusal, type Route } from './answers.ts';
 import { readJson } from './bodies.ts';
 import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 import type { HttpLimits } from './limits.ts';
+import { type ApiContext, noSuchKernel, Refusal, type Route } from './responses.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const MOST_ENV = 200;

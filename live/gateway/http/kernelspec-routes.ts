@@ -2,9 +2,9 @@ import { readdir } from 'node:fs/promises';
 import { extname } from 'node:path';
 import { Workspace } from '../contents/workspace.ts';
 import type { KernelService, KernelSpecs } from '../kernels/service.ts';
-import { withoutSecret } from './access.ts';
-import { type ApiContext, Refusal, type Route } from './answers.ts';
 import type { HttpLimits } from './limits.ts';
+import { type ApiContext, Refusal, type Route } from './responses.ts';
+import { withoutSecret } from './secret-path.ts';
 
 type Spec = KernelSpecs['specs'][string];
 

@@ -7,13 +7,13 @@ import type { AdminService } from '../admin-service.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { foldersOf, makeFolders, type WorkspaceSettings } from '../user-folders.ts';
 import { TOKEN_DAYS, type Users } from '../users.ts';
-import { type ApiContext, Refusal, type Route } from './answers.ts';
 import { readJson } from './bodies.ts';
 import { tooLate } from './client-gone.ts';
-import { ownKernel } from './kernels.ts';
+import { ownKernel } from './kernel-routes.ts';
 import type { HttpLimits } from './limits.ts';
 import { textOf } from './output-text.ts';
-import { usageRoutes } from './usage.ts';
+import { type ApiContext, Refusal, type Route } from './responses.ts';
+import { usageRoutes } from './usage-routes.ts';
 
 const NAME = z.string().min(1).max(256);
 const MS = z.number().int().min(0).max(86_400_000);
