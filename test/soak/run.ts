@@ -6,10 +6,10 @@
 import { readdirSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { CellRecord } from '../live/admin-types.ts';
-import type { NotebookClient, Running } from './live/e2e/notebook-client.ts';
-import { System } from './live/e2e/system.ts';
-import { Witness } from './live/e2e/witness.ts';
+import type { CellRecord } from '../../live/admin-types.ts';
+import type { NotebookClient, Running } from '../live/e2e/notebook-client.ts';
+import { System } from '../live/e2e/system.ts';
+import { Witness } from '../live/e2e/witness.ts';
 
 /** No cell here works for longer than seconds: what has no reply by then is stuck. */
 const LIMIT_MS = 600_000;
