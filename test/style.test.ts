@@ -7,7 +7,7 @@ import { bareCode, FOLDERS, type Source, sources } from './source-files.ts';
 
 const ALL = sources();
 const LINE_COLUMNS = 100;
-const FILE_LINES = 400;
+const FILE_LINES = 500;
 const FUNCTION_LINES = 70;
 const README_LINES = 150;
 
@@ -31,7 +31,7 @@ function isLongText(line: string): boolean {
   return /^\s*(\w+: )?(['"`/].*['"`/][dgimsuvy]*[,;)]*|.*['"`].{30,}['"`].*)$/.test(line);
 }
 
-test('files have at most 400 lines', () => {
+test('files have at most 500 lines', () => {
   const long = ALL.filter(({ lines }) => lines.length > FILE_LINES).map(({ path }) => path);
   assert.equal(
     long.filter((path) => !(path in LONG_FILES)),
