@@ -131,10 +131,12 @@ export class BareKernel {
   }
 
   async #listens(until: number): Promise<void> {
+    const from = performance.now();
     while (!(await holdSockets(this.directory))) {
       if (this.#dead !== '') throw died(this.#dead);
       if (performance.now() > until) throw await this.#silent();
-      await this.#wait(LISTEN_MS, () => false);
+      // A slow start means a busy machine, and frequent looks would make it busier.
+      await this.#wait(Math.max(LISTEN_MS, (performance.now() - from) / 20), () => false);
     }
   }
 
@@ -185,35 +187,27 @@ export class BareKernel {
     });
   }
 
-  /** A kernel whose helper fails still runs; nothing of it is replicated then. */
+  /**
+   * A kernel whose Python refuses the helper still runs, without replication. A late answer or a
+   * full disk fails the start instead: the next process may get the helper, and with it the state.
+   */
   async #inject(process: StartedProcess): Promise<void> {
-    let file = '';
-    try {
-      const program = await helperProgram();
-      file = await process.give('helper.json', program.archive);
-      const content = {
-        code: injection(program, file, await process.cache()),
-        silent: true,
-        store_history: false,
-        user_expressions: {},
-        allow_stdin: false,
-        stop_on_error: false,
-      };
-      const reply = await this.ask(
-        'shell',
-        'execute_request',
-        content,
-        this.#options.limits.answerMs,
-      );
-      if (reply['status'] !== 'ok')
-        this.helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
-    } catch (error) {
-      if (this.#dead !== '') throw error;
-      this.helperError = (error as Error).message;
-    }
-    if (file !== '') await rm(file, { force: true });
-    if (this.helperError !== '')
-      this.#options.log.warn({ pid: this.pid, error: this.helperError }, 'helper is not in');
+    const { limits, log } = this.#options;
+    const program = await helperProgram();
+    const file = await process.give('helper.json', program.archive);
+    const content = {
+      code: injection(program, file, await process.cache()),
+      silent: true,
+      store_history: false,
+      user_expressions: {},
+      allow_stdin: false,
+      stop_on_error: false,
+    };
+    const reply = await this.ask('shell', 'execute_request', content, limits.answerMs);
+    await rm(file, { force: true });
+    if (reply['status'] === 'ok') return;
+    this.helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
+    log.warn({ pid: this.pid, error: this.helperError }, 'helper is not in');
   }
 
   /**

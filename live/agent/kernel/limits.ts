@@ -7,6 +7,11 @@ const PROCESS = {
   shutdownMs: [5_000, 'it must end within so long when it is asked to'],
   interruptMs: [1_000, 'it must answer an interrupt within so long, or gets a signal'],
   idleMs: [10_000, 'a cell that has replied must be idle within so long, and the other way round'],
+  standbysAtOnce: [0, 'standbys that a host starts at the same time; 0: one for each core'],
+  standbyTurnMs: [
+    15_000,
+    'after so long, a standby that is still starting lets the next one start',
+  ],
   standbyDelayMs: [400, 'a standby starts so much later where processes cannot have less priority'],
 } as const;
 

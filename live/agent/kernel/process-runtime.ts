@@ -23,6 +23,7 @@ import type {
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
+import type { StartTurns } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
 
 /** What all kernel processes of a host share. */
@@ -57,6 +58,9 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #options: RuntimeOptions;
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
+  readonly #turns: StartTurns;
+  /** aborted once the start must not wait for its turn any longer */
+  readonly #hurry = new AbortController();
   #kernel: BareKernel | undefined;
   #taken: BareKernel | undefined;
   #exchange: StateExchange | undefined;
@@ -72,10 +76,11 @@ export class ProcessRuntime implements KernelRuntime {
   #pings: NodeJS.Timeout | undefined;
 
   /** `taken`: a pooled kernel, started with the same argv and hash seed. */
-  constructor(options: RuntimeOptions, host: RuntimeHost, taken?: BareKernel) {
+  constructor(options: RuntimeOptions, host: RuntimeHost, turns: StartTurns, taken?: BareKernel) {
     this.#options = options;
     this.#host = host;
     this.#limits = { ...KERNEL_LIMITS, ...host.limits };
+    this.#turns = turns;
     this.#taken = taken;
   }
 
@@ -93,10 +98,16 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async start(): Promise<void> {
-    const { meta, niced, blobs } = this.#options;
+    const { niced, blobs } = this.#options;
     await mkdir(blobs, { recursive: true, mode: 0o700 });
     if (niced && !(await this.#host.place.canPrioritize()))
       await pause(this.#limits.standbyDelayMs);
+    if (!niced || this.#taken !== undefined) this.#hurry.abort();
+    await this.#turns.inTurn(this.#hurry.signal, () => this.#start());
+  }
+
+  async #start(): Promise<void> {
+    const { meta, niced } = this.#options;
     if (this.#stopping) throw died('it was stopped while it started');
     const kernel = (await this.#takePooled()) ?? (await this.#fresh());
     if (this.#stopping) throw died('it was stopped while it started');
@@ -107,6 +118,7 @@ export class ProcessRuntime implements KernelRuntime {
       exit: (exit) => this.#exited(exit),
     };
     if (kernel.pid === 0) await kernel.launch();
+    else if (!niced) this.prioritize();
     if (meta.language === 'python' && kernel.helperError === '') await this.#setUp(kernel);
     if (kernel.dead !== '') throw died(kernel.dead);
     this.#state = 'ready';
@@ -155,19 +167,9 @@ export class ProcessRuntime implements KernelRuntime {
       quotaBytes: this.#host.quotaBytes,
       excluded: [],
     };
-    try {
-      const answer = await kernel.ask(
-        'shell',
-        'nbos_setup_request',
-        content,
-        this.#limits.answerMs,
-      );
-      if (answer['status'] === 'ok') this.#helper = true;
-      else kernel.helperError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
-    } catch (error) {
-      if (kernel.dead !== '') throw error;
-      kernel.helperError = (error as Error).message;
-    }
+    const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
+    if (answer['status'] === 'ok') this.#helper = true;
+    else kernel.helperError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
     if (kernel.helperError !== '')
       this.#host.log.warn(
         { kernel: meta.kernel, error: kernel.helperError },
@@ -250,7 +252,10 @@ export class ProcessRuntime implements KernelRuntime {
 
   async apply(state: StateUpdate): Promise<ApplyResult> {
     const kernel = this.#usable('take state');
-    if (!this.#helper) return { failed: [] };
+    if (!this.#helper) {
+      const message = `this host's process cannot load variables: ${this.helperError}`;
+      return { failed: state.units.map(({ id, names }) => ({ unit: id, names, message })) };
+    }
     this.#applying = true;
     try {
       const update = (await this.#exchange?.shown(state)) ?? state;
@@ -262,7 +267,9 @@ export class ProcessRuntime implements KernelRuntime {
         );
       const failed = (answer['failed'] ?? []) as ApplyResult['failed'];
       const outdated = (answer['outdated'] ?? []) as readonly string[];
-      return outdated.length === 0 ? { failed } : { failed, outdated };
+      const recovered = (answer['recovered'] ?? []) as readonly string[];
+      if (outdated.length > 0) return { failed, outdated };
+      return recovered.length === 0 ? { failed } : { failed, recovered };
     } finally {
       this.#applying = false;
     }
@@ -378,6 +385,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   prioritize(): void {
+    if (this.#state === 'starting') this.#hurry.abort();
     this.#kernel?.process?.prioritize();
   }
 
@@ -387,6 +395,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   async stop(now = false): Promise<void> {
     this.#stopping = true;
+    this.#hurry.abort();
     clearInterval(this.#pings);
     const kernel = this.#kernel ?? this.#taken;
     if (now) await kernel?.kill();

@@ -4,6 +4,7 @@ import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
+import { StartTurns } from './start-turns.ts';
 import { StartedFrom } from './started-from.ts';
 import { userOf } from './user-place.ts';
 
@@ -13,15 +14,17 @@ const INSTALLED_MS = 3_000;
 /** Makes kernels in a place, and keeps those that were started ahead apart. */
 export class KernelFactory implements RuntimeFactory {
   readonly #host: RuntimeHost;
+  readonly #turns: StartTurns;
 
   constructor(host: RuntimeHost) {
     this.#host = host;
+    this.#turns = new StartTurns({ ...KERNEL_LIMITS, ...host.limits });
   }
 
   make(options: RuntimeOptions, pooled?: PooledKernel): ProcessRuntime {
     const fits = pooled instanceof PooledProcess && pooled.fits(options);
     if (pooled !== undefined && !fits) void pooled.stop();
-    return new ProcessRuntime(options, this.#host, fits ? pooled.take() : undefined);
+    return new ProcessRuntime(options, this.#host, this.#turns, fits ? pooled.take() : undefined);
   }
 
   async startPooled(options: PooledOptions): Promise<PooledKernel> {
@@ -40,7 +43,12 @@ export class KernelFactory implements RuntimeFactory {
     const at = Date.now();
     await kernel.launch();
     if (kernel.helperError === '' && language === 'python') {
-      const answer = await kernel.ask('shell', 'nbos_path_request', {}, KERNEL_LIMITS.answerMs);
+      const { answerMs } = { ...KERNEL_LIMITS, ...limits };
+      const asked = kernel.ask('shell', 'nbos_path_request', {}, answerMs);
+      const answer = await asked.catch(async (error: unknown) => {
+        await kernel.kill();
+        throw error;
+      });
       kernel.startedFrom = new StartedFrom((answer['path'] ?? []) as string[], at);
     }
     if (place.pausesPooled) kernel.process?.pause();

@@ -30,6 +30,8 @@ import { Ticks } from './ticks.ts';
 
 /** What stops a log is told by these codes, anything else as `replica-stopped`. */
 const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-version'];
+/** Time enough for a replica whose process is ready to begin a cell. */
+const HURRY_AFTER_MS = 1_000;
 
 /**
  * One kernel on this host: joins its Raft group with its table of state, its process, and the cell
@@ -54,6 +56,8 @@ export class KernelReplica implements Replica, GroupMachine {
   #cell: CellRunner | undefined;
   readonly #faults: CellFault[] = [];
   #dead = false;
+  /** the last time at which no cell waited for an executor */
+  #noneWaitedAt = 0;
   /** a client's message came to this replica */
   #addressed = false;
 
@@ -291,12 +295,22 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#group.tick();
     this.#teller.tick();
     this.#process.tick();
+    this.#hurryForCells();
     this.#watchDevices();
     this.#cell?.tick(silenceOf(this.#group.voterHosts, peers, now()));
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
     this.#changes.tick(isIdle && this.#isExecutor);
     this.#saving.tick();
+  }
+
+  /** A cell that no replica begins may be waiting for this process: it must not start last. */
+  #hurryForCells(): void {
+    const { open, running } = this.#log;
+    const now = this.#options.now();
+    if (open.size === 0 || running !== undefined) this.#noneWaitedAt = now;
+    else if (now - this.#noneWaitedAt > HURRY_AFTER_MS && this.#process.state !== 'ready')
+      this.#process.prioritize();
   }
 
   /** Devices that the process keeps may be needed by another kernel, or be none of its own. */

@@ -74,7 +74,8 @@ export class ProcessUnits {
   }
 
   /** What the process said of units that it was to load. */
-  note({ failed }: ApplyResult): void {
+  note({ failed, recovered = [] }: ApplyResult): void {
+    for (const unit of recovered) this.#failed.delete(unit);
     for (const { unit, names, message } of failed) this.#failed.set(unit, { names, message });
   }
 

@@ -166,6 +166,15 @@ testWithPart(test, MISSING_PYTHON, 'a kernel of another language runs without he
   }
 });
 
+testWithPart(test, MISSING_PYTHON, 'a process whose helper is late is not used', async () => {
+  const factory = new KernelFactory({ ...quietHost(folder), limits: { answerMs: 1 } });
+  const slow = "--IPKernelApp.exec_lines=exec = lambda *_: __import__('time').sleep(60)";
+  const kernel = new TestKernel({ argv: [...metaOf(folder).argv, slow] }, {}, folder, factory);
+  const outcome = await kernel.runtime.start().catch((error: Error) => error.message);
+  await kernel.stop();
+  assert.match(String(outcome), 'no answer within 1 ms');
+});
+
 test('what an agent left is ended, a stranger with the number is not', async () => {
   const root = join(folder, 'left');
   const start = (): number => {

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
-import { startOf, submitOf } from './world.ts';
+import { startOf, submitOf, World } from './world.ts';
 
 test('a cell runs once and its state reaches every standby', async () => {
   const world = await started();
@@ -216,6 +216,18 @@ test('a standby prints nothing, and messages wait for a process that starts', as
   world.hosts[0]!.replica!.toKernel('shell', message);
   await world.run(1_000);
   assert.equal(world.hosts[0]!.python!.sent, ['shell']);
+  await world.close();
+});
+
+test('a process that is starting comes before other standbys once a cell waits', async () => {
+  const world = new World({ seed: 1, hosts: 1, startMs: 60_000 });
+  const host = world.hosts[0]!;
+  void host.start();
+  await world.run(5_000);
+  assert.not(host.python!.prioritized);
+  void host.replica!.propose([submitOf(0, 'x=1')]);
+  assert.ok(await world.run(5_000, () => host.python!.prioritized));
+  assert.is(host.python!.state, 'starting');
   await world.close();
 });
 

@@ -20,6 +20,8 @@ export interface WorldOptions {
   delayMs?: number;
   writeMs?: number;
   loss?: number;
+  /** of a kernel's process */
+  startMs?: number;
   limits?: Partial<ReplicaLimits>;
 }
 
@@ -47,7 +49,7 @@ export class World {
   #state: number;
 
   constructor(options: WorldOptions) {
-    this.options = { hosts: 3, delayMs: 1, writeMs: 1, loss: 0, ...options };
+    this.options = { hosts: 3, delayMs: 1, writeMs: 1, loss: 0, startMs: 100, ...options };
     this.limits = { ...REPLICA_LIMITS, ...options.limits };
     this.#state = (options.seed * 2654435761) >>> 0 || 1;
     for (let at = 1; at <= this.options.hosts; at++) this.hosts.push(new Host(this, `h${at}`, at));
@@ -170,7 +172,7 @@ export class Host {
     this.pythonOf = {
       after: (ms, call) => world.after(ms, call),
       witness: (id) => void world.witness.push(id),
-      startMs: 100,
+      startMs: world.options.startMs,
       applyMs: 2,
     };
   }
