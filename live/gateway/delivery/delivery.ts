@@ -171,8 +171,17 @@ export class Delivery {
     });
   }
 
-  /** Outputs that an agent could not send while it had no link. */
-  catchUp(kernel: LiveKernel, { member, outputs }: KernelReport): void {
+  /** An agent is back: asks for the outputs that it could not send while it had no link. */
+  catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
+    // A restarted agent has forgotten which replies have left: a next gateway would repeat them.
+    const { id, toldReplied: replied } = kernel;
+    if (replied > Math.max(0, outputs.replied ?? 0))
+      this.#options.links.tell(host, {
+        t: 'outputs-seen',
+        kernel: id,
+        upTo: outputs.seen,
+        replied,
+      });
     if (member !== kernel.executor) return;
     const { streams } = kernel;
     const missed = Math.max(outputs.first, outputs.seen + 1, streams.first(member));

@@ -235,7 +235,7 @@ export class Recovery {
         if (!isSure && !kernel.members.has(report.member)) continue;
         replicas.reported(kernel, host, report);
         reconciler.take(kernel, report);
-        delivery.catchUp(kernel, report);
+        delivery.catchUp(kernel, host, report);
         continue;
       }
       // One that was shut down while this host was away. What nobody shut down is never removed: it

@@ -164,6 +164,22 @@ test('a laptop that slept through the end of its cell and a restart gets the rep
   assert.is((await woken.reply(id))['status'], 'ok');
 });
 
+test('old replies are not repeated when hosts and then the gateway have restarted', async () => {
+  const kernel = await create(kit);
+  const client = new Client('s').attach(kit.brain, kernel);
+  const id = client.run('print 1');
+  await client.reply(id);
+  const group = kit.agents.groups.get(kernel)!;
+  await until(() => group.replied === group.index, 'the host knows of the reply');
+  group.replied = -1;
+  for (const host of kit.agents.hosts) kit.agents.hello(host);
+  await until(() => group.replied === group.index, 'the host knows of it again');
+  await restart();
+  const again = new Client('s').attach(kit.brain, kernel);
+  await again.reply(again.run('print 1'));
+  assert.is(again.of(id, 'execute_reply').length, 0);
+});
+
 test('what one replica said is not known because another one said more', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.brain, kernel);
