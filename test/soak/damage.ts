@@ -1,0 +1,68 @@
+import type { System } from '../live/e2e/system.ts';
+import { pick } from './notebook.ts';
+
+export const HOSTS = 4;
+const REPLICAS = 3;
+const RECOVERY_MS = 600_000;
+/** A process that is killed takes its leaks along, so this agent lives from start to end. */
+const NEVER_KILLED = 'h1';
+
+/** Each does one kind of damage. False when its victim had just gone by itself. */
+export const DAMAGES = {
+  'killed process': async (system: System) => {
+    const { kernels } = await system.status();
+    const pids = kernels.flatMap(({ replicas }) => replicas.map(({ pid }) => pid));
+    const running = pids.filter((pid) => pid > 0);
+    return running.length > 0 && killed(system, pick(running));
+  },
+  'killed host': async (system: System) => {
+    const host = pick((await system.status()).hosts.filter(({ id }) => id !== NEVER_KILLED));
+    system.kill(host.pid);
+    system.spawn(['agent', '--host', host.id, '--data', system.data]);
+    const isBack = async (): Promise<boolean> =>
+      (await system.status()).hosts.some(({ id, pid }) => id === host.id && pid !== host.pid);
+    return system.until(`${host.id} is back`, isBack, RECOVERY_MS);
+  },
+  'killed gateway': async (system: System) => {
+    const { port } = new URL(system.url);
+    system.kill((await system.status()).gateway.pid);
+    await system.start(['gateway', '--port', port, '--enable-faults']);
+    return true;
+  },
+  'full disk': (system: System) => fault(system, 'disk-full', 4_000),
+  'cut link': (system: System) => fault(system, 'disconnect-host', pick([500, 5_000])),
+};
+
+/** Waits until all hosts and replicas are there: more damage before that could take a majority. */
+export async function recovered(system: System): Promise<void> {
+  let lacking: unknown[] = [];
+  const isWhole = async (): Promise<boolean> => {
+    const { hosts, kernels } = await system.status();
+    lacking = kernels.filter(
+      ({ replicas }) =>
+        replicas.length !== REPLICAS || replicas.some(({ process }) => process === 'dead'),
+    );
+    return hosts.filter(({ up }) => up).length === HOSTS && lacking.length === 0;
+  };
+  await system.until('all hosts and kernels are whole', isWhole, RECOVERY_MS).catch((error) => {
+    throw new Error(`not whole: ${JSON.stringify(lacking)}`, { cause: error });
+  });
+}
+
+async function fault(system: System, kind: 'disk-full' | 'disconnect-host', forMs: number) {
+  const host = pick((await system.status()).hosts).id;
+  return system.fault({ fault: kind, host, forMs }).then(
+    () => true,
+    () => false,
+  );
+}
+
+function killed(system: System, pid: number): boolean {
+  try {
+    system.kill(pid);
+    return true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return false;
+    throw error;
+  }
+}

@@ -1,0 +1,143 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { CellRecord } from '../../live/admin-types.ts';
+import { NotebookClient, WAIT_MS } from '../live/e2e/notebook-client.ts';
+import type { System } from '../live/e2e/system.ts';
+import { Witness } from '../live/e2e/witness.ts';
+
+/** No cell here works for longer than seconds: a cell without a reply by then is stuck. */
+const LIMIT_MS = 600_000;
+/** Notebooks of the soak fall asleep after so long without a cell. */
+export const ASLEEP_AFTER_MS = 40_000;
+/** After one cell in so many the user is away, for up to twice `ASLEEP_AFTER_MS`. */
+const AWAY_EVERY = 30;
+
+/** What cells do beside adding their number to a list. */
+export const WORK = [
+  'pass',
+  'for i in range(300): print(i)',
+  'big = os.urandom(3_000_000)',
+  'import time; time.sleep(2)',
+  'table = {i: str(i) for i in range(20_000)}',
+];
+
+export function pick<T>(list: readonly T[]): T {
+  return list[Math.floor(Math.random() * list.length)]!;
+}
+
+/** A user who runs cells in one notebook, and remembers every reply. */
+export class Notebook {
+  readonly wrong: string[] = [];
+  /** of each cell: 'ok', the name of its error, or 'not accepted' */
+  readonly outcomes: string[] = [];
+  readonly replyMs: number[] = [];
+  /** how often a cell found the kernel asleep */
+  wakes = 0;
+  readonly #system: System;
+  readonly #token: string;
+  readonly #id: string;
+  readonly #witness: Witness;
+  #client: NotebookClient;
+
+  private constructor(system: System, token: string, id: string, client: NotebookClient) {
+    this.#system = system;
+    this.#token = token;
+    this.#id = id;
+    this.#client = client;
+    this.#witness = new Witness(system.data);
+  }
+
+  /** A new notebook of the user who has `token`. */
+  static async open(system: System, token: string, gpus: number): Promise<Notebook> {
+    const response = await fetch(`${system.url}/api/kernels`, {
+      method: 'POST',
+      headers: { authorization: `token ${token}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ name: 'python3', env: { KERNEL_GPUS: String(gpus) } }),
+      signal: AbortSignal.timeout(2 * WAIT_MS),
+    });
+    if (!response.ok) throw new Error(`no kernel: ${await response.text()}`);
+    const { id } = (await response.json()) as { id: string };
+    const client = await NotebookClient.open(system.url, token, id);
+    await client.run('import os\ndone = []');
+    return new Notebook(system, token, id, client);
+  }
+
+  /** Runs random cells until that time. A notebook that is stuck says so; the others go on. */
+  async work(until: number): Promise<void> {
+    try {
+      while (Date.now() < until) {
+        await this.cell(pick(WORK));
+        if (Math.random() < 1 / AWAY_EVERY) await this.#stayAway(until);
+        else await sleep(Math.random() * 4_000);
+      }
+    } catch (error) {
+      this.#found((error as Error).message);
+    }
+  }
+
+  async cell(work: string): Promise<void> {
+    const { id, code } = this.#witness.mark(this.outcomes.length);
+    const from = performance.now();
+    const { outcome } = await this.#run(`${code}done.append(${id})\n${work}`);
+    this.outcomes.push(outcome);
+    this.replyMs.push(performance.now() - from);
+  }
+
+  /** Compares the replies with the variables and with the witness file, and closes the notebook. */
+  async check(): Promise<void> {
+    if (this.wrong.length > 0) return this.#client.close();
+    let answer = await this.#run('print(*done)');
+    // The connection may still be one to a gateway that was killed.
+    if (answer.outcome === 'not accepted') answer = await this.#run('print(*done)');
+    const kept = (/^[\d ]+$/m.exec(answer.text)?.[0].split(' ') ?? []).map(Number);
+    const done = this.outcomes.flatMap((outcome, id) => (outcome === 'ok' ? id : []));
+    if (kept.join() !== done.join()) this.#found(`replies ${done}, variables ${kept}`);
+    const marks = this.#witness.marks();
+    if (marks.some((id, at) => at > 0 && id <= marks[at - 1]!))
+      this.#found(`cells ran twice or out of turn: ${marks}`);
+    const never = done.filter((id) => !marks.includes(id));
+    if (never.length > 0) this.#found(`answered, but never ran: ${never}`);
+    this.#client.close();
+  }
+
+  #found(fault: string): void {
+    this.wrong.push(`${this.#id}: ${fault}`);
+    console.log(this.wrong.at(-1));
+  }
+
+  async #stayAway(until: number): Promise<void> {
+    await sleep(Math.max(0, Math.min(Math.random() * 2 * ASLEEP_AFTER_MS, until - Date.now())));
+    const { state } = await this.#system.until('a gateway', () => this.#system.kernel(this.#id));
+    if (state === 'asleep') this.wakes++;
+  }
+
+  /** When the gateway is killed meanwhile, the next gateway tells what became of the cell. */
+  async #run(code: string): Promise<{ outcome: string; text: string }> {
+    if (this.#client.closed !== undefined) await this.#connectAgain();
+    this.#client.received.length = 0;
+    for (let running = this.#client.execute(code, { limitMs: LIMIT_MS }); ; ) {
+      const reply = await running.done.catch((error: Error) => error);
+      const printed = running.outputs.filter(({ header }) => header.msg_type === 'stream');
+      const text = printed.map(({ content }) => String(content['text'])).join('');
+      if (!(reply instanceof Error))
+        return { outcome: String(reply['ename'] ?? reply['status']), text };
+      if (this.#client.closed === undefined) throw reply;
+      const cell = (await this.#connectAgain()).find(({ msgId }) => msgId === running.msgId);
+      if (cell === undefined) return { outcome: 'not accepted', text };
+      // The reply had left, and was lost with the connection.
+      if (cell.state !== 'waiting' && cell.state !== 'running')
+        return { outcome: cell.state, text };
+      running = this.#client.follow(running.msgId, LIMIT_MS);
+    }
+  }
+
+  /** Returns the cells of this notebook that the gateway knows. */
+  #connectAgain(): Promise<CellRecord[]> {
+    const { session } = this.#client;
+    const system = this.#system;
+    return system.until('a gateway', async () => {
+      if (this.#client.closed !== undefined)
+        this.#client = await NotebookClient.open(system.url, this.#token, this.#id, { session });
+      return system.json<CellRecord[]>(`/nbos/kernels/${this.#id}/cells`);
+    });
+  }
+}
