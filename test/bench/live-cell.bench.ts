@@ -53,8 +53,8 @@ async function latencies(
   const [p50, p95] = [percentile(ours!, 0.5), percentile(ours!, 0.95)];
   const [bare50, bare95] = [percentile(direct!, 0.5), percentile(direct!, 0.95)];
   const results: BenchResult[] = [
-    { name: 'pass, p50 against bare ZMQ', value: p50 / bare50, unit: 'x', target: 2.5, less: true },
-    { name: 'pass, p95 against bare ZMQ', value: p95 / bare95, unit: 'x', target: 4, less: true },
+    { name: 'pass, p50 against bare ZMQ', value: p50 / bare50, unit: 'x', target: 2, less: true },
+    { name: 'pass, p95 against bare ZMQ', value: p95 / bare95, unit: 'x', target: 2.5, less: true },
     { name: 'pass, p50', value: p50, unit: 'ms', peer: bare50, note },
     { name: 'pass, p95', value: p95, unit: 'ms', peer: bare95 },
   ];
@@ -138,13 +138,13 @@ async function outputs(system: System, stock: StockServer | undefined): Promise<
   const { client } = await system.notebook({});
   const other = stock && (await Client.open(stock.url, stock.token, await stock.kernel()));
   const results: BenchResult[] = [];
-  for (const [name, code, count] of [
-    ['2,000 printed lines', LINES, 2000],
-    ['10,000 display messages', DISPLAYS, 10_000],
+  for (const [name, code, count, goal] of [
+    ['2,000 printed lines', LINES, 2000, 1],
+    ['10,000 display messages', DISPLAYS, 10_000, 1.2],
   ] as const) {
     const mine = await outputRate(client, code, count);
     const theirs = other && (await outputRate(other, code, count));
-    const target = theirs === undefined ? {} : { target: theirs, peer: theirs };
+    const target = theirs === undefined ? {} : { target: goal * theirs, peer: theirs };
     results.push({ name, value: mine, unit: 'a second', ...target });
   }
   other?.close();

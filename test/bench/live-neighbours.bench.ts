@@ -9,16 +9,19 @@ import { hasModule, PYTHON, percentile } from './live-peers.ts';
 
 const NOTEBOOKS = 30;
 const ROUNDS = 20;
-/** Many objects that are changed all the time, and output without end. */
-const HEAVY = `import os, time
+/** The others are timed for at least so many whole cells of the notebook with many objects. */
+const LEAST_CELLS = 3;
+const PRINTS = `import os, time
 until = time.time() + 3600
 while time.time() < until:
     print("x" * 200)`;
-const MANY = 'xs = [os.urandom(49_152) for _ in range(7_600)]';
+const MANY = `import numpy as np
+xs = [np.random.randint(0, 255, (128, 128, 3), dtype=np.uint8) for _ in range(7600)]`;
 
 /** What others notice of a notebook with a huge state, and of one that prints without end. */
 export async function run(): Promise<BenchResult[] | string> {
-  if (!hasModule('ipykernel')) return `${PYTHON} has no ipykernel; NBOS_BENCH_PYTHON names another`;
+  for (const name of ['ipykernel', 'numpy'])
+    if (!hasModule(name)) return `${PYTHON} has no ${name}; NBOS_BENCH_PYTHON names another`;
   const room = ['--set', 'maxSubscriptionRatio=1000'];
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-bench-')));
   try {
@@ -32,17 +35,27 @@ export async function run(): Promise<BenchResult[] | string> {
       clients.push(client);
     }
     const [printing, changing, ...others] = clients;
+    const areReady = async (): Promise<boolean> =>
+      (await system.status()).kernels.every(({ replicas }) =>
+        replicas.every(({ process }) => process === 'ready'),
+      );
+    await system.until('all standbys have started', areReady, 600_000);
     const quiet = await latencies(others);
-    printing!.execute(HEAVY);
+    printing!.execute(PRINTS);
     let isOver = false;
-    const changes = (async (): Promise<number> => {
-      let cells = 0;
-      for (; !isOver; cells++) await changing!.execute(MANY, { limitMs: 120_000 }).done;
-      return cells;
-    })();
-    const beside = await latencies(others);
-    isOver = true;
-    const cells = await changes;
+    let cells = 0;
+    const change = async (): Promise<void> => {
+      for (; !isOver; cells++) {
+        const { reply, text } = await changing!.run(MANY, { limitMs: 300_000 });
+        if (reply['status'] !== 'ok') throw new Error(`the cell with many objects failed: ${text}`);
+      }
+    };
+    const beside: number[] = [];
+    const time = async (): Promise<void> => {
+      while (cells < LEAST_CELLS) beside.push(...(await latencies(others)));
+      isOver = true;
+    };
+    await Promise.all([change(), time()]);
     const [p99, before] = [percentile(beside, 0.99), percentile(quiet, 0.99)];
     const name = `pass in ${others.length} notebooks beside two bad neighbours, p99 against without`;
     const note = `${p99.toFixed(0)} ms against ${before.toFixed(0)} ms; ${cells} cells of 370 MB`;

@@ -8,32 +8,23 @@ import { replyMs } from './live-cell.bench.ts';
 import { hasModule, PYTHON, StockServer } from './live-peers.ts';
 
 const ROUNDS = 5;
-const NOTEBOOKS = 20;
+const NOTEBOOKS = 100;
 const NEVER = ['--set', 'hibernateAfterMin=0', '--set', 'standbyWarmMin=0'];
 const AT_ONCE = ['--set', 'hibernateAfterMin=0.05', '--set', 'standbyWarmMin=0'];
 const COLD_STANDBYS = ['--set', 'hibernateAfterMin=0', '--set', 'standbyWarmMin=0.05'];
-const SETTLE_MS = 120_000;
+const SETTLE_MS = 600_000;
 
 /** How soon a notebook that sleeps answers, beside a new kernel of a stock server; what it saves. */
 export async function run(): Promise<BenchResult[] | string> {
   if (!hasModule('jupyter_server')) return `${PYTHON} has no jupyter_server`;
   const [wake10, wake1000] = [await wakeMs(10, ROUNDS), await wakeMs(1_000, 1)];
   const stock = await stockMs();
-  const memory = [
-    ['awake', await memoryMb(NEVER, 3)],
-    ['with cold standbys', await memoryMb(COLD_STANDBYS, 1)],
-    ['asleep', await memoryMb(AT_ONCE, 0)],
-  ] as const;
   const name = 'asleep with 10 MB, to the first reply, against a new kernel of a stock server';
   const note = `${wake10.toFixed(0)} ms against ${stock.toFixed(0)} ms`;
   return [
     { name, value: wake10 / stock, unit: 'x', target: 1, less: true, note },
     { name: 'asleep with 1 GB, to the first reply', value: wake1000, unit: 'ms' },
-    ...memory.map(([how, value]) => ({
-      name: `memory of ${NOTEBOOKS} notebooks, ${how}`,
-      ...{ value, unit: 'MB' },
-      note: 'processes of kernels, shared pages counted once',
-    })),
+    ...(await memory()),
   ];
 }
 
@@ -71,24 +62,38 @@ async function stockMs(): Promise<number> {
   }
 }
 
-/** Of all processes of kernels once each notebook has so many; pools are left out. */
-async function memoryMb(options: readonly string[], processes: number): Promise<number> {
-  const ahead = ['--set', 'prewarmPool=none', '--set', 'maxSubscriptionRatio=1000'];
-  const system = await System.up(['--python', PYTHON, ...ahead, ...options]);
+/** The same notebooks under three gateways in turn, which differ in their options. No pools. */
+async function memory(): Promise<BenchResult[]> {
+  const room = ['--set', 'prewarmPool=none', '--set', 'maxSubscriptionRatio=1000'];
+  const system = await System.up(['--split', '--python', PYTHON, ...room, ...NEVER]);
   try {
-    const ids: string[] = [];
-    for (let notebook = 0; notebook < NOTEBOOKS; notebook++) {
-      const { id, client } = await system.notebook();
-      await client.run('x = 1');
-      ids.push(id);
+    for (let notebook = 0; notebook < NOTEBOOKS; notebook++)
+      await (await system.notebook()).client.run('x = 1');
+    const results = [await memoryOf(system, 'awake', 3)];
+    for (const [how, options, processes] of [
+      ['with cold standbys', COLD_STANDBYS, 1],
+      ['asleep', AT_ONCE, 0],
+    ] as const) {
+      system.kill((await system.status()).gateway.pid);
+      await system.start(['gateway', '--port', '0', ...room, ...options]);
+      results.push(await memoryOf(system, how, processes));
     }
-    for (const id of ids) await until(system, id, processes);
-    const { kernels } = await system.status();
-    const pids = kernels.flatMap(({ replicas }) => replicas.map(({ pid }) => pid));
-    return pids.filter((pid) => pid > 0).reduce((sum, pid) => sum + proportionalMb(pid), 0);
+    return results;
   } finally {
     await system.stop();
   }
+}
+
+/** Of gateway, agents and kernels, once each notebook has so many processes. */
+async function memoryOf(system: System, how: string, processes: number): Promise<BenchResult> {
+  const { gateway, hosts, kernels } = await system.status();
+  for (const { id } of kernels) await until(system, id, processes);
+  const areGone = async (): Promise<boolean> =>
+    hosts.flatMap(({ pid }) => childrenOf(pid)).length === kernels.length * processes;
+  await system.until('the other processes have ended', areGone, SETTLE_MS);
+  const value = [gateway, ...hosts].reduce((sum, { pid }) => sum + proportionalMb(pid), 0);
+  const note = 'gateway, 4 agents and all kernels; shared pages counted once';
+  return { name: `memory of ${kernels.length} notebooks, ${how}`, value, unit: 'MB', note };
 }
 
 function until(system: System, id: string, processes: number): Promise<unknown> {
@@ -105,8 +110,12 @@ function until(system: System, id: string, processes: number): Promise<unknown> 
 function proportionalMb(pid: number): number {
   const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8');
   const own = Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0) / 1024;
-  const children = readdirSync(`/proc/${pid}/task`).flatMap((task) =>
-    readFileSync(`/proc/${pid}/task/${task}/children`, 'utf8').split(' ').filter(Boolean),
-  );
-  return own + children.reduce((sum, child) => sum + proportionalMb(Number(child)), 0);
+  return own + childrenOf(pid).reduce((sum, child) => sum + proportionalMb(child), 0);
+}
+
+function childrenOf(pid: number): number[] {
+  return readdirSync(`/proc/${pid}/task`)
+    .flatMap((task) => readFileSync(`/proc/${pid}/task/${task}/children`, 'utf8').split(' '))
+    .filter(Boolean)
+    .map(Number);
 }
