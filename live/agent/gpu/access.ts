@@ -32,7 +32,7 @@ export interface GpuAccess {
   /** what the processes of kernels call each device */
   readonly numbers: readonly number[];
   /** whether a device without a lease cannot be opened */
-  readonly enforced: 'cgroup-v1' | 'none';
+  readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
   /** why not, '' when it is */
   readonly reason: string;
   /** What containers need at their creation; `engineVersion` as the engine tells it, '' unknown. */

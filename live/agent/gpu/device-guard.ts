@@ -56,6 +56,8 @@ export class DeviceGuard {
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
+  /** resolves when all devices have been taken from the kernel's process */
+  readonly #denied = new Map<string, Promise<void> | undefined>();
   /** performance.now() since which the devices of a kernel have done nothing */
   readonly #idleSince = new Map<string, number>();
   #looking = false;
@@ -102,15 +104,23 @@ export class DeviceGuard {
   }
 
   async #open(kernel: string, pid: number, ids: readonly number[]): Promise<void> {
-    await this.#seen(kernel, pid);
-    await this.#access?.lease({ id: kernel, pid }, ids);
+    try {
+      await this.#seen(kernel, pid);
+    } catch (error) {
+      // The process may still have all devices, so the next call must try again.
+      this.#pids.delete(kernel);
+      throw error;
+    }
+    if (ids.length > 0) await this.#access?.lease({ id: kernel, pid }, ids);
   }
 
   /** A process is seen while it starts: none of the user's code has run in it. */
   async #seen(kernel: string, pid: number): Promise<void> {
-    if (this.#pids.get(kernel) === pid) return;
-    this.#pids.set(kernel, pid);
-    await this.#access?.started({ id: kernel, pid });
+    if (this.#pids.get(kernel) !== pid) {
+      this.#pids.set(kernel, pid);
+      this.#denied.set(kernel, this.#access?.started({ id: kernel, pid }));
+    }
+    await this.#denied.get(kernel);
   }
 
   #close(kernel: string, ids: readonly number[]): void {
@@ -122,6 +132,7 @@ export class DeviceGuard {
 
   #forget(kernel: string): void {
     this.gpus.forget(kernel);
+    this.#denied.delete(kernel);
     this.#claims.delete(kernel);
     this.#pids.delete(kernel);
   }
@@ -137,7 +148,7 @@ export class DeviceGuard {
 
   #attend(kernel: string, pid: number, now: number): void {
     if (pid === 0) this.#pids.delete(kernel);
-    else
+    else if (this.#pids.get(kernel) !== pid)
       inBackground(
         this.#log,
         'devices were not taken from a new process',

@@ -1,6 +1,7 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { accessSync, constants, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { changePrograms, loadPrograms, missingBpftool } from './bpftool.ts';
 import type { DeviceNode } from './device-node.ts';
 
 /** Where processes and their cgroups are found; tests put folders of theirs in their place. */
@@ -17,20 +18,38 @@ const OF_A_CONTAINER = /\/(docker-)?[0-9a-f]{64}(\.scope)?$/;
 /** The folder of a container's cgroup, or why there is none that could be used. */
 export type FoundCgroup = { readonly folder: string } | { readonly reason: string };
 
+export function cgroupVersion({ cgroups }: KernelFiles): 1 | 2 {
+  return existsSync(join(cgroups, 'cgroup.controllers')) ? 2 : 1;
+}
+
+/** Prepares this machine for denying these devices. Returns why that cannot be done, or ''. */
+export function prepareAccess(nodes: readonly DeviceNode[], files: KernelFiles): string {
+  const isV1 = cgroupVersion(files) === 1;
+  const file = isV1
+    ? join(files.cgroups, 'devices', 'devices.deny')
+    : join(files.cgroups, 'cgroup.procs');
+  if (!existsSync(file)) return 'there is no devices cgroup';
+  try {
+    accessSync(file, constants.W_OK);
+  } catch {
+    return `${file} cannot be written: the agent is not root, or sees it read-only`;
+  }
+  return isV1 ? '' : missingBpftool() || loadPrograms(pinsOf(files), nodes);
+}
+
 /**
- * The devices cgroup of a container's first process, a folder with files `devices.allow` and
- * `devices.deny`. Only one that is a container's is given: what is denied in another would be
- * denied to the host itself.
+ * The cgroup that decides on the devices of a container's first process. Only a container's own
+ * cgroup is returned: a device denied in another would be denied to the host itself.
  */
 export function devicesCgroup(pid: number, files = KERNEL_FILES): FoundCgroup {
-  const path = pathIn(readText(join(files.proc, String(pid), 'cgroup')), 'devices');
-  if (path === undefined)
-    return { reason: 'there is no devices cgroup of version 1 with files to write to' };
-  const own = pathIn(readText(join(files.proc, 'self', 'cgroup')), 'devices');
+  const controller = cgroupVersion(files) === 1 ? 'devices' : '';
+  const path = pathIn(readText(join(files.proc, String(pid), 'cgroup')), controller);
+  if (path === undefined) return { reason: `process ${pid} is in no devices cgroup` };
+  const own = pathIn(readText(join(files.proc, 'self', 'cgroup')), controller);
   if (!OF_A_CONTAINER.test(path) || path === own)
     return { reason: `process ${pid} is in no cgroup of a container's own` };
-  const folder = join(files.cgroups, 'devices', path);
-  if (existsSync(join(folder, 'devices.deny'))) return { folder };
+  const folder = join(files.cgroups, controller, path);
+  if (existsSync(folder)) return { folder };
   return { reason: `${folder} cannot be seen from here: the agent is in a container of its own` };
 }
 
@@ -55,16 +74,23 @@ export async function containerProcesses(
 
 /**
  * Lets the processes of a cgroup open these devices from now on, or not any more; what is open
- * stays open. Throws what writing throws: ENOENT when the container is gone.
+ * stays open. Rejects when the container is gone.
  */
-export function changeAccess(
+export async function changeAccess(
   folder: string,
   change: 'allow' | 'deny',
   nodes: readonly DeviceNode[],
-): void {
+  files: KernelFiles,
+): Promise<void> {
+  if (cgroupVersion(files) === 2) return changePrograms(pinsOf(files), folder, change, nodes);
   // The kernel takes one rule a write. In memory, some microseconds each.
   for (const { number } of nodes)
     writeFileSync(join(folder, `devices.${change}`), `c ${number} rwm`, { flag: 'w' });
+}
+
+/** Linux has /sys/fs/bpf beside /sys/fs/cgroup. */
+function pinsOf({ cgroups }: KernelFiles): string {
+  return join(cgroups, '..', 'bpf');
 }
 
 /** A process's path in a hierarchy of version 1, or of version 2 for ''. */

@@ -1,15 +1,17 @@
-import { accessSync, constants, existsSync, readlinkSync } from 'node:fs';
+import { existsSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
+  cgroupVersion,
   changeAccess,
   containerProcesses,
   devicesCgroup,
   KERNEL_FILES,
   type KernelFiles,
+  prepareAccess,
 } from './devices-cgroup.ts';
 import type { GpuInventory } from './discovery.ts';
 import { NVIDIA_PLACES, type NvidiaPlaces, nvidiaBusy, nvidiaUsers } from './nvidia.ts';
@@ -33,8 +35,8 @@ export interface AccessSetting {
 
 /**
  * The GPUs of this machine, for containers of an engine on it. First use of a device without a
- * lease is refused by the devices cgroup where it has files to write to (version 1), and the agent
- * sees the host's cgroups and may write there; else nothing refuses it, and it is only found later.
+ * lease is refused by the container's cgroup, if the agent sees the host's cgroups and may change
+ * them; else nothing refuses it, and it is only found later.
  */
 export class HostGpuAccess implements GpuAccess {
   readonly count: number;
@@ -48,8 +50,10 @@ export class HostGpuAccess implements GpuAccess {
   #health: NvidiaHealth | undefined;
   /** cgroups of containers by their first process: a number may be another process's by now */
   readonly #cgroups = new Map<number, string>();
+  /** the latest change of each cgroup that is being changed */
+  readonly #changes = new Map<string, Promise<void>>();
   #reason: string;
-  /** cgroups of containers have been found on this host */
+  /** cgroups of containers have been changed on this host */
   #proven = false;
 
   constructor(inventory: GpuInventory, log: Logger, setting: AccessSetting = {}) {
@@ -65,11 +69,12 @@ export class HostGpuAccess implements GpuAccess {
     this.#files = files;
     this.#nvidia = nvidia;
     if (this.#nodes.length === 0) this.#reason = 'no device is behind its GPUs';
-    else this.#reason = contained ? unwritable(files) : 'kernels are plain processes';
+    else
+      this.#reason = contained ? prepareAccess(this.#nodes, files) : 'kernels are plain processes';
   }
 
-  get enforced(): 'cgroup-v1' | 'none' {
-    return this.#reason === '' ? 'cgroup-v1' : 'none';
+  get enforced(): GpuAccess['enforced'] {
+    return this.#reason === '' ? `cgroup-v${cgroupVersion(this.#files)}` : 'none';
   }
 
   get reason(): string {
@@ -96,18 +101,18 @@ export class HostGpuAccess implements GpuAccess {
   async started(container: GpuUser): Promise<void> {
     this.#forgetGone();
     // One that is not seen has ended, or none is: the first lease tells.
-    if (this.#isSeen(container) || this.#proven) this.#change(container, 'deny', this.#nodes);
+    if (this.#isSeen(container) || this.#proven) await this.#change(container, 'deny', this.#nodes);
   }
 
   async lease(container: GpuUser, devices: readonly number[]): Promise<void> {
-    if (devices.length > 0) this.#change(container, 'allow', this.#nodesOf(devices));
+    if (devices.length > 0) await this.#change(container, 'allow', this.#nodesOf(devices));
   }
 
   async end({ pid }: GpuUser, devices: readonly number[]): Promise<void> {
     const folder = this.#cgroups.get(pid);
     if (folder === undefined || !existsSync(folder)) return;
     try {
-      changeAccess(folder, 'deny', this.#nodesOf(devices));
+      await this.#inTurn(folder, 'deny', this.#nodesOf(devices));
     } catch (error) {
       if (existsSync(folder)) throw refused(folder, error);
     }
@@ -171,7 +176,11 @@ export class HostGpuAccess implements GpuAccess {
     return containers.map(({ pid }, index) => found[index] ?? trees?.get(pid) ?? []);
   }
 
-  #change(container: GpuUser, change: 'allow' | 'deny', nodes: readonly DeviceNode[]): void {
+  async #change(
+    container: GpuUser,
+    change: 'allow' | 'deny',
+    nodes: readonly DeviceNode[],
+  ): Promise<void> {
     if (this.#reason !== '') return;
     const cgroup = devicesCgroup(container.pid, this.#files);
     if ('reason' in cgroup) {
@@ -180,13 +189,31 @@ export class HostGpuAccess implements GpuAccess {
       this.#giveUp(this.#isSeen(container) ? cgroup.reason : UNSEEN);
       return;
     }
-    this.#proven = true;
     this.#cgroups.set(container.pid, cgroup.folder);
     try {
-      changeAccess(cgroup.folder, change, nodes);
+      await this.#inTurn(cgroup.folder, change, nodes);
+      this.#proven = true;
     } catch (error) {
       if (!existsSync(cgroup.folder)) throw gone(container);
-      throw refused(cgroup.folder, error);
+      const refusal = refused(cgroup.folder, error);
+      if (this.#proven) throw refusal;
+      this.#giveUp(refusal.message);
+    }
+  }
+
+  /** Changes a cgroup in the order of the calls: a cell's end must not undo the next cell's lease. */
+  async #inTurn(
+    folder: string,
+    change: 'allow' | 'deny',
+    nodes: readonly DeviceNode[],
+  ): Promise<void> {
+    const run = (): Promise<void> => changeAccess(folder, change, nodes, this.#files);
+    const changed = this.#changes.get(folder)?.then(run, run) ?? run();
+    this.#changes.set(folder, changed);
+    try {
+      await changed;
+    } finally {
+      if (this.#changes.get(folder) === changed) this.#changes.delete(folder);
     }
   }
 
@@ -216,21 +243,6 @@ function seesAllProcesses({ proc }: KernelFiles): boolean {
   }
 }
 
-/** Why the devices cgroup cannot be written on this machine, '' when it can. */
-function unwritable({ cgroups }: KernelFiles): string {
-  const file = join(cgroups, 'devices', 'devices.deny');
-  if (!existsSync(join(cgroups, 'devices')))
-    return existsSync(join(cgroups, 'cgroup.controllers'))
-      ? 'cgroup version 2 decides on devices by programs of the engine, not by files'
-      : 'there is no devices cgroup';
-  try {
-    accessSync(file, constants.W_OK);
-    return '';
-  } catch {
-    return `${file} cannot be written: the agent is not root, or sees it read-only`;
-  }
-}
-
 function gone({ id }: GpuUser): NbosError {
   return new NbosError('gpu-lease-failed', `kernel ${id}: its container has ended`);
 }
@@ -238,7 +250,7 @@ function gone({ id }: GpuUser): NbosError {
 function refused(folder: string, error: unknown): NbosError {
   return new NbosError(
     'gpu-lease-failed',
-    `${folder}: devices cannot be given or taken: ${(error as Error).message}`,
+    `${folder}: devices cannot be given or taken: ${(error as Error).message.replace(/\s+/g, ' ')}`,
     'The agent must be able to write to the devices cgroup of the containers of its engine.',
   );
 }

@@ -183,10 +183,10 @@ export class CellRunner {
     return false;
   }
 
-  /** Lets the process use the cell's devices. False when it cannot, or has just ended. */
+  /** Lets the process use the cell's devices and no others. False when it cannot, or has just ended. */
   async #open(): Promise<boolean> {
     const { devices, process } = this.#of;
-    if (devices.open === undefined || this.#devices.length === 0) return true;
+    if (devices.open === undefined) return true;
     try {
       await devices.open(process.pid, this.#devices);
       return true;

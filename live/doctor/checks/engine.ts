@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { Engine } from '../../agent/container/engine.ts';
+import { missingBpftool } from '../../agent/gpu/bpftool.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
 
@@ -117,12 +118,13 @@ export const CGROUPS: Check = {
   async look({ engine }) {
     const { CgroupVersion: version, CgroupDriver: driver } = await infoOf(engine!);
     const found = `cgroup v${version} (${driver || 'no'} driver)`;
-    if (version === '1')
+    const missing = version === '1' ? '' : missingBpftool();
+    if (missing === '')
       return [ok(`${found}: a kernel's first use of a GPU that it has no lease of is blocked`)];
     return [
       warning(
         `${found}: GPUs cannot be blocked before their first use; misuse is found and ended later`,
-        'Nothing has to be done; boot with systemd.unified_cgroup_hierarchy=0 for blocking.',
+        `To block them, ${missing}.`,
       ),
     ];
   },

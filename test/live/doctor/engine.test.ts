@@ -46,8 +46,12 @@ test('a socket that does not let us in is explained with the safe ways', async (
   assert.not.match(todo, /666|777/);
 });
 
-test('a healthy engine on cgroup v2: devices cannot be blocked, all else is well', async () => {
-  const findings = await asked({}, 'engine', 'cgroups', 'limits', 'storage', 'seccomp');
+test('a healthy engine on cgroup v2: without bpftool devices cannot be blocked', async () => {
+  const { PATH } = process.env;
+  process.env['PATH'] = '/nowhere';
+  const findings = await asked({}, 'engine', 'cgroups', 'limits', 'storage', 'seccomp').finally(
+    () => Object.assign(process.env, { PATH }),
+  );
   assert.equal(
     findings.map(({ check, level }) => `${check} ${level}`),
     ['engine ok', 'cgroups warning', 'limits ok', 'storage ok', 'seccomp ok'],

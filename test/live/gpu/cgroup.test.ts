@@ -49,7 +49,12 @@ test("a container's cgroup is found by its process, by both of the engine's driv
     const found = devicesCgroup(7, files);
     assert.equal(found, { folder: join(files.cgroups, 'devices', path) });
     assert.equal(await containerProcesses(7, files), [7, 8]);
-    changeAccess((found as { folder: string }).folder, 'deny', [{ path: '/dev/x', number: '1:5' }]);
+    await changeAccess(
+      (found as { folder: string }).folder,
+      'deny',
+      [{ path: '/dev/x', number: '1:5' }],
+      files,
+    );
     const written = readFileSync(join(files.cgroups, 'devices', path, 'devices.deny'), 'utf8');
     assert.is(written, 'c 1:5 rwm');
   }
@@ -77,9 +82,13 @@ test('where it cannot be enforced, leases are granted and the reason is told onc
 
   const second = kernelFiles('v2', `0::/docker/${ID}\n`, `docker/${ID}`);
   writeFileSync(join(second.cgroups, 'cgroup.controllers'), 'cpu');
+  writeFileSync(join(second.cgroups, 'cgroup.procs'), '');
+  const { PATH } = process.env;
+  process.env['PATH'] = folder;
   const v2 = new HostGpuAccess(inventory, log, { files: second });
+  process.env['PATH'] = PATH;
   assert.is(v2.enforced, 'none');
-  assert.match(v2.reason, /cgroup version 2/);
+  assert.match(v2.reason, /cgroup v2 needs bpftool/);
   await v2.lease({ id: 'k', pid: 7 }, [0]);
 
   const blind = new HostGpuAccess(inventory, log, { files: version1('blind', `/docker/${ID}`) });

@@ -5,6 +5,7 @@ import { createConnection } from 'node:net';
 import { join } from 'node:path';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
+import { KERNEL_FILES, prepareAccess } from '../../../live/agent/gpu/devices-cgroup.ts';
 import type { TestEngine } from '../container/engines.ts';
 
 /** Opens and closes devices as it is told over a socket; answers with the name of the error. */
@@ -33,9 +34,7 @@ while True:
 `;
 
 /** Why leases cannot be enforced here, '' when they can. */
-export const missingDevices = existsSync('/sys/fs/cgroup/devices/devices.deny')
-  ? ''
-  : 'there is no devices cgroup to write';
+export const missingDevices = prepareAccess([], KERNEL_FILES);
 
 export interface PretendDevices {
   readonly paths: readonly [string, string];
@@ -59,6 +58,7 @@ export function pretendDevices(): PretendDevices {
 export interface DeviceContainer extends GpuUser {
   /** 'ok', or the name of the error */
   tell(what: 'open' | 'read' | 'close', path: string): Promise<string>;
+  prioritize(): Promise<void>;
   remove(): Promise<void>;
 }
 
@@ -100,6 +100,7 @@ export async function deviceContainer(
   return {
     ...user,
     tell: (what, path) => asked(socket, `${what} ${path}`),
+    prioritize: () => container.update({ CpuShares: 512 }),
     remove: () => container.remove({ force: true }),
   };
 }

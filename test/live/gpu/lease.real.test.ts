@@ -29,8 +29,10 @@ testWithPart(
     try {
       const [gpu0, gpu1] = devices.paths;
       const access = await accessTo(devices.paths);
-      assert.is(access.enforced, 'cgroup-v1');
+      assert.is(access.reason, '');
       const kernel = await deviceContainer(engines.all[0]!, access, engines.folder, 'k1');
+      // The agent does this before a cell, and the engine must not reset the devices then.
+      await kernel.prioritize();
       assert.is(await kernel.tell('open', gpu0), 'EPERM');
       assert.is(await kernel.tell('open', '/dev/null'), 'ok');
 

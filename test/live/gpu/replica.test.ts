@@ -10,14 +10,14 @@ import { startOf, submitOf, World } from '../replica/world.ts';
 const WHOLE = { shared: false, vramMb: 0 };
 
 /** Three hosts; the first one's devices are guarded, and `said` tells what became of them. */
-async function guarded(refusals = 0) {
+async function guarded(refusals = 0, started = async (): Promise<void> => undefined) {
   const said: string[] = [];
   const used: number[] = [];
   let left = refusals;
   const access: GpuAccess = {
     ...{ count: 2, numbers: [0, 1], memoryMb: [0, 0], enforced: 'none', reason: 'a test' },
     creation: () => ({ devices: [], deviceRequests: [], env: {} }),
-    started: async () => undefined,
+    started,
     lease: async (_, devices) => {
       if (left-- > 0) throw new NbosError('gpu-lease-failed', 'the container has ended');
       said.push(`lease ${devices}`);
@@ -49,6 +49,19 @@ test('devices are opened before a cell runs and closed when it is decided', asyn
   assert.is((await runOn(world, 1, 'x=2', []))?.type, 'end');
   assert.is((await runOn(world, 2, 'sleep 500;die', [1, 0]))?.type, 'abort');
   assert.equal(said, ['lease 0', 'end 0', 'lease 0,1', 'end 0,1']);
+  await world.close();
+});
+
+test('no cell runs in a process that still has all devices, not even a cell without GPUs', async () => {
+  let fails = true;
+  const { world } = await guarded(0, async () => {
+    if (fails) throw new NbosError('gpu-lease-failed', 'the cgroup cannot be changed');
+  });
+  await runOn(world, 0, 'x=1', []);
+  assert.equal(world.witness, []);
+  fails = false;
+  world.hosts[0]!.replica!.propose([startOf(0, 2, nextEpoch(), 1)]).catch(assert.unreachable);
+  assert.ok(await world.run(5_000, () => decisionOf(world, 0)?.type === 'end'));
   await world.close();
 });
 

@@ -1,0 +1,75 @@
+import { execFile, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { denyProgram } from './deny-program.ts';
+import type { DeviceNode } from './device-node.ts';
+
+const RUN = { timeout: 10_000, killSignal: 'SIGKILL', encoding: 'utf8' } as const;
+
+/** Why bpftool cannot be run, '' when it can. */
+export function missingBpftool(): string {
+  return spawnSync('bpftool', ['version'], RUN).status === 0
+    ? ''
+    : 'cgroup v2 needs bpftool (Debian: bpftool, Ubuntu: linux-tools-generic)';
+}
+
+/**
+ * Loads a program for each device into Linux, and pins it in the folder `pins`. The programs stay
+ * until the machine restarts, and all its agents share them. Returns why that failed, or ''.
+ */
+export function loadPrograms(pins: string, nodes: readonly DeviceNode[]): string {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-bpf-'));
+  try {
+    for (const node of nodes) {
+      const name = nameOf(node);
+      const [file, pin] = [join(folder, name), join(pins, name)];
+      if (existsSync(pin)) continue;
+      writeFileSync(file, denyProgram(name, ...numbersOf(node)));
+      const { error, stderr } = spawnSync('bpftool', ['prog', 'load', file, pin], RUN);
+      // Ignore the exit code: another agent may have pinned the same program meanwhile.
+      if (!existsSync(pin))
+        return `bpftool cannot load a program: ${error?.message ?? stderr.split('\n')[0]}`;
+    }
+    return '';
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Attaches the programs of these devices to a cgroup, or detaches them. The engine's own program
+ * stays: Linux opens a device only if all programs agree. Calls for one cgroup must not overlap.
+ */
+export async function changePrograms(
+  pins: string,
+  cgroup: string,
+  change: 'allow' | 'deny',
+  nodes: readonly DeviceNode[],
+): Promise<void> {
+  const attached = (await bpftool(cgroup, ['cgroup show .'])).split(/\s+/);
+  const commands = nodes.map(nameOf).flatMap((name) => {
+    const program = `. device pinned "${join(pins, name)}"`;
+    if (attached.includes(name)) return change === 'allow' ? `cgroup detach ${program}` : [];
+    return change === 'deny' ? `cgroup attach ${program} multi` : [];
+  });
+  if (commands.length > 0) await bpftool(cgroup, commands);
+}
+
+async function bpftool(cwd: string, commands: readonly string[]): Promise<string> {
+  const running = promisify(execFile)('bpftool', ['batch', 'file', '-'], { ...RUN, cwd });
+  // A bpftool that ends before it has read its commands rejects `running`.
+  running.child.stdin?.on('error', () => undefined).end(`${commands.join('\n')}\n`);
+  return (await running).stdout;
+}
+
+/** Hexadecimal, because Linux keeps only 15 characters of a program's name. */
+function nameOf(node: DeviceNode): string {
+  const [major, minor] = numbersOf(node);
+  return `nbos_${major.toString(16)}_${minor.toString(16)}`;
+}
+
+function numbersOf({ number }: DeviceNode): [major: number, minor: number] {
+  return number.split(':').map(Number) as [number, number];
+}
