@@ -295,6 +295,7 @@ class RunningAgent implements Agent {
     this.#known = known;
     // Who is shut out must not find the door open when its link ends.
     this.#options.onHosts?.(known, 'gateway');
+    this.#peers?.shutOut(known.revoked);
     this.#peers?.setHosts(known.hosts);
     if (!changed) return;
     this.#remembering = this.#remembering

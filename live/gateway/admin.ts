@@ -17,6 +17,7 @@ import type {
   SystemStatus,
   UserUsage,
 } from '../admin-types.ts';
+import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import type { AdminService, DrainAnswer, Health } from './admin-service.ts';
 import type { Brain } from './brain.ts';
@@ -213,10 +214,14 @@ export class Admin implements AdminService {
 
   async revokeHost(id: string): Promise<HostStatus> {
     const { brain, revokeKey } = this.#options;
-    const host = this.#knownHost(id);
+    if (id === SHARED_KEYS)
+      throw new NbosError(
+        'request-invalid',
+        `${id} is no host`,
+        'Replace shared keys with nbos keys --renew.',
+      );
     await revokeKey(id);
-    brain.hosts.revoke(host);
-    return hostStatus(brain, host);
+    return hostStatus(brain, brain.hosts.revoke(id));
   }
 
   knownKernels(): string[] {

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import { sealKeyOf, storeSealKey } from '../stores/seal.ts';
 import { HOST_KEYS_FORMAT, KEY, readKeysFile, SEAL_KEY } from './host-keys.ts';
-import { AllowList, allow, keyPair, storePair } from './keys.ts';
+import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
 
 /** What a gateway has in DATA/keys of all hosts together, as one file that can be a secret. */
 const GATEWAY_KEYS = z.object({
@@ -28,7 +28,8 @@ export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
 }
 
 /**
- * Puts the keys of a file into a gateway's folder of keys. Those that are let in already stay so.
+ * Puts the keys of a file into a gateway's folder of keys. Keys that are let in already stay so,
+ * and revoked keys stay out.
  * @throws NbosError file-not-found, key-invalid, format-version
  */
 export async function installGatewayKeys(folder: string, path: string): Promise<void> {
@@ -48,5 +49,7 @@ export async function installGatewayKeys(folder: string, path: string): Promise<
       `--keys: ${path} has the keys of another gateway than ${folder}`,
       'Name the file that nbos keys wrote for this data directory, or a --data of its own.',
     );
-  for (const [name, key] of Object.entries(keys.allowed)) await allow(folder, name, key);
+  const revoked = revokedKeys(folder);
+  for (const [name, key] of Object.entries(keys.allowed))
+    if (!revoked.includes(key)) await allow(folder, name, key);
 }

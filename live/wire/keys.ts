@@ -62,6 +62,7 @@ export async function publicKeyOf(folder: string, name: string): Promise<string>
 
 /**
  * Lets the holder of a key in: one file a key in FOLDER/allowed, so that two writers never meet.
+ * An earlier key of that name is revoked, since the key files of other hosts still list it.
  * @throws NbosError key-invalid for a key that was revoked
  */
 export async function allow(folder: string, name: string, publicKey: string): Promise<void> {
@@ -72,6 +73,8 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
       `the key of ${name} was revoked`,
       `Make a new one: nbos keys --hosts ${name} --renew, or remove ${name}.key in ${folder}.`,
     );
+  const before = await allowedKey(folder, name);
+  if (before !== undefined && before !== publicKey) await revoke(folder, name);
   await mkdir(join(folder, 'allowed'), { recursive: true, mode: 0o700 });
   await writeWhole(join(folder, 'allowed', name), `${publicKey}\n`, PUBLIC);
 }
@@ -81,25 +84,28 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
  * @throws NbosError change-refused when the host has no key of its own
  */
 export async function revoke(folder: string, name: string): Promise<void> {
-  assertName(name);
-  const file = join(folder, 'allowed', name);
-  const key = (await readFile(file, 'utf8').catch(() => '')).trim();
-  if (!Z85.test(key))
+  const key = NAME.test(name) ? await allowedKey(folder, name) : undefined;
+  if (key === undefined)
     throw new NbosError(
       'change-refused',
       `host ${name} has no key of its own that could be revoked`,
-      'Hosts that share agents.keys are shut out together: make new keys with nbos keys --renew.',
+      'Check its name. Hosts that share agents.keys are shut out together, by nbos keys --renew.',
     );
   const mark = createHash('sha256').update(key).digest('hex').slice(0, 32);
   await mkdir(join(folder, REVOKED), { recursive: true, mode: 0o700 });
   await writeWhole(join(folder, REVOKED, mark), `${key}\n`, PUBLIC);
-  await rm(file, { force: true });
+  await rm(join(folder, 'allowed', name), { force: true });
+}
+
+async function allowedKey(folder: string, name: string): Promise<string | undefined> {
+  const key = (await readFile(join(folder, 'allowed', name), 'utf8').catch(() => '')).trim();
+  return Z85.test(key) ? key : undefined;
 }
 
 /** Public keys that were shut out for good. */
 export function revokedKeys(folder: string): string[] {
   const from = join(folder, REVOKED);
-  const names = existsSync(from) ? readdirSync(from) : [];
+  const names = existsSync(from) ? readdirSync(from).filter((name) => NAME.test(name)) : [];
   return names.map((name) => readFileSync(join(from, name), 'utf8').trim());
 }
 
@@ -115,7 +121,9 @@ export class AllowList {
   /** `folder` holds the keys; the list is its sub-folder `allowed`. */
   constructor(folder: string) {
     this.#folder = join(folder, 'allowed');
-    mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
+    // Make both now: the gateway could not read a folder that root's `nbos keys` makes later.
+    for (const each of [this.#folder, join(folder, REVOKED)])
+      mkdirSync(each, { recursive: true, mode: 0o700 });
   }
 
   /** Name under which the key was let in, undefined for a stranger. */

@@ -69,14 +69,14 @@ export class PeerLinks implements Peers {
   readonly host: string;
   readonly #options: PeerOptions;
   readonly #server: LinkServer;
-  readonly #speakers: Map<string, string>;
+  readonly #speakers: Map<string, Claim>;
   readonly #peers = new Map<string, Peer>();
   readonly #forwarding = new Map<number, Forwarding>();
   readonly #beats: NodeJS.Timeout;
   #forwarded = 0;
   #flushing = false;
 
-  private constructor(options: PeerOptions, server: LinkServer, speakers: Map<string, string>) {
+  private constructor(options: PeerOptions, server: LinkServer, speakers: Map<string, Claim>) {
     this.host = options.host;
     this.#options = options;
     this.#server = server;
@@ -86,7 +86,7 @@ export class PeerLinks implements Peers {
 
   /** Throws `port-taken`. */
   static async listen(options: PeerOptions): Promise<PeerLinks> {
-    const speakers = new Map<string, string>();
+    const speakers = new Map<string, Claim>();
     let links: PeerLinks | undefined;
     const server = await LinkServer.listen({
       endpoint: options.endpoint,
@@ -99,13 +99,13 @@ export class PeerLinks implements Peers {
         if (head.t !== 'peer-hello') return false;
         const claim = head as unknown as Claim;
         const refusal = refusalOf(claim, options.keys, options.allowed, 'peer');
-        if (refusal === '') speakers.set(connection, claim.host);
+        if (refusal === '') speakers.set(connection, claim);
         else server.refuse(connection, 'key-invalid', refusal);
         return refusal === '';
       },
       onMessage: (connection, head, frames) => {
         const from = speakers.get(connection);
-        if (from !== undefined) links?.hear(from, head, frames);
+        if (from !== undefined) links?.hear(from.host, head, frames);
       },
       onGone: (connection) => void speakers.delete(connection),
     });
@@ -148,6 +148,15 @@ export class PeerLinks implements Peers {
         gatewayHeardAt: Number.NEGATIVE_INFINITY,
       };
       this.#peers.set(host, peer);
+    }
+  }
+
+  /** Stops listening to the holders of these keys: a key is checked only when a link begins. */
+  shutOut(keys: readonly string[]): void {
+    for (const [connection, { key = '' }] of this.#speakers) {
+      if (!keys.includes(key)) continue;
+      this.#speakers.delete(connection);
+      this.#server.forget(connection);
     }
   }
 

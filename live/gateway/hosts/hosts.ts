@@ -345,20 +345,25 @@ export class Hosts {
   }
 
   /** Its key counts no more: what it had is lost now, and the others hear of that. */
-  revoke(host: LiveHost): void {
+  revoke(id: string): LiveHost {
+    // A key can be stolen before its host has ever joined.
+    const host = this.#hosts.get(id) ?? this.#add(id);
     if (host.number !== -1) this.#lose(host, this.#options.monotone());
     host.hello = undefined;
     host.linked = false;
     host.isLost = false;
     host.note = 'its key was revoked';
     this.#tellAddresses();
+    return host;
   }
 
   #tellAddresses(): void {
     const hosts = this.all().flatMap(({ id, hello }) =>
       hello === undefined ? [] : [{ host: id, peer: hello.peer, key: hello.key }],
     );
-    const revoked = this.#options.revoked();
+    // A host whose key was renewed works with the old key until its link to the gateway ends.
+    const inUse = new Set(this.all().map(({ linked, hello }) => linked && hello?.key));
+    const revoked = this.#options.revoked().filter((key) => !inUse.has(key));
     for (const { id, linked } of this.#hosts.values())
       if (linked) this.#options.links.tell(id, { t: 'hosts', hosts, revoked });
   }

@@ -166,4 +166,21 @@ test('hosts that are not named any more are let go', async () => {
   await eventually(() => first.links.lastContact('h3') > 0);
 });
 
+test('a host whose key was revoked is not heard over the links that it has open', async () => {
+  const { hosts, close } = await linkedHosts(3);
+  const [host, revoked, other] = hosts as [LinkedHost, LinkedHost, LinkedHost];
+  try {
+    host.links.shutOut([revoked.address.key]);
+    revoked.links.sendRaft(host.host, 'bad', [heartbeat(1)]);
+    other.links.sendRaft(host.host, 'good', [heartbeat(1)]);
+    await eventually(() => host.links.counts.dropped > 2 && host.raft.length > 0);
+    assert.equal(
+      host.raft.map(({ kernel }) => kernel),
+      ['good'],
+    );
+  } finally {
+    await close();
+  }
+});
+
 test.run();

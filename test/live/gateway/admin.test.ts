@@ -187,4 +187,8 @@ test('a drain waits for what runs, and refuses what is new', async () => {
   assert.match(String(refused), /shutting down/);
 });
 
+test('the key of a host that has never joined can be revoked', async () => {
+  assert.is((await admin.revokeHost('h9')).note, 'its key was revoked');
+});
+
 test.run();

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import { type HostKeys, readHostKeys, SHARED_KEYS } from '../../../live/wire/host-keys.ts';
 import { keyProof, refusalOf } from '../../../live/wire/key-proof.ts';
-import { AllowList, keyPair, newKeyPair } from '../../../live/wire/keys.ts';
+import { AllowList, keyPair, newKeyPair, revoke, revokedKeys } from '../../../live/wire/keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { decodeZ85, encodeZ85 } from '../../../live/wire/z85.ts';
 import { refuses, works } from '../commands/run-here.ts';
@@ -46,6 +46,7 @@ test('keys that are there stay; --renew makes new ones and shuts the old ones ou
   const allowed = new AllowList(join(data, 'keys'));
   assert.is.not(keysOf('h1').pair.publicKey, first.pair.publicKey);
   assert.is(allowed.nameOf(first.pair.publicKey), undefined);
+  assert.equal(revokedKeys(join(data, 'keys')), [first.pair.publicKey], 'other hosts are told');
   assert.is(allowed.keyOf('h1'), keysOf('h1').pair.publicKey);
   assert.equal(keysOf(SHARED_KEYS).pair, shared.pair);
 });
@@ -60,7 +61,9 @@ test('a gateway elsewhere takes its keys from a file, and no other gateway does'
       readFileSync(join(data, 'keys', name), 'utf8'),
     );
   assert.equal(new AllowList(keys).names(), new AllowList(join(data, 'keys')).names());
+  await revoke(keys, 'h3');
   await installGatewayKeys(keys, file);
+  assert.is(new AllowList(keys).keyOf('h3'), undefined, 'it starts again, without that key');
   const other = join(folder, 'other', 'keys');
   await keyPair(other, 'gateway');
   const refused = await installGatewayKeys(other, file).catch((error) => error);
