@@ -1,10 +1,23 @@
 import type { NumberOption, OptionGroup } from '../core/config/option.ts';
 
-/** Limits of one part of the live system by name: the default and what it means. */
-type Written = Readonly<Record<string, readonly [value: number, meaning: string]>>;
+type Bounds = Partial<Pick<NumberOption, 'min' | 'max' | 'type'>>;
+/**
+ * Limits of one part of the live system by name: the default and what it means. Unless its bounds
+ * say otherwise, a limit is at least 1, or at least 0 if that is its default.
+ */
+type Written = Readonly<Record<string, readonly [value: number, meaning: string, bounds?: Bounds]>>;
 type Limits<W extends Written> = { readonly [K in keyof W]: number };
 
 const MOST = 1e15;
+/** 23 days. Node fires a timer of more than 2 ** 31 ms at once. */
+const MOST_TIMER_MS = 2e9;
+
+export const OR_ZERO: Bounds = { min: 0 };
+/** For a time that is only compared with the clock. */
+export const NO_TIMER: Bounds = { max: MOST };
+/** Hosts take a second of silence for a broken network. */
+export const BEAT: Bounds = { max: 500 };
+
 /** The unit is the end of the name. */
 const UNITS: readonly (readonly [end: string, unit: string])[] = [
   ['Ms', 'ms'],
@@ -22,9 +35,11 @@ export function defaultsOf<const W extends Written>(written: W): Limits<W> {
 
 /** The same limits as options that `--set` and `--config` take. */
 export function optionsOf(group: OptionGroup, written: Written): Record<string, NumberOption> {
-  const options = Object.entries(written).map(([name, [value, meaning]]) => {
+  const options = Object.entries(written).map(([name, [value, meaning, own]]) => {
     const unit = UNITS.find(([end]) => name.endsWith(end))?.[1] ?? '';
-    const bounds = { type: 'number', default: value, min: 0, max: MOST } as const;
+    const type = ['', 'ms', 'bytes'].includes(unit) ? 'integer' : 'number';
+    const max = unit === 'ms' ? MOST_TIMER_MS : MOST;
+    const bounds = { type, default: value, min: value === 0 ? 0 : 1, max, ...own };
     return [name, { ...bounds, group, unit, source: 'guess', meaning }];
   });
   return Object.fromEntries(options) as Record<string, NumberOption>;

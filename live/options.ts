@@ -1,5 +1,6 @@
-import { AGENT_OPTIONS } from './agent/agent-options.ts';
+import { NbosError } from '../core/errors.ts';
 import { KERNEL_OPTIONS } from './agent/kernel/limits.ts';
+import { AGENT_OPTIONS } from './agent/limits.ts';
 import { REPLICA_OPTIONS } from './agent/replica/options.ts';
 import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
@@ -17,3 +18,27 @@ export const LIVE_OPTIONS = {
 
 /** Values given for some of them, by name. */
 export type GivenLimits = Readonly<Record<string, number>>;
+
+/** The first limit must be at least so many times the second. */
+const AT_LEAST = [
+  ['suspectMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
+  ['hostGoneMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
+  ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
+  ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
+  ['patienceMostMs', 1, 'patienceLeastMs', 'no time lies between them'],
+] as const;
+
+/** Returns the limits if they fit each other and the defaults. @throws NbosError config-bad-value */
+export function consistentLimits(given: GivenLimits): GivenLimits {
+  const limitOf = (name: string): number => given[name] ?? LIVE_OPTIONS[name]!.default;
+  for (const [name, times, other, harm] of AT_LEAST) {
+    const least = times * limitOf(other);
+    if (limitOf(name) < least)
+      throw new NbosError(
+        'config-bad-value',
+        `${name}=${limitOf(name)} does not fit ${other}=${limitOf(other)}: ${harm}`,
+        `Set ${name} to at least ${least}, or lower ${other}.`,
+      );
+  }
+  return given;
+}

@@ -1,5 +1,4 @@
 import type { Logger } from 'pino';
-import { defaultsOf, optionsOf } from '../limits.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
 import type { KeyPair } from '../wire/keys.ts';
@@ -9,41 +8,10 @@ import type { Gatekeeper } from '../wire/zap.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/device-guard.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
+import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
 import type { Blobs, LogStore, Peers, Replica, Tell } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
-
-const HOST = {
-  hostBeatMs: [250, 'between two signs of life that a host sends to the gateway and the others'],
-  tickMs: [50, 'between two looks of a host at its kernels'],
-  hostGoneMs: [1_750, 'another host that was silent for so long leads no log any more'],
-  gatewayGoneMs: [3_000, 'of two gateways, a host leaves one that was silent for so long'],
-  forwardMs: [5_000, 'another host must answer a change of a log within so long'],
-  orphanMs: [15_000, "a kernel's process ends itself after so long without its host's agent"],
-  heldNotices: [10_000, 'messages that a host keeps while it does not reach the gateway'],
-  heldBytes: [64 * 2 ** 20, '… and how much they may take'],
-  handOverMs: [
-    0,
-    'an agent that is asked to end lets cells finish and kernels move for so long; 0: ends at once',
-  ],
-  handOverQuietMs: [
-    10_000,
-    '… but not longer when no cell runs and no kernel has moved for so long',
-  ],
-  gpuCheckMs: [10_000, 'between two looks of a host at the health of its GPUs; 0: never'],
-  gpuChecks: [
-    3,
-    'looks in a row that must agree before a GPU goes out of use for a foreign program or a silent ' +
-      'driver, and before it comes back',
-  ],
-  gpuForeignMb: [100, 'a foreign program that holds less memory of a GPU is let be'],
-  slowTurnMs: [100, 'a host that was busy with one thing for so long says so in its log'],
-} as const;
-
-/** Limits of an agent, with their defaults. */
-export const AGENT_LIMITS = defaultsOf(HOST);
-export type AgentLimits = typeof AGENT_LIMITS;
-export const AGENT_OPTIONS = optionsOf('host', HOST);
 
 /** Who belongs to the system, and whose keys were shut out of it. */
 export interface HostsKnown {

@@ -6,10 +6,8 @@ import { keyProof } from '../wire/key-proof.ts';
 import { turnBegins } from '../wire/loop-turns.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
 import {
-  AGENT_LIMITS,
   type Agent,
   type AgentFigures,
-  type AgentLimits,
   type AgentOptions,
   type HostsKnown,
   LOOPBACK,
@@ -20,6 +18,7 @@ import { GpuHealth } from './gpu/gpu-health.ts';
 import { handedOver } from './hand-over.ts';
 import { recallHost, rememberHost } from './host-files.ts';
 import { removeTree } from './kernel/remove-tree.ts';
+import { AGENT_LIMITS, type AgentLimits } from './limits.ts';
 import { Dispatcher } from './links/dispatcher.ts';
 import { LinkFaults } from './links/faults.ts';
 import { Following } from './links/following.ts';
@@ -107,22 +106,24 @@ class RunningAgent implements Agent {
     const memory = await recallHost(folder);
     const peers = await this.#listen(memory.peer);
     this.#peers = peers;
+    const { blobCopyMs, blobFetchMs, blobStallMs, saveAfterMs, savesAtOnce, orphanMs } =
+      this.#limits;
     const blobs = new PeerBlobs(
       host,
       join(folder, 'blobs'),
       (to, message, frames) => peers.send(to, message, frames),
       log,
-      {},
+      { replicateMs: blobCopyMs, ensureMs: blobFetchMs, stallMs: blobStallMs },
       options.store,
     );
     this.#blobs = blobs;
-    const saver = options.store && new Saver({ store: options.store, blobs, log, now });
+    const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce };
+    const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
     this.#saver = saver;
     const tell = (...said: Parameters<GatewayLink['tell']>): void => this.#link?.tell(...said);
-    const { orphanMs } = this.#limits;
     const processes = new Processes(runtimes, root, orphanMs, tell, log);
     this.#processes = processes;
-    const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log);
+    const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits);
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
       ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },

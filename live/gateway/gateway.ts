@@ -5,6 +5,7 @@ import { Registry } from 'prom-client';
 import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import { consistentLimits } from '../options.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
 import { refusalOf } from '../wire/key-proof.ts';
 import { AllowList, keyPair, revoke, revokedKeys } from '../wire/keys.ts';
@@ -219,7 +220,10 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
 /** All parts look into the one object of limits. */
 function change(now: Changeable, options: GatewayOptions, http: HttpServer, limits: GatewayLimits) {
   if (now.tls !== undefined) http.useCertificate(now.tls);
-  Object.assign(limits, limitsOf({ ...options, limits: { ...options.limits, ...now.limits } }));
+  Object.assign(
+    limits,
+    limitsOf({ ...options, limits: consistentLimits({ ...options.limits, ...now.limits }) }),
+  );
 }
 
 function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
@@ -258,7 +262,7 @@ function brainOf(
     ...{ policy, config, links, log, limits, hosts, specs, workspace, witness },
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),
-    provisioner: elastic && provisionerOf(elastic, log),
+    provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
     defaultGpus: config.gpusPerHost > 0 ? 1 : 0,
     // Set back, the clock of the day would hold all of core's timers for as long.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
@@ -269,13 +273,11 @@ function brainOf(
   return { brain, recording };
 }
 
-const COMMAND_MS = 120_000;
-
-function provisionerOf({ command: path }: ElasticOptions, log: Logger) {
+function provisionerOf({ command: path }: ElasticOptions, runMs: number, log: Logger) {
   return (hosts: KnownHosts): Provisioner =>
     path === ''
       ? new HostPool(hosts)
-      : new HostCommand({ path, hosts, log, outer: process.env, runMs: COMMAND_MS });
+      : new HostCommand({ path, hosts, log, outer: process.env, runMs });
 }
 
 /** Why a host was started for another system than this one; '' when it was not. */

@@ -4,9 +4,9 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Capacity } from '../../../live/agent/agent-options.ts';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import { GUARD_LIMITS } from '../../../live/agent/gpu/device-guard.ts';
 import { cellMemoryMb, findGpus, type GpuWishes } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
+import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
 import { type Arguments, numberOf, wordsOf } from '../../arguments.ts';
 
 /** The GPUs of a host as its agent is told of them. */
@@ -24,6 +24,7 @@ export async function gpusOf(
   wishes: GpuWishes,
   docker: DockerSettings | undefined,
   log: Logger,
+  { gpuContextMb = AGENT_LIMITS.gpuContextMb }: Partial<AgentLimits> = {},
 ): Promise<HostGpus> {
   const engine = docker === undefined ? '' : docker.engine || process.env['DOCKER_HOST'] || '';
   const isElsewhere = engine.startsWith('tcp:');
@@ -42,7 +43,7 @@ export async function gpusOf(
   const { enforced, reason } = gpuAccess;
   const names = gpus.map(({ name }) => name);
   log.info({ kind, names, enforced, ...(reason === '' ? {} : { reason }) }, 'GPUs of this host');
-  const vramMb = cellMemoryMb(inventory, GUARD_LIMITS.contextMb) || capacity.vramMb;
+  const vramMb = cellMemoryMb(inventory, gpuContextMb) || capacity.vramMb;
   return { capacity: { ...capacity, vramMb }, gpuAccess };
 }
 

@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import { type Config, OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
+import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
@@ -61,7 +61,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
     hosts,
     policy,
     config: { ...before?.config, ...options.config },
-    limits: { ...before?.limits, ...options.limits },
+    limits: consistentLimits({ ...before?.limits, ...options.limits }),
     python,
     kernelSpec: textOf(given, 'kernel-spec') ?? before?.kernelSpec ?? '',
     workspace: resolve(workspace),

@@ -3,6 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Blob } from '../../log/entries.ts';
 import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
+import { AGENT_LIMITS } from '../limits.ts';
 import type { Blobs } from '../ports.ts';
 import { BlobFiles, HASH } from './files.ts';
 import { type BlobSource, fetchBlob, restored } from './from-store.ts';
@@ -23,9 +24,9 @@ export interface BlobLimits {
 }
 
 export const BLOB_LIMITS: BlobLimits = {
-  replicateMs: 15_000,
-  ensureMs: 15_000,
-  stallMs: 5_000,
+  replicateMs: AGENT_LIMITS.blobCopyMs,
+  ensureMs: AGENT_LIMITS.blobFetchMs,
+  stallMs: AGENT_LIMITS.blobStallMs,
   link: true,
 };
 

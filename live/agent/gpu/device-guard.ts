@@ -1,16 +1,10 @@
 import type { Logger } from 'pino';
 import { inBackground } from '../../background.ts';
+import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { type Asked, HostGpus, type Taken } from './host-gpus.ts';
 
-export interface GuardLimits {
-  /** MB that a process with CUDA takes of each device it sees */
-  readonly contextMb: number;
-  /** ms between two looks at what uses the devices */
-  readonly lookMs: number;
-}
-
-export const GUARD_LIMITS: GuardLimits = { contextMb: 500, lookMs: 3_000 };
+type GuardLimits = Pick<AgentLimits, 'gpuContextMb' | 'gpuLookMs'>;
 
 /** What is asked of a kernel's process because of the devices that it keeps or uses. */
 export interface DeviceClaim {
@@ -64,8 +58,13 @@ export class DeviceGuard {
   #lookAt = 0;
   #failed = '';
 
-  constructor(count: number, access: GpuAccess | undefined, log: Logger, limits = GUARD_LIMITS) {
-    const { contextMb } = limits;
+  constructor(
+    count: number,
+    access: GpuAccess | undefined,
+    log: Logger,
+    limits: GuardLimits = AGENT_LIMITS,
+  ) {
+    const { gpuContextMb: contextMb } = limits;
     this.gpus = new HostGpus(count, { memoryMb: access?.memoryMb ?? [], contextMb });
     this.#access = access;
     this.#limits = limits;
@@ -166,7 +165,7 @@ export class DeviceGuard {
       )
       .finally(() => {
         this.#looking = false;
-        this.#lookAt = now + this.#limits.lookMs;
+        this.#lookAt = now + this.#limits.gpuLookMs;
       });
   }
 

@@ -1,4 +1,4 @@
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 
 const PROCESS = {
   processStartMs: [60_000, 'a process must answer within so long after its start'],
@@ -12,7 +12,11 @@ const PROCESS = {
     15_000,
     'after so long, a standby that is still starting lets the next one start',
   ],
-  standbyDelayMs: [400, 'a standby starts so much later where processes cannot have less priority'],
+  standbyDelayMs: [
+    400,
+    'a standby starts so much later where processes cannot have less priority',
+    OR_ZERO,
+  ],
 } as const;
 
 /** Every wait for a kernel's process, with its default. */

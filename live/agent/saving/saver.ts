@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { AGENT_LIMITS } from '../limits.ts';
 import {
   type Savable,
   SavedKernel,
@@ -8,9 +9,9 @@ import {
 } from './saved-kernel.ts';
 
 export const SAVER_LIMITS: SaverLimits = {
-  settleMs: 500,
+  settleMs: AGENT_LIMITS.saveAfterMs,
   restRatio: 4,
-  atOnce: 2,
+  atOnce: AGENT_LIMITS.savesAtOnce,
   retryMs: 1_000,
   maxRetryMs: 60_000,
   graceMs: 60_000,

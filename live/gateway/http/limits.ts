@@ -1,4 +1,4 @@
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../../limits.ts';
 
 const MIB = 1024 * 1024;
 
@@ -19,8 +19,8 @@ const HTTP = {
   hubQuestions: [100, 'tokens that JupyterHub is asked about at the same time'],
   providerWaitMs: [10_000, 'the same of the OpenID provider'],
   signIns: [100, 'people who sign in at the same time'],
-  signInMs: [43_200_000, 'a browser that has signed in must do so again after so long'],
-  ownTokens: [10, 'tokens that somebody who has signed in may have'],
+  signInMs: [43_200_000, 'a browser that has signed in must do so again after so long', NO_TIMER],
+  ownTokens: [10, 'tokens that somebody who has signed in may have', OR_ZERO],
   connections: [8_192, 'most connections'],
   webSockets: [4_096, 'most clients of kernels'],
   streams: [1_000, 'most pages that follow the journal'],
@@ -31,7 +31,7 @@ const HTTP = {
   createMs: [120_000, 'a kernel that is created or restarted must be there within so long'],
   headersMs: [15_000, 'the headers of a request must have come within so long'],
   requestMs: [120_000, 'all of a request must have come within so long'],
-  closeMs: [5_000, 'a gateway that ends gives requests and clients so long to finish'],
+  closeMs: [5_000, 'a gateway that ends gives requests and clients so long to finish', OR_ZERO],
 } as const;
 
 /** Limits of the HTTP side, with their defaults. */

@@ -7,12 +7,12 @@ import type { Message } from '../../../core/raft/index.ts';
 import { startAgent } from '../../../live/agent/agent.ts';
 import type {
   Agent,
-  AgentLimits,
   AgentOptions,
   FreshReplica,
   ReplicaParts,
 } from '../../../live/agent/agent-options.ts';
 import type { KernelRuntime, RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
+import type { AgentLimits } from '../../../live/agent/limits.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import type { KernelMeta, LogEntry } from '../../../live/log/entries.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';

@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../../core/config/options.ts';
-import { AGENT_OPTIONS } from '../../../live/agent/agent-options.ts';
 import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
+import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
 import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
 import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
-import { LIVE_OPTIONS } from '../../../live/options.ts';
+import { consistentLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 
 const PARTS = [GATEWAY_OPTIONS, HTTP_OPTIONS, AGENT_OPTIONS, REPLICA_OPTIONS, KERNEL_OPTIONS];
@@ -43,7 +43,24 @@ test('a wrong one is refused, with the name that was probably meant', () => {
     /config-unknown-key .*Did you mean hibernateAfterMin/,
   );
   assert.match(hintOf('suspectMs=soon'), /config-bad-value .*suspectMs.*"soon"/);
-  assert.match(hintOf('suspectMs=-1'), /config-bad-value/);
+  for (const word of [
+    'suspectMs=-1',
+    'tickMs=0',
+    'connections=0',
+    'filesAtOnce=1.5',
+    'startMs=9999999999',
+    'patienceShare=20',
+  ])
+    assert.match(hintOf(word), /config-bad-value/, word);
+  for (const [name, { default: value, meaning }] of Object.entries(LIVE_OPTIONS)) {
+    assert.is(hintOf(`${name}=${value}`), 'taken');
+    if (meaning.includes('0: ')) assert.is(hintOf(`${name}=0`), 'taken');
+  }
+});
+
+test('limits that contradict each other are refused', () => {
+  assert.throws(() => consistentLimits({ suspectMs: 200 }), /does not fit hostBeatMs=250/);
+  assert.not.throws(() => consistentLimits({ suspectMs: 200, hostBeatMs: 50 }));
 });
 
 test.run();

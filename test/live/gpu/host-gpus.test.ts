@@ -191,7 +191,7 @@ test('a look that fails is told once, and the next one comes', async () => {
       return [[0]];
     },
   };
-  const guard = new DeviceGuard(2, access, log, { contextMb: 0, lookMs: 10 });
+  const guard = new DeviceGuard(2, access, log, { gpuContextMb: 0, gpuLookMs: 10 });
   const of = guard.devicesOf('k1');
   const told: string[] = [];
   for (let now = 0; now < 100; now += 5) {

@@ -11,7 +11,7 @@ import { deviceContainer, missingDevices, pretendDevices } from './device-contai
 const log = pino({ level: 'silent' });
 const WHOLE = { shared: false, vramMb: 0 };
 /** CUDA has started on every device of that container: looks come when the test asks. */
-const LIMITS = { contextMb: 500, lookMs: 3_600_000 };
+const LIMITS = { gpuContextMb: 500, gpuLookMs: 3_600_000 };
 
 const missing = missingEngines || missingDevices;
 

@@ -25,7 +25,7 @@ async function guarded(refusals = 0, started = async (): Promise<void> => undefi
     end: async (_, devices) => void said.push(`end ${devices}`),
     usedBy: async (users) => users.map(() => used),
   };
-  const limits = { contextMb: 500, lookMs: 100 };
+  const limits = { gpuContextMb: 500, gpuLookMs: 100 };
   const guard = new DeviceGuard(2, access, pino({ level: 'silent' }), limits);
   const world = new World({ seed: 1 });
   const host = world.hosts[0]!;

@@ -1,0 +1,54 @@
+import { BEAT, defaultsOf, OR_ZERO, optionsOf } from '../limits.ts';
+
+const HOST = {
+  hostBeatMs: [
+    250,
+    'between two signs of life that a host sends to the gateway and the others',
+    BEAT,
+  ],
+  tickMs: [50, 'between two looks of a host at its kernels'],
+  hostGoneMs: [1_750, 'another host that was silent for so long leads no log any more'],
+  gatewayGoneMs: [3_000, 'of two gateways, a host leaves one that was silent for so long'],
+  forwardMs: [5_000, 'another host must answer a change of a log within so long'],
+  orphanMs: [15_000, "a kernel's process ends itself after so long without its host's agent"],
+  heldNotices: [10_000, 'messages that a host keeps while it does not reach the gateway'],
+  heldBytes: [64 * 2 ** 20, '… and how much they may take'],
+  handOverMs: [
+    0,
+    'an agent that is asked to end lets cells finish and kernels move for so long; 0: ends at once',
+  ],
+  handOverQuietMs: [
+    10_000,
+    '… but not longer when no cell runs and no kernel has moved for so long',
+  ],
+  gpuCheckMs: [10_000, 'between two looks of a host at the health of its GPUs; 0: never', OR_ZERO],
+  gpuChecks: [
+    3,
+    'looks in a row that must agree before a GPU goes out of use for a foreign program or a silent ' +
+      'driver, and before it comes back',
+  ],
+  gpuForeignMb: [100, 'a foreign program that holds less memory of a GPU is let be', OR_ZERO],
+  gpuContextMb: [500, 'memory that a process with CUDA takes of each GPU that it sees', OR_ZERO],
+  gpuLookMs: [3_000, 'between two looks for kernels that use a GPU without a lease'],
+  blobCopyMs: [
+    15_000,
+    'most replicas must have a large variable within so long, plus 1 s per 10 MB',
+  ],
+  blobFetchMs: [
+    15_000,
+    'a host must have fetched a large variable within so long, plus 1 s per 10 MB',
+  ],
+  blobStallMs: [5_000, 'a transfer between hosts that stands still for so long is tried again'],
+  saveAfterMs: [
+    500,
+    'changed variables wait so long for more changes before they go to the store',
+    OR_ZERO,
+  ],
+  savesAtOnce: [2, 'kernels of one host that are saved to the store at the same time'],
+  slowTurnMs: [100, 'a host that was busy with one thing for so long says so in its log'],
+} as const;
+
+/** Limits of an agent, with their defaults. */
+export const AGENT_LIMITS = defaultsOf(HOST);
+export type AgentLimits = typeof AGENT_LIMITS;
+export const AGENT_OPTIONS = optionsOf('host', HOST);
