@@ -143,6 +143,7 @@ class RunningAgent implements Agent {
       ...{ folder, log, ...this.#limits },
       longestSync: () => this.#store.longestSync(),
       stopped: () => replicas.stopped,
+      unguarded: () => this.#unguarded(),
     });
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;
     this.#timers = [
@@ -271,8 +272,7 @@ class RunningAgent implements Agent {
   }
 
   #hello(replicas: Replicas, processes: Processes): AgentHello {
-    const { host, keys, capacity, gateway, workspace, gpuAccess } = this.#options;
-    const unguarded = gpuAccess?.enforced === 'none' ? { unguardedGpus: gpuAccess.reason } : {};
+    const { host, keys, capacity, gateway, workspace } = this.#options;
     return {
       t: 'hello',
       v: WIRE_FORMAT,
@@ -284,10 +284,15 @@ class RunningAgent implements Agent {
       hasOtherGateways: (gateway.others ?? []).length > 0,
       ...(workspace === undefined ? {} : { workspace }),
       ...capacity,
-      ...unguarded,
+      ...this.#unguarded(),
       kernels: replicas.reports(),
       pooled: processes.names(),
     };
+  }
+
+  #unguarded(): Pick<AgentHello, 'unguardedGpus'> {
+    const { gpuAccess } = this.#options;
+    return gpuAccess?.enforced === 'none' ? { unguardedGpus: gpuAccess.reason } : {};
   }
 
   #learnHosts(known: HostsKnown): void {

@@ -184,6 +184,8 @@ export interface HostVitals {
   memoryBytes: number;
   /** replicas that stopped, as on a full disk */
   stopped: number;
+  /** as in the hello; an agent may find this out only with its first container */
+  unguardedGpus?: string;
 }
 
 export type AgentNotice =

@@ -11,6 +11,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
   const booked = brain.loop.core.state.hosts[number];
   const state = stateOf(brain, host);
   const replicas = booked?.containers.length ?? 0;
+  const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
   return {
     id,
     pid: hello?.pid ?? 0,
@@ -24,7 +25,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
     note: [noteOf(brain, host, state, replicas), unfitNote(host), diskNote(host)]
       .filter(Boolean)
       .join('; '),
-    ...(hello?.unguardedGpus === undefined ? {} : { unguardedGpus: hello.unguardedGpus }),
+    ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
   };
 }
 

@@ -153,13 +153,14 @@ function hostGauges(registers: Registry[], { loop, hosts }: MetricsOptions): voi
       labelNames: ['host'],
       collect() {
         this.reset();
-        for (const host of which()) this.set({ host: host.id }, value(host));
+        // Leave out unknown values: one NaN or -1 spoils a forecast over hours.
+        for (const host of which()) if (value(host) >= 0) this.set({ host: host.id }, value(host));
       },
     });
   const lost = ({ isLost }: LiveHost): number => Number(isLost);
   gauge('lost', '1 for a host that fell silent and has not come back', lost, () => hosts.all());
   for (const [name, help, value] of vitals)
-    gauge(name, help, (host) => (host.vitals === undefined ? Number.NaN : value(host.vitals)));
+    gauge(name, help, (host) => (host.vitals === undefined ? -1 : value(host.vitals)));
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
   gauge('gpus_unfit', 'GPUs that failed or serve a foreign program', ({ unfit }) => unfit.size);
   gauge('gpus_committed', 'GPUs bound to cells', ({ number }) => {

@@ -191,4 +191,11 @@ test('the key of a host that has never joined can be revoked', async () => {
   assert.is((await admin.revokeHost('h9')).note, 'its key was revoked');
 });
 
+test('status says that GPU leases are not enforced when a host finds that out late', async () => {
+  await create(kit);
+  const vitals = { diskFreeBytes: 1, syncMs: 0, loopLateMs: 0, memoryBytes: 1, stopped: 0 };
+  kit.brain.hosts.beat('h1', [], { ...vitals, unguardedGpus: 'no cgroup' });
+  assert.is(admin.status(BOSS).hosts[0]!.unguardedGpus, 'no cgroup');
+});
+
 test.run();

@@ -213,6 +213,7 @@ test('the run has the columns of a simulated one', async () => {
 test('metrics count cells by outcome, delays, hosts and turns of the loop', async () => {
   await work();
   const text = await metrics.metrics();
+  assert.not.match(text, /^nbos_host_.* (nan|-1)$/im, 'unknown values are left out');
   const completed = text.matchAll(/nbos_cells_total\{status="completed",reason="[a-z-]+"\} (\d+)/g);
   assert.is(
     Array.from(completed, ([, count]) => Number(count)).reduce((a, b) => a + b),
