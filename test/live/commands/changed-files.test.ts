@@ -17,12 +17,16 @@ test('a file of options that has changed is used, unless it is wrong', async () 
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   const given = { config, set: ['kernelsPerUser=3'] };
   const end = followFiles(given, log, (now) => used.push(now), 20);
-  writeFileSync(config, '{"maxCellMs": 99000}');
-  await eventually(() => used.length === 1);
+  // The watcher takes its first look in the background, and misses a change made before that.
+  await eventually(() => {
+    writeFileSync(config, '{"maxCellMs": 99000}');
+    return used.length > 0;
+  });
+  const uses = used.length;
   assert.equal(used[0], { limits: { maxCellMs: 99_000, kernelsPerUser: 3 } });
   writeFileSync(config, '{"maxCelMs": 5}');
   await eventually(() => lines.some((line) => line.includes('maxCelMs')));
-  assert.is(used.length, 1);
+  assert.is(used.length, uses);
   end();
   rmSync(folder, { recursive: true });
 });
