@@ -1,6 +1,7 @@
 import { NbosError } from '../core/errors.ts';
 import { KERNEL_OPTIONS } from './agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from './agent/limits.ts';
+import { GROUP_OPTIONS } from './agent/raft/options.ts';
 import { REPLICA_OPTIONS } from './agent/replica/options.ts';
 import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
@@ -13,6 +14,7 @@ export const LIVE_OPTIONS = {
   ...WORKLOAD_OPTIONS,
   ...AGENT_OPTIONS,
   ...REPLICA_OPTIONS,
+  ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
 };
 

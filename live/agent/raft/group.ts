@@ -177,7 +177,7 @@ export class Group {
 
   /** See Proposals.propose. */
   propose(entries: readonly LogEntry[]): Promise<void> {
-    return this.#proposals.propose(entries, this.#options.limits.proposeMs);
+    return this.#proposals.propose(entries, this.#options.limits.commitMs);
   }
 
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {

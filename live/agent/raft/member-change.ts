@@ -25,7 +25,7 @@ export class MemberChange {
   constructor(of: ProposalsOf, proposals: Proposals) {
     this.#of = of;
     this.#proposals = proposals;
-    this.#deadline = of.now() + of.limits.changeMs;
+    this.#deadline = of.now() + of.limits.catchUpMs;
   }
 
   /**

@@ -1,4 +1,5 @@
 import type { RaftLimits, RoleStatus } from '../../../core/raft/index.ts';
+import { defaultsOf, optionsOf } from '../../limits.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { LogStore, Peers } from '../ports.ts';
 
@@ -8,45 +9,38 @@ export interface Logger {
   error(fields: object, message: string): void;
 }
 
-export interface GroupLimits {
-  /** see core/raft; ticks are the agent's */
-  readonly raft: Partial<RaftLimits>;
-  /** a proposal that is not committed by then is refused */
-  readonly proposeMs: number;
-  /** one that a peer forwarded */
-  readonly forwardedMs: number;
-  /** a change of members, with the time that a new one takes to catch up */
-  readonly changeMs: number;
-  /** without any commit while something is asked, a group counts as without a quorum */
-  readonly lostQuorumMs: number;
-  /** a snapshot is made after so many entries, or so many bytes of them */
-  readonly snapshotEntries: number;
-  readonly snapshotBytes: number;
-  /** entries kept behind a snapshot for members that lag a little */
-  readonly keptEntries: number;
-  /** ticks after which a commit index is written that came without anything else to write */
-  readonly commitTicks: number;
-}
+const LOG = {
+  commitMs: [10_000, "an entry of a kernel's log must be committed within so long"],
+  forwardedMs: [5_000, '… and an entry that another host has passed on within so long'],
+  catchUpMs: [60_000, "a new replica must have caught up with its kernel's log within so long"],
+  lostQuorumMs: [5_000, 'a log that can commit nothing for so long counts as without a majority'],
+  electionTicks: [10, 'ticks (tickMs) without a leader until an election begins', { min: 4 }],
+  snapshotEntries: [256, 'a log is compacted after so many entries'],
+  snapshotBytes: [16_777_216, '… or after so many bytes of entries'],
+  keptEntries: [64, 'entries that compaction keeps for replicas that lag a little'],
+  commitTicks: [4, 'ticks until a commit index is written when nothing else is to be written'],
+} as const;
 
-export const GROUP_LIMITS: GroupLimits = {
-  raft: {
-    electionTicks: 10,
+const DEFAULTS = defaultsOf(LOG);
+export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
+export const GROUP_OPTIONS = optionsOf('kernel', LOG);
+
+/** The limits of a kernel's log: the defaults, but for those that are given. */
+export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
+  const limits = { ...DEFAULTS, ...given };
+  const raft = {
+    electionTicks: limits.electionTicks,
     heartbeatTicks: 2,
     lazyCommit: true,
-    restAfterTicks: 20,
+    restAfterTicks: 2 * limits.electionTicks,
     maxEntryBytes: 16_777_216,
     maxMessageBytes: 4_194_304,
     maxApplyBytes: 1_048_576,
-  },
-  proposeMs: 10_000,
-  forwardedMs: 5_000,
-  changeMs: 60_000,
-  lostQuorumMs: 5_000,
-  snapshotEntries: 256,
-  snapshotBytes: 16_777_216,
-  keptEntries: 64,
-  commitTicks: 4,
-};
+  };
+  return { ...limits, raft };
+}
+
+export const GROUP_LIMITS = groupLimits();
 
 /** What a group is run for. All calls are made from the group's loop, in the order of the log. */
 export interface GroupMachine {

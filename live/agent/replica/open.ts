@@ -4,6 +4,7 @@ import type { FreshReplica, OpenReplica } from '../agent-options.ts';
 import type { OutputLimits } from '../kernel/limits.ts';
 import { KernelOutputs } from '../kernel/numbered-outputs.ts';
 import { createGroup, loadGroup } from '../raft/identity.ts';
+import { type GroupLimits, groupLimits } from '../raft/options.ts';
 import { REPLICA_LIMITS, type ReplicaLimits, type ReplicaOptions } from './options.ts';
 import { KernelReplica } from './replica.ts';
 
@@ -11,11 +12,13 @@ import { KernelReplica } from './replica.ts';
 const RANDOM_STEPS = 2 ** 47;
 
 /** How an agent makes its replicas: with the real clock. */
-export function replicaOpener(limits: Partial<ReplicaLimits & OutputLimits> = {}): OpenReplica {
+export function replicaOpener(
+  limits: Partial<ReplicaLimits & OutputLimits & GroupLimits> = {},
+): OpenReplica {
   return async ({ outputs, ...parts }, fresh) => {
     const options: ReplicaOptions = {
       ...parts,
-      limits: { ...REPLICA_LIMITS, ...limits },
+      limits: { ...REPLICA_LIMITS, group: groupLimits(limits), ...limits },
       outputs: new KernelOutputs(outputs, 0, limits),
       random: () => randomInt(RANDOM_STEPS) / RANDOM_STEPS,
       now: () => performance.now(),
