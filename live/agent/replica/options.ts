@@ -9,7 +9,7 @@ const KERNEL = {
     'a cell on a host that is cut off stands still so long before it is given up',
   ],
   contactMs: [500, '… and goes on when the host was heard again for so long'],
-  applyMs: [60_000, 'a process that takes longer to take over variables is started anew'],
+  applyMs: [60_000, 'a process must take over variables within so long, plus 1 s per 10 MB'],
   collectAfterMs: [1_000, 'so long after a cell it is looked what changed since'],
   collectEveryMs: [2_000, '… and this often while threads or timers live on'],
   maxStarts: [5, 'starts of a process in a row that may fail'],

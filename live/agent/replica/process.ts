@@ -1,6 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { DEATH_LOGGED } from '../../doctor/exit-diagnosis.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { filesOf } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import type { ProcessState } from '../../wire/messages.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
@@ -40,6 +41,8 @@ export type ClientChannel = 'shell' | 'control' | 'stdin';
 
 /** How long a standby lets changes gather: each take-over costs the cells beside it time. */
 const STANDBY_MS = 200;
+/** A slow disk reads so much: a variable must not be left out only because it is large. */
+const SLOW_BYTES_PER_MS = 10_000;
 
 /** One process, from its start to its end. */
 interface Life {
@@ -282,7 +285,8 @@ export class KernelProcess {
     if (taken.length + dropped.length + lost.length === 0) return;
     await ensure(taken);
     if (life !== this.#life) return;
-    life.applyUntil = now() + limits.applyMs;
+    const bytes = filesOf(taken).reduce((sum, file) => sum + file.bytes, 0);
+    life.applyUntil = now() + limits.applyMs + bytes / SLOW_BYTES_PER_MS;
     life.loading = taken;
     const update = { reset: false, units: taken, dropped, lost, count: table.log.count };
     const result = await runtime.apply(update);
