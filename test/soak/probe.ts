@@ -1,5 +1,5 @@
 /**
- * Loaded into the gateway and the agents of a soak. On SIGUSR2 the process writes its timers and its
+ * Loaded into the gateway and the agents of a soak. On SIGUSR2 the process writes its timers and
  * memory to `$SOAK_PROBES/PID`. Until then the probe costs nothing.
  */
 import { renameSync, writeFileSync } from 'node:fs';

@@ -207,7 +207,7 @@ export class BareKernel {
     await rm(file, { force: true });
     if (reply['status'] === 'ok') return;
     this.helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
-    log.warn({ pid: this.pid, error: this.helperError }, 'helper is not in');
+    log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');
   }
 
   /**

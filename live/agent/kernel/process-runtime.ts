@@ -123,7 +123,7 @@ export class ProcessRuntime implements KernelRuntime {
     if (kernel.dead !== '') throw died(kernel.dead);
     this.#state = 'ready';
     this.#host.log.info(
-      { kernel: meta.kernel, pid: kernel.pid },
+      { kernel: meta.kernel, kernelPid: kernel.pid },
       'the process of a kernel is ready',
     );
     this.#pings = setInterval(() => this.#ping(), Math.max(100, this.#options.orphanMs / 3));

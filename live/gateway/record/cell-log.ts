@@ -6,6 +6,7 @@ import type { Hosts } from '../hosts/hosts.ts';
 import type { KernelTable } from '../kernels/table.ts';
 
 const RUN = STEPS.indexOf('run');
+const LOST = STEPS.indexOf('lost');
 
 /** Logs one line for each cell that ended. To be told of every event of core. */
 export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
@@ -14,14 +15,16 @@ export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
       if (effect.kind !== 'reply') continue;
       const { session, cell, status, execution } = effect;
       const kernel = table.bySession(session);
+      // Core books a run that was aborted as delay, because a simulated cell runs again.
+      const abortedMs = status === 'completed' ? 0 : execution.steps[LOST]!;
       const about = {
         kernel: kernel?.id ?? '',
         notebook: kernel?.meta.path ?? '',
         user: kernel?.meta.userId ?? '',
         ...{ cell, status, reason: execution.reason },
         host: hosts.byNumber(execution.ranOn)?.id ?? '',
-        delayMs: delayOf(execution),
-        runMs: execution.steps[RUN] ?? 0,
+        delayMs: delayOf(execution) - abortedMs,
+        runMs: execution.steps[RUN]! + abortedMs,
       };
       log.info(about, 'a cell ended');
     }

@@ -32,6 +32,14 @@ testWithPart(test, missing, "Prometheus's own tool finds no fault in the metrics
     const { level, reason, host } = JSON.parse(ended[0]!) as Record<string, unknown>;
     assert.equal([level, reason], ['info', 'immediate']);
     assert.match(String(host), /^h[123]$/);
+    await client.run('import os, time; time.sleep(0.1); os._exit(1)');
+    const aborted = await system.until('the aborted cell is logged', async () =>
+      readFileSync(join(system.data, 'logs', 'gateway.ndjson'), 'utf8')
+        .split('\n')
+        .filter((line) => line.includes('a cell ended'))
+        .at(1),
+    );
+    assert.match(aborted, /"runMs":[1-9]/);
   } finally {
     await system.stop();
   }
