@@ -58,7 +58,7 @@ export class KernelReplica implements Replica, GroupMachine {
   #dead = false;
   /** the last time at which no cell waited for an executor */
   #noneWaitedAt = 0;
-  /** a client's message came to this replica */
+  /** a client's message came to this replica since the last cell started */
   #addressed = false;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
@@ -138,13 +138,12 @@ export class KernelReplica implements Replica, GroupMachine {
     }
   }
 
-  /** A standby's output goes nowhere. */
+  /** A standby's output goes nowhere, unless it answers clients in the place of the executor. */
   #fromKernel(channel: ClientChannel | 'iopub', message: JupyterMessage): void {
     const { kernel, member } = this;
-    const { executor } = this.#log;
     if (channel !== 'iopub')
       this.#options.tell({ t: 'from-kernel', kernel, member, channel }, framesOf(message));
-    else if (executor === member || (executor === 0 && this.#addressed)) this.#outputs.add(message);
+    else if (this.#isExecutor || this.#addressed) this.#outputs.add(message);
   }
 
   apply(index: number, entry: LogEntry): void {
@@ -189,6 +188,7 @@ export class KernelReplica implements Replica, GroupMachine {
   #onStart(index: number, former: number): void {
     const { start, submit } = this.#log.running!;
     const { executor, firstOutput = 0 } = start!;
+    this.#addressed = false;
     if (executor !== this.member) {
       // What lives on in a former executor's process is of no kernel any more.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;

@@ -231,4 +231,26 @@ test('a process that is starting comes before other standbys once a cell waits',
   await world.close();
 });
 
+test('a standby that is asked in the place of the executor is heard, until the next cell', async () => {
+  const world = await started();
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(1_000);
+  const { python, replica } = world.hosts[1]!;
+  const part = new Uint8Array();
+  replica!.toKernel('shell', {
+    header: part,
+    parent: part,
+    metadata: part,
+    content: part,
+    buffers: [],
+  });
+  python!.print(part);
+  assert.is(notices(world, 'output').length, 1);
+  await runCell(world, 1, 'x=2', 1);
+  await world.run(1_000);
+  python!.print(part);
+  assert.is(notices(world, 'output').length, 1);
+  await world.close();
+});
+
 test.run();
