@@ -243,6 +243,8 @@ export interface Delta {
 export interface Unreplicated {
   name: string;
   reason: string;
+  /** the value has ended or was lost earlier, so the end of the process would lose nothing */
+  isGone?: boolean;
 }
 
 /**

@@ -6,6 +6,7 @@ below name them, and each is tested.
 
 import asyncio
 import os
+import socket
 import sys
 import threading
 import time
@@ -232,6 +233,27 @@ def pins(unreplicated):
         and type(user_ns.get(entry['name'])) is not Placeholder
         and not has_ended(user_ns.get(entry['name']))
     ]
+
+
+def open_controls():
+    """A slider or button works only in this process, also when no variable holds it.
+
+    Controls are the widgets that can be disabled: a progress bar is none.
+    """
+    module = sys.modules.get('ipywidgets.widgets.widget')
+    for widget in list(getattr(module, '_instances', {}).values()):
+        if getattr(widget, 'disabled', None) is False:
+            return ['a widget (%s) is open' % type(widget).__name__]
+    return []
+
+
+def mark_gone(unreplicated):
+    """Marks the names that need not keep a kernel awake. A finished task still has its result."""
+    for entry in unreplicated:
+        value = HELPER.shell.user_ns.get(entry['name'])
+        can_end = type(value) in (threading.Thread, types.GeneratorType, socket.socket)
+        if type(value) is Placeholder or (can_end and has_ended(value)):
+            entry['isGone'] = True
 
 
 def has_ended(thing):

@@ -4,7 +4,7 @@ import json
 import os
 import time
 
-from .activity import activity, pins
+from .activity import activity, mark_gone, open_controls, pins
 from .ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
 from .attached import PLACES, attach, attached_values
 from .apply import apply_state
@@ -39,9 +39,10 @@ def capture_delta(reached):
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded}
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
+    mark_gone(delta['unreplicated'])
     note_unreplicated(delta['unreplicated'])
     delta['units'] = capture_history() + capture_ambient() + capture_set_up() + delta['units']
-    delta['pinned'] = before + pins(delta['unreplicated'])
+    delta['pinned'] = before + (pins(delta['unreplicated']) or open_controls())
     HELPER.verified = reached is ALL_NAMES and not before
     HELPER.foreign = bool(before)
     HELPER.unreplicated = delta['unreplicated']
