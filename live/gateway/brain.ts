@@ -146,8 +146,8 @@ export class Brain {
     const onNamed = (kernel: LiveKernel): void => this.#witness.named(kernel);
     const parts = { ...ofCells, loop, links, log, table, hosts, pools, onNamed };
     const reconciler = new Reconciler({ ...parts, isHeard: (host) => hosts.isHeard(host) });
-    const onBegin = (kernel: LiveKernel): void => this.forgotten.strike(kernel);
-    const restorer = new Restorer({ ...parts, reconciler, restoreMs, onBegin });
+    const onBegun = (kernel: LiveKernel): void => this.forgotten.strike(kernel);
+    const restorer = new Restorer({ ...parts, reconciler, restoreMs, onBegun });
     const replicas = this.#forReplicas({ ...parts, restorer, startMs, changeMs }, parts);
     this.#replicas = replicas;
     const all = { ...parts, reconciler, restorer, replicas, startMs };

@@ -94,6 +94,8 @@ export interface Beginning {
   after: number;
   /** with empty state, whatever the store has */
   empty: boolean;
+  /** the kernel was moved to the store: finding nothing there is an error */
+  isStored?: boolean;
   /** cells that have not started and will be asked for again */
   waiting: readonly number[];
 }
@@ -120,7 +122,10 @@ export type StoredKernel = Pick<
       KernelReport,
       'members' | 'unreplicated' | 'pinned' | 'stateBytes' | 'resetAt' | 'activeAt'
     >
-  >;
+  > & {
+    /** it was restarted while it was in the store only */
+    beginsEmpty?: boolean;
+  };
 
 /** Whether a host sees a file in the folder that its kernels work in; unknown: it is not there. */
 export interface WorkspaceSight {

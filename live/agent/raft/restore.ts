@@ -72,6 +72,12 @@ async function beginAs(
   const { meta, member, beyond, after, empty } = beginning;
   const saved = empty ? undefined : await source?.latestTable(meta.kernel);
   const table = saved !== undefined && saved.index >= after ? saved : undefined;
+  if (table === undefined && !empty && beginning.isStored)
+    throw new NbosError(
+      'store-unreachable',
+      `kernel ${meta.kernel} was moved to the store, but the store of ${host} does not have it`,
+      'Check --store and its mount, or restart the kernel to begin without its variables.',
+    );
   const log = logOf(table, beginning);
   await fetch(filesOf([...log.units.values()]));
   if (generation > 0 && !(await source?.claims?.begin(meta.kernel, generation, table?.key ?? '')))

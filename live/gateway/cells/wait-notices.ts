@@ -73,7 +73,9 @@ export class WaitNotices {
     }
     const seconds = Math.round((performance.now() - cell.arrivedAt) / 1000);
     if (kernel.hasSlept && isInteractive(cell.submit)) {
-      const text = `NotebookOS: the kernel had slept. It was back after ${seconds} s, with its variables.`;
+      const lost =
+        kernel.holds === '' ? '' : ` Sleep ended what cannot be saved (${kernel.holds}).`;
+      const text = `NotebookOS: the kernel had slept. It was back after ${seconds} s, with its variables.${lost}`;
       this.#send(kernel, cell, text);
       kernel.hasSlept = false;
       return;
@@ -88,12 +90,13 @@ export class WaitNotices {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.hasSlept) return 'NotebookOS: the kernel had slept, and is waking up.';
     if (kernel.lostQuorum) return 'NotebookOS: waiting: too few replicas of this kernel answer.';
     if (kernel.restoring) {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
     }
+    if (kernel.hasSlept && kernel.front() === undefined)
+      return 'NotebookOS: the kernel had slept, and is waking up.';
     if (execution?.state === 'gpu-wait') {
       let position = 1;
       for (const other of state.queue.inOrder()) {

@@ -34,7 +34,7 @@ const AGAIN_MS = 600_000;
 /**
  * Kernels that nobody has used for so long that no host keeps anything of them: their logs and
  * variables are in the store. The gateway's list says which kernels these are; a kernel leaves the
- * list before a host begins it again, so that an entry never stands for an outdated state.
+ * list only when a host has its log again, so that the next gateway finds it in either place.
  */
 export class Forgotten {
   readonly #options: ForgottenOptions;
@@ -56,6 +56,7 @@ export class Forgotten {
       const kernel = kernelOf(stored, table.newSession());
       this.#kernels.set(kernel.id, stored);
       Object.assign(kernel, { restoring: true, isForgotten: true, everReady: true });
+      kernel.beginsEmpty = stored.beginsEmpty === true;
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;
@@ -97,11 +98,12 @@ export class Forgotten {
   }
 
   /**
-   * The kernel has another name, or was shut down or given back. @throws NbosError file-unwritable
+   * The kernel was renamed, restarted, shut down or given back. @throws NbosError file-unwritable
    */
-  annotated({ id, meta }: LiveKernel): void {
+  annotated({ id, meta, count, beginsEmpty }: LiveKernel): void {
     const stored = this.#kernels.get(id);
-    if (stored !== undefined) this.#write(new Map(this.#kernels).set(id, { ...stored, meta }));
+    if (stored === undefined) return;
+    this.#write(new Map(this.#kernels).set(id, { ...stored, meta, count, beginsEmpty }));
   }
 
   /** Has core find hosts for the kernel, because somebody needs it. */
@@ -111,7 +113,7 @@ export class Forgotten {
 
   /** The kernel was shut down: the store need not keep it. */
   remove(kernel: LiveKernel): void {
-    if (!kernel.isForgotten) return;
+    if (!this.#kernels.has(kernel.id)) return;
     const { hosts, replicas, log } = this.#options;
     const host = hosts.all().find(({ id }) => hosts.isHeard(id));
     if (host !== undefined) replicas.discard(host.id, kernel.id, 0, true);
@@ -140,9 +142,9 @@ export class Forgotten {
     return false;
   }
 
-  /** A host is about to begin the kernel. @throws NbosError file-unwritable */
+  /** Takes the kernel off the list. @throws NbosError file-unwritable */
   strike(kernel: LiveKernel): void {
-    if (!kernel.isForgotten) return;
+    if (!this.#kernels.has(kernel.id)) return;
     const others = new Map(this.#kernels);
     others.delete(kernel.id);
     this.#write(others);

@@ -27,6 +27,8 @@ export interface Member {
   readyFrom: number;
   /** its process was ended because nobody needed it; its log goes on */
   isCold: boolean;
+  /** its host has not confirmed the end of its process yet, and may still call it ready */
+  isEnding?: boolean;
   /** performance.now() of when its process was asked for again */
   wokenAt: number;
   position: KernelPosition | undefined;
@@ -125,6 +127,8 @@ export class LiveKernel implements Line {
   /** names and marks of the kernel that its log has not accepted yet */
   annotating = 0;
   lastActivityMs: number;
+  /** when a client was last seen connected, ms since the epoch */
+  lastOpenMs = 0;
   unreplicated: readonly Unreplicated[] = [];
   pinned: readonly string[] = [];
   stateBytes = 0;
@@ -199,7 +203,10 @@ export class LiveKernel implements Line {
 
   /** It has no process anywhere until it is needed. */
   get isAsleep(): boolean {
-    const members = [...this.members.values()];
+    // A replica on a lost host was never told to rest.
+    const members = [...this.members.values()].filter(
+      (each) => each.isCold || each.container !== -1,
+    );
     const isCold = members.length > 0 && members.every((each) => each.isCold);
     return (this.isForgotten || isCold) && !this.isNeeded;
   }
@@ -207,7 +214,7 @@ export class LiveKernel implements Line {
   /** What would be lost with its processes, as far as they have told; '' for nothing. */
   get holds(): string {
     const [pinned] = this.pinned;
-    const [name] = this.unreplicated;
+    const name = this.unreplicated.find(({ isGone }) => !isGone);
     return pinned ?? (name === undefined ? '' : `${name.name}: ${name.reason}`);
   }
 

@@ -266,6 +266,7 @@ export class Kernels implements KernelService {
     if (this.#isGivenUp(kernel)) {
       // There is no log to say it in, and nothing of it is to come back any more.
       Object.assign(kernel, { beginsEmpty: true, count: 0, lastFailure: '' });
+      if (kernel.isForgotten) await this.#options.kept.annotate(kernel, {});
       return this.#model(kernel);
     }
     kernel.restarting = true;

@@ -72,6 +72,7 @@ export class Sleep {
   /** Starts a process of a sleeping kernel, because a cell or a message waits for it. */
   need(kernel: LiveKernel): void {
     kernel.isSentToSleep = false;
+    kernel.lastActivityMs = Date.now();
     if (kernel.visits || kernel.front() !== undefined) return;
     if (kernel.isForgotten) {
       kernel.hasSlept = true;
@@ -116,10 +117,11 @@ export class Sleep {
         this.#options.onExpired(kernel);
         continue;
       }
+      if (kernel.links.size > 0) kernel.lastOpenMs = now;
       if (cannotSleep(kernel)) continue;
       if (kernel.isKept) this.putAway(kernel);
       else if (kernel.isNeeded) this.#hurry(kernel);
-      else this.#settle(kernel, now - kernel.lastActivityMs);
+      else this.#settle(kernel, now);
     }
   }
 
@@ -135,20 +137,26 @@ export class Sleep {
     else for (const member of this.#reachable(kernel)) this.#rest(kernel, member);
   }
 
-  /** Starts the other processes too when the first one takes long: its host may be in trouble. */
+  /**
+   * Starts the other processes once the first is up, since a cell may need their GPUs or lose its
+   * executor. Also starts them when the first takes long: its host may be in trouble.
+   */
   #hurry(kernel: LiveKernel): void {
-    if (kernel.front() !== undefined) return;
     const late = performance.now() - PATIENCE_MS;
-    const isComing = this.#reachable(kernel).some((each) => !each.isCold && each.wokenAt > late);
+    const isComing = this.#reachable(kernel).some(
+      (each) => !each.isCold && !each.ready && each.wokenAt > late,
+    );
     if (!isComing) for (const member of this.#cold(kernel)) this.#wake(kernel, member);
   }
 
-  #settle(kernel: LiveKernel, idleMs: number): void {
+  #settle(kernel: LiveKernel, now: number): void {
     const { limits, forgotten } = this.#options;
     const { hibernateAfterMin, hibernatePinnedAfterMin, standbyWarmMin, forgetAfterDays } = limits;
-    const isOver = (minutes: number): boolean => minutes > 0 && idleMs > minutes * MINUTE_MS;
+    const isOver = (minutes: number, since = kernel.lastActivityMs): boolean =>
+      minutes > 0 && now - since > minutes * MINUTE_MS;
+    const seenAt = Math.max(kernel.lastActivityMs, kernel.lastOpenMs);
     const front = kernel.front();
-    if (kernel.isAsleep && kernel.links.size === 0 && isOver(forgetAfterDays * DAY_MINUTES))
+    if (kernel.isAsleep && isOver(forgetAfterDays * DAY_MINUTES, seenAt))
       void forgotten.forget(kernel);
     else if (
       kernel.isSentToSleep ||
@@ -167,13 +175,18 @@ export class Sleep {
     const { links, replicas, log, startMs, loop } = this.#options;
     const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
     if (member.isCold || !member.ready || member.leaving || isMoving) return;
-    Object.assign(member, { isCold: true, ready: false });
+    Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);
     const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member };
-    links.request(member.host, request, startMs).catch((error) => {
-      log.warn({ err: error, kernel: kernel.id }, 'a process was not ended');
-      member.isCold = false;
-    });
+    links
+      .request(member.host, request, startMs)
+      .catch((error) => {
+        log.warn({ err: error, kernel: kernel.id }, 'a process was not ended');
+        member.isCold = false;
+      })
+      .finally(() => {
+        member.isEnding = false;
+      });
   }
 
   #wake(kernel: LiveKernel, member: Member): void {

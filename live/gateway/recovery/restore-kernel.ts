@@ -18,8 +18,8 @@ export interface RestorerOptions {
   proposals: Proposals;
   reconciler: Reconciler;
   isUp: (host: string) => boolean;
-  /** A host is about to begin the kernel; what this throws ends the try. */
-  onBegin: (kernel: LiveKernel) => void;
+  /** A host has the kernel's new log; what this throws ends the try. */
+  onBegun: (kernel: LiveKernel) => void;
   log: Logger;
   /** ms that the state may take from the store */
   restoreMs: number;
@@ -86,17 +86,21 @@ export class Restorer {
     preparation: Preparation = NOTHING,
   ): Promise<void> {
     this.#busy.add(kernel);
+    const { isForgotten } = kernel;
     kernel.restoring = true;
     try {
       await preparation.before();
       if (kernel.closing)
         throw new NbosError('kernel-unknown', `kernel ${kernel.id} is not this gateway's any more`);
-      this.#options.onBegin(kernel);
-      const answer = await this.#ask(kernel, member, pooled);
+      kernel.isForgotten = false;
+      const answer = await this.#ask(kernel, member, pooled, isForgotten);
       // Its host may have been given up meanwhile, and the kernel begun on another.
       const isWanted = !kernel.closing && kernel.members.get(member.member) === member;
-      if (isWanted) preparation.begun();
-      if (isWanted) this.#settle(kernel, member, answer);
+      if (isWanted) {
+        this.#options.onBegun(kernel);
+        preparation.begun();
+        this.#settle(kernel, member, answer);
+      }
       this.#tell(kernel, (waiter) => waiter.resolve(member));
     } catch (error) {
       const { code, message } = error as NbosError;
@@ -107,16 +111,22 @@ export class Restorer {
       throw error;
     } finally {
       this.#busy.delete(kernel);
+      if (kernel.restoring) kernel.isForgotten = isForgotten;
     }
   }
 
-  async #ask(kernel: LiveKernel, { member, host }: Member, pooled: string): Promise<RestoreAnswer> {
+  async #ask(
+    kernel: LiveKernel,
+    { member, host }: Member,
+    pooled: string,
+    isStored: boolean,
+  ): Promise<RestoreAnswer> {
     const { links, restoreMs } = this.#options;
     const { meta, appliedIndex, heardIndex, resetAt, beginsEmpty } = kernel;
     const beyond = Math.max(appliedIndex, heardIndex);
     const waiting = kernel.waiting().map(({ cell }) => cell);
     const beginning = { meta, member, beyond, after: resetAt, empty: beginsEmpty, waiting };
-    const request = { t: 'restore-replica' as const, pooled, ...beginning };
+    const request = { t: 'restore-replica' as const, pooled, isStored, ...beginning };
     return (await links.request(host, request, restoreMs)) as RestoreAnswer;
   }
 

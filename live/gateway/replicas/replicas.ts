@@ -284,7 +284,7 @@ export class Replicas {
     const { process, applied } = position;
     if (kernel.visits) this.#options.onVisit(kernel, member);
     // Of a process that is on its way out.
-    if (process === 'ready' && member.isCold) return;
+    if (process === 'ready' && (member.isCold || member.isEnding)) return;
     if (process === 'ready' && !member.ready && applied >= member.readyFrom) {
       this.ready(kernel, member);
     } else if (WITHOUT_PROCESS.has(process) && member.ready) this.died(kernel, member);

@@ -19,6 +19,8 @@ testWithPart(test, missingKernel, what, async () => {
   try {
     const { id, client } = await system.notebook();
     await client.run('import math\nx = list(range(1000))\ndef f(a):\n    return a + 1');
+    // A generator cannot be saved, but one that is used up must not keep the kernel awake.
+    await client.run('used = (a for a in x)\ntotal = sum(used)');
     const sleeps = async (replicas: number): Promise<boolean> => {
       const kernel = await system.kernel(id);
       const isAtRest = kernel.replicas.every(
@@ -33,6 +35,13 @@ testWithPart(test, missingKernel, what, async () => {
     client.close();
     await system.until('no host has a log of it', () => sleeps(0));
     const again = await system.client(id);
+    // JupyterLab shows completions only once the kernel has also said that it is idle.
+    const asked = await again.ask('shell', 'complete_request', { code: 'x.app', cursor_pos: 5 });
+    assert.match(String(asked.content['matches']), 'append');
+    await again.next(
+      ({ parent_header: { msg_id }, content }) =>
+        msg_id === asked.parent_header.msg_id && content['execution_state'] === 'idle',
+    );
     assert.is((await again.run(look)).text, '1002 3.14\n');
     again.close();
   } finally {

@@ -5,12 +5,14 @@ import {
   Client,
   create,
   type Kit,
+  type KitOptions,
   newBrain,
   pause,
   startKit,
   stopKit,
   until,
 } from './brain-kit.ts';
+import { reportOf } from './fake-group.ts';
 
 let kit: Kit;
 test.after.each(() => {
@@ -62,7 +64,9 @@ test('a user puts a kernel to sleep, not under a cell, and what would be lost is
   // The others must not be woken, as they are for a notebook that was used a moment ago.
   await pause(1_500);
   assert.ok(processes(kit, id).every((each) => each === 'resting'));
-  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+  const cell = client.run('print 1', { cellId: 'x' });
+  assert.is((await client.reply(cell))['status'], 'ok');
+  assert.match(JSON.stringify(client.received), /Sleep ended .*f: an open file/);
   assert.not.ok(kernel.isSentToSleep);
 });
 
@@ -243,6 +247,98 @@ test('a kernel whose list cannot be written stays on its hosts', async () => {
   await until(() => asked > 0, 'the list was to be written');
   assert.not.ok(kit.brain.table.get(id)!.isForgotten);
   assert.is(logsOf(kit, id), 3);
+});
+
+/** A kernel that has run a cell, under a gateway whose list of stored kernels outlives it. */
+async function used(options: KitOptions = {}) {
+  kit = startKit(options);
+  let list: readonly StoredKernel[] = [];
+  const write = (kernels: readonly StoredKernel[]): void => {
+    list = kernels;
+  };
+  kit.brain.forgotten.recall({ write }, []);
+  const id = await create(kit);
+  const kernel = kit.brain.table.get(id)!;
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all are warm');
+  const sleep = (): Promise<void> => {
+    kit.brain.sleep.send(kernel, false);
+    return asleep(id);
+  };
+  const store = async (): Promise<void> => {
+    await sleep();
+    await kit.brain.forgotten.forget(kernel);
+    await until(() => logsOf(kit, id) === 0, 'no host has a log');
+  };
+  const countUnderNextGateway = async (): Promise<unknown> => {
+    kit.brain.close();
+    kit.brain = newBrain(kit.agents, {}, PATIENT);
+    kit.brain.forgotten.recall({ write }, list);
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    const again = new Client('t').attach(kit.brain, id);
+    return (await again.reply(again.run('print 1')))['execution_count'];
+  };
+  return { id, kernel, client, sleep, store, countUnderNextGateway };
+}
+
+/** No host counts as silent because the machine is busy. */
+const PATIENT = { suspectMs: 30_000, patienceLeastMs: 60_000 };
+
+test('a kernel is not lost when its store seems empty and the gateway ends while it wakes', async () => {
+  const { id, kernel, client, store, countUnderNextGateway } = await used({ limits: PATIENT });
+  await store();
+  const saved = kit.agents.saved.get(id)!;
+  kit.agents.saved.clear();
+  client.run('print 1');
+  await until(() => kernel.lastFailure !== '' || !kernel.restoring, 'the store was asked');
+  assert.match(kit.brain.waiting.reasonOf(kernel), /does not have it/);
+  kit.agents.saved.set(id, saved);
+  assert.is(await countUnderNextGateway(), 2);
+});
+
+test('the restart of a kernel in the store holds under the next gateway', async () => {
+  const { id, store, countUnderNextGateway } = await used({ limits: PATIENT });
+  await store();
+  await kit.brain.kernels.restart(id);
+  assert.is(await countUnderNextGateway(), 1);
+});
+
+test('standbys get warm while the first cell after a sleep still runs', async () => {
+  const { id, client, sleep } = await used({ limits: PATIENT });
+  await sleep();
+  client.run('hang');
+  await until(() => processes(kit, id).every((each) => each === 'ready'), 'all have a process');
+});
+
+test('a cell that comes while its kernel falls asleep does not get the process that ends', async () => {
+  const { kernel, client } = await used({ limits: PATIENT });
+  const { host, member } = kernel.front()!;
+  kit.brain.sleep.send(kernel, false);
+  const cell = client.run('print 1');
+  const old = reportOf(kernel.id, kit.agents.groups.get(kernel.id)!, member);
+  kit.brain.notice(host, { t: 'agent-beat', at: Date.now(), positions: [old] }, []);
+  assert.is(kernel.front(), undefined);
+  assert.is((await client.reply(cell))['status'], 'ok');
+});
+
+test('a kernel sleeps while one of its hosts is lost', async () => {
+  const { kernel } = await used({ hosts: 3 });
+  kit.agents.kill('h3');
+  await until(() => !kit.brain.hosts.isUp('h3'), 'the host is lost');
+  kit.brain.sleep.send(kernel, false);
+  await until(() => kernel.isAsleep, 'it sleeps');
+});
+
+test('a notebook that was opened lately stays on its hosts, though it ran no cell', async () => {
+  const { kernel, client, sleep } = await used({ limits: PATIENT });
+  await sleep();
+  client.attachment!.detach();
+  const other = kit.brain.table.get(await create(kit))!;
+  for (const each of [kernel, other]) each.lastActivityMs = 0;
+  await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
+  assert.not.ok(kernel.isForgotten);
 });
 
 test.run();
