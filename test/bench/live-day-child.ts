@@ -1,127 +1,129 @@
 /**
- * Days of a gateway in as little time as they take: prints a JSON line with its memory and timers
- * after the first hour and after each day. Arguments: how many notebooks, how many days.
+ * A whole system on a clock of its own: gateway, agents, logs, store and WebSockets are real, and
+ * only the kernels' processes are stubs. Prints a JSON line after each hour of work. Arguments: a
+ * data directory, and how many notebooks.
  */
-import { mock } from 'node:test';
+import { createHash, randomBytes } from 'node:crypto';
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as realPause, setImmediate as turn } from 'node:timers/promises';
+import type { LoadPolicy } from '../../cli/live/options/system-options.ts';
+import { runAgent } from '../../cli/live/serve/run-agent.ts';
+import { runGateway } from '../../cli/live/serve/run-gateway.ts';
+import type { RuntimeOptions } from '../../live/agent/kernel/runtime.ts';
+import { Nearby } from '../../live/wire/nearby.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { type StubCell, StubFactory, StubRuntime } from '../live/stub-runtime.ts';
+import { advance, timers } from './live-day-clock.ts';
 
-const SECOND_MS = 1_000;
+export type Look = ReturnType<typeof look>;
+
 const HOUR_S = 3_600;
-/**
- * A notebook is used for two hours, then rests for two. Within an hour it has had more cells than a
- * gateway remembers of a notebook, so that anything that grows later is a leak.
- */
-const CELL_EVERY_S = 50;
-const USED_S = 2 * HOUR_S;
-
-mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'], now: Date.now() });
-const begin = Date.now();
-performance.now = () => Date.now() - begin;
-const timers = countTimers();
-
-// Only now: modules keep the timers that they find.
-const { Client, create, newBrain } = await import('../live/gateway/brain-kit.js');
-const { FakeAgents } = await import('../live/gateway/fake-agents.js');
-const { KernelLog } = await import('../../live/log/kernel-log.js');
-
-const [count, days] = process.argv.slice(2).map(Number) as [number, number];
-const agents = new FakeAgents(4, 5 * SECOND_MS);
-const limits = {
-  beatMs: 5 * SECOND_MS,
-  suspectMs: 60 * SECOND_MS,
-  patienceLeastMs: 90 * SECOND_MS,
-};
-const config = { gpusPerHost: 8, maxSubscriptionRatio: 1e6 };
-const brain = newBrain(agents, config, { ...limits, hibernateAfterMin: 30 });
-agents.connect(brain);
-
-/** So much time passes, and all that follows from it happens. */
-async function pass(seconds: number): Promise<void> {
-  for (let second = 0; second < seconds; second++) {
-    mock.timers.tick(SECOND_MS);
-    for (let turn = 0; turn < 4; turn++) await new Promise((resolve) => setImmediate(resolve));
-  }
-}
-
-const clients: InstanceType<typeof Client>[] = [];
-for (let notebook = 0; notebook < count; notebook++) {
-  let id = '';
-  create({ agents, brain }).then(
-    (made) => {
-      id = made;
-    },
-    (error) => {
-      throw error;
-    },
-  );
-  while (id === '') await pass(1);
-  clients.push(new Client(`s${notebook}`).attach(brain, id));
-}
+/** The first and the last hour are alike, so they can be compared. In between notebooks sleep. */
+const WORK_HOURS = [1, 9, 16, 24];
+/** Cells come in bursts. An hour has more of them than the 64 whose answers a kernel keeps. */
+const BURST_CELLS = 8;
+const BURST_EVERY_S = 400;
+/** Real time after which an answer is taken to wait for a timer. */
+const STALLED_MS = 200;
+const SETTINGS = [
+  ...['maxSubscriptionRatio=1000000', 'tickMs=1000', 'beatMs=5000', 'hostBeatMs=5000'],
+  ...['suspectMs=60000', 'hostGoneMs=60000', 'patienceLeastMs=90000'],
+];
 
 let cells = 0;
 
-function look(): { heapMb: number; timers: number; cells: number } {
-  // What the agents and clients of this test remember is not the gateway's.
-  agents.requests.length = 0;
-  agents.runs.clear();
-  for (const group of agents.groups.values()) {
-    group.outputs.splice(0, group.outputs.length - 1);
-    group.log = KernelLog.from({ ...group.log.state(), requests: [] });
-  }
-  for (const client of clients) client.received.length = 0;
-  globalThis.gc?.();
-  return { heapMb: process.memoryUsage().heapUsed / 2 ** 20, timers: timers(), cells };
+/** Each cell prints and changes a variable; the first of a burst changes one that needs a file. */
+function cellIn(folder: string, id: string): StubCell {
+  const bytes = randomBytes(64);
+  const hash = createHash('sha256').update(bytes).digest('hex');
+  if (id === 'large') writeFileSync(join(folder, hash), bytes);
+  const inline = id === 'large' ? {} : { inline: bytes.toString('base64') };
+  const skeleton = { hash, bytes: bytes.length, mac: hash, ...inline };
+  const units = [{ id, version: ++cells, kind: 'names', names: [id], skeleton, buffers: [] }];
+  const delta = { units, dropped: [], unreplicated: [], pinned: [], stateBytes: 128 };
+  return { prints: ['done\n'], delta };
 }
 
-async function hour(from: number): Promise<void> {
-  for (let second = from; second < from + HOUR_S; second++) {
-    for (const [at, client] of clients.entries()) {
-      const own = second + at * 11;
-      if (own % CELL_EVERY_S !== 0 || Math.floor(own / USED_S) % 2 !== 0) continue;
-      client.run('print 1');
-      cells++;
-    }
-    await pass(1);
+class DayFactory extends StubFactory {
+  override make(options: RuntimeOptions): StubRuntime {
+    return new StubRuntime(options, 1e9, (code) => cellIn(options.blobs, code));
   }
 }
 
-await hour(0);
-const looks = [look()];
-for (let at = 1; at < days * 24; at++) {
-  await hour(at * HOUR_S);
-  const now = look();
-  if ((at + 1) % 24 === 0) looks.push(now);
+async function pass(seconds: number): Promise<void> {
+  advance(seconds * 1_000);
+  await turn();
+  while (process.getActiveResourcesInfo().some((name) => /^(FSReq|CloseReq)/.test(name)))
+    await realPause(1);
 }
-await pass(10);
-const { size } = brain.loop.core.state.queue;
-if (size > 0) throw new Error(`${size} cells still wait`);
-process.stdout.write(`${JSON.stringify(looks)}\n`);
-process.exit(0);
 
-/** How many timers are set and have neither fired nor been cleared. */
-function countTimers(): () => number {
-  const open = new Set<unknown>();
-  const {
-    setTimeout: later,
-    setInterval: again,
-    clearTimeout: drop,
-    clearInterval: end,
-  } = globalThis;
-  const set = (after: typeof later, isOnce: boolean) =>
-    ((act: (...values: unknown[]) => void, ms?: number, ...values: unknown[]) => {
-      const timer: unknown = after(() => {
-        if (isOnce) open.delete(timer);
-        act(...values);
-      }, ms);
-      open.add(timer);
-      return timer;
-    }) as typeof later;
-  const clear = (forget: typeof drop) => (timer: Parameters<typeof drop>[0]) => {
-    open.delete(timer);
-    forget(timer);
+/** The clock stands still while the system works, so that a slow machine causes no timeouts. */
+async function finish<Result>(work: Promise<Result>): Promise<Result> {
+  while (await Promise.race([work.then(() => false), realPause(STALLED_MS, true)])) await pass(1);
+  return work;
+}
+
+const [data, count] = [process.argv[2]!, Number(process.argv[3])];
+const loadPolicy: LoadPolicy = async (name, layers) => {
+  const { policy } = await resolvePolicy(name);
+  return { policy, config: configFor(policy, ...layers) };
+};
+const nearby = new Nearby();
+const given = { _: [], $0: '', data, port: 0, set: SETTINGS };
+const gateway = await runGateway(given, loadPolicy, nearby);
+const { cluster, log, url, token } = gateway;
+const common = { data, cluster, log, nearby, runtimes: new DayFactory() };
+const agents = await Promise.all(cluster.hosts.map((host) => runAgent({ ...common, host })));
+
+async function openNotebook(): Promise<NotebookClient> {
+  const response = await fetch(`${url}/api/kernels`, {
+    method: 'POST',
+    headers: { authorization: `token ${token}` },
+    body: JSON.stringify({ name: 'python3' }),
+  });
+  if (!response.ok) throw new Error(await response.text());
+  return NotebookClient.open(url, token, ((await response.json()) as { id: string }).id);
+}
+
+async function burst(client: NotebookClient): Promise<void> {
+  for (let cell = 0; cell < BURST_CELLS; cell++) {
+    const { reply, text } = await finish(client.run(cell === 0 ? 'large' : 'small'));
+    if (reply['status'] !== 'ok') throw new Error(`a cell failed: ${text}`);
+  }
+  client.received.length = 0;
+}
+
+function look() {
+  // The second collection waits until the buffers that the first has found are free.
+  globalThis.gc!();
+  globalThis.gc!();
+  const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
+  const sizes = readdirSync(data, { recursive: true, encoding: 'utf8' })
+    .map((name) => statSync(join(data, name), { throwIfNoEntry: false }))
+    .flatMap((found) => (found?.isFile() ? [found.size] : []));
+  return {
+    ...{ cells, timers: timers.size, files: sizes.length },
+    openFiles: readdirSync('/dev/fd').length,
+    memoryMb: (heapUsed + arrayBuffers) / 2 ** 20,
+    residentMb: rss / 2 ** 20,
+    diskMb: sizes.reduce((sum, size) => sum + size, 0) / 2 ** 20,
   };
-  globalThis.setTimeout = set(later, true);
-  globalThis.setInterval = set(again as typeof later, false) as unknown as typeof again;
-  globalThis.clearTimeout = clear(drop);
-  globalThis.clearInterval = clear(end);
-  return () => open.size;
 }
+
+const clients: NotebookClient[] = [];
+while (clients.length < count) clients.push(await finish(openNotebook()));
+for (let hour = 1; hour <= 24; hour++) {
+  const working = WORK_HOURS.includes(hour) ? clients : [];
+  const stepS = working.length > 0 ? 1 : 10;
+  for (let second = 0; second < HOUR_S; second += stepS) {
+    for (const [at, client] of working.entries())
+      if (at % BURST_EVERY_S === second % BURST_EVERY_S) await burst(client);
+    await pass(stepS);
+  }
+  if (working.length > 0) process.stdout.write(`${JSON.stringify(look())}\n`);
+}
+await finish(gateway.close(false));
+await finish(Promise.all(agents.map((agent) => agent.close())));
+process.exit(0);

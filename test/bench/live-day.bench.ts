@@ -1,33 +1,38 @@
 import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { BenchResult } from './bench.ts';
+import type { Look } from './live-day-child.ts';
 
 const NOTEBOOKS = 200;
-const LIMIT_MS = 900_000;
+const LIMIT_MS = 3_600_000;
+const IN_MEMORY = '/dev/shm';
 
-interface Look {
-  heapMb: number;
-  timers: number;
-  cells: number;
-}
-
-/**
- * Whether a gateway grows over a day: its inside with agents in memory, on a clock of its own.
- */
+/** Whether a system grows over a simulated day. */
 export async function run(): Promise<BenchResult[] | string> {
   const child = fileURLToPath(new URL('live-day-child.js', import.meta.url));
-  const words = ['--expose-gc', '--no-warnings', child, String(NOTEBOOKS), '1'];
+  const data = mkdtempSync(join(existsSync(IN_MEMORY) ? IN_MEMORY : tmpdir(), 'nbos-day-'));
+  const words = ['--expose-gc', child, data, String(NOTEBOOKS)];
   const ended = spawnSync(process.execPath, words, { encoding: 'utf8', timeout: LIMIT_MS });
+  rmSync(data, { recursive: true, force: true });
   if (ended.status !== 0) throw new Error(`the day failed: ${ended.stderr.slice(-2000)}`);
-  const [hour, day] = JSON.parse(ended.stdout) as [Look, Look];
-  const bound = { unit: 'x', target: 1.05, less: true } as const;
+  const looks = ended.stdout
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as Look);
+  const [hour, day] = [looks[0]!, looks.at(-1)!];
+  const both = (key: keyof Look): string => `${hour[key].toFixed(0)} → ${day[key].toFixed(0)}`;
+  const row = (what: string, key: keyof Look, more = ''): BenchResult => ({
+    name: `${NOTEBOOKS} notebooks, a day against its first hour: ${what}`,
+    ...{ value: day[key] / hour[key], unit: 'x', target: 1.05, less: true },
+    note: `${both(key)}${more}`,
+  });
   return [
-    {
-      name: `${NOTEBOOKS} notebooks, a day against its first hour: memory`,
-      value: day.heapMb / hour.heapMb,
-      ...bound,
-      note: `${day.heapMb.toFixed(0)} MB after ${day.cells} cells`,
-    },
-    { name: 'the same: timers', value: day.timers / hour.timers, ...bound },
+    row('heap and buffers', 'memoryMb', ` MB; resident ${both('residentMb')} MB`),
+    row('files', 'files', `, of ${both('diskMb')} MB`),
+    row('open files', 'openFiles'),
+    row('timers', 'timers', `, after ${both('cells')} cells`),
   ];
 }
