@@ -29,7 +29,7 @@ const BURST_EVERY_S = 400;
 const STALLED_MS = 200;
 const SETTINGS = [
   ...['maxSubscriptionRatio=1000000', 'tickMs=1000', 'beatMs=5000', 'hostBeatMs=5000'],
-  ...['suspectMs=60000', 'hostGoneMs=60000', 'patienceLeastMs=90000'],
+  ...['suspectMs=60000', 'hostGoneMs=60000', 'patienceLeastMs=90000', 'slowTurnMs=60000'],
 ];
 
 let cells = 0;

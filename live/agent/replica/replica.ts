@@ -341,7 +341,10 @@ export class KernelReplica implements Replica, GroupMachine {
 
   toKernel(channel: ClientChannel, message: JupyterMessage): void {
     this.#addressed = true;
-    this.#process.send(channel, message);
+    const send = (): void => this.#process.send(channel, message);
+    // A standby must have the variables before it answers in the place of the executor.
+    if (this.#isExecutor || this.#process.state !== 'behind') send();
+    else this.#process.inStep().then(send, send);
   }
 
   async interrupt(): Promise<void> {

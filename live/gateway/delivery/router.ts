@@ -149,15 +149,17 @@ export class Router {
   }
 
   #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
+    kernel.addressed = member.member;
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
     this.#options.links.tell(member.host, head, framesOf(message));
   }
 
   /** A replica can be spoken to: what waited for that is sent. */
   ready(kernel: LiveKernel, member: Member): void {
+    if (!member.joined) return;
     for (const { channel, message } of kernel.held.splice(0))
       this.#send(kernel, member, channel, message);
-    if (kernel.info !== undefined) return;
+    if (kernel.info !== undefined || member !== kernel.front()) return;
     const header = newHeader('kernel_info_request', kernel.id);
     this.#send(kernel, member, 'shell', messageOf({ header }));
   }

@@ -93,6 +93,8 @@ export class LiveKernel implements Line {
   epoch = 0;
   /** member of the last START, 0 before the first */
   executor = 0;
+  /** member that got the last message of a client, 0 before the first */
+  addressed = 0;
   appliedIndex = 0;
   /** highest index that any member told of */
   heardIndex = 0;
@@ -183,11 +185,16 @@ export class LiveKernel implements Line {
     return undefined;
   }
 
-  /** The replica that clients' messages go to: the executor, else the first that is ready. */
+  /**
+   * The replica that clients' messages go to: the executor, else the one that got the last message,
+   * else the first that is ready. A replica that has not joined the log has no variables yet.
+   */
   front(): Member | undefined {
     const executor = this.members.get(this.executor);
     if (executor?.ready === true) return executor;
-    for (const member of this.members.values()) if (member.ready) return member;
+    const addressed = this.members.get(this.addressed);
+    if (addressed?.ready === true) return addressed;
+    for (const member of this.members.values()) if (member.ready && member.joined) return member;
     return undefined;
   }
 

@@ -376,6 +376,7 @@ export class Replicas {
       const both = old === undefined ? change : { ...change, remove: old.member };
       if (!(await this.#changes.make(kernel, both, wanted))) return;
       member.joined = true;
+      if (member.ready) this.#options.onReady(kernel, member);
       if (old !== undefined) this.leave(kernel, old);
     });
   }

@@ -5,7 +5,7 @@ import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
 import { System } from './system.ts';
 
-const SOON = ['hibernateAfterMin=0.03', 'standbyWarmMin=0.01', 'forgetAfterDays=0.00005'];
+const SOON = ['standbyWarmMin=0.01', 'forgetAfterDays=0.00005'];
 
 ownCache();
 const test = suite('sleep');
@@ -28,16 +28,20 @@ testWithPart(test, missingKernel, what, async () => {
       );
       return kernel.state === 'asleep' && isAtRest && kernel.replicas.length === replicas;
     };
+    // Not by a short `hibernateAfterMin`: on a busy machine that would cut an answer off.
+    const sleep = () => system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+    await sleep();
     await system.until('it sleeps', () => sleeps(3));
     const look = 'x.append(f(1))\nprint(len(x), round(math.pi, 2))';
     assert.is((await client.run(look)).text, '1001 3.14\n');
 
     client.close();
+    await sleep();
     await system.until('no host has a log of it', () => sleeps(0));
     const again = await system.client(id);
-    // JupyterLab shows completions only once the kernel has also said that it is idle.
-    const asked = await again.ask('shell', 'complete_request', { code: 'x.app', cursor_pos: 5 });
-    assert.match(String(asked.content['matches']), 'append');
+    // JupyterLab takes an answer only once the kernel has also said that it is idle.
+    const asked = await again.ask('shell', 'inspect_request', { code: 'x', cursor_pos: 1 });
+    assert.is(asked.content['found'], true);
     await again.next(
       ({ parent_header: { msg_id }, content }) =>
         msg_id === asked.parent_header.msg_id && content['execution_state'] === 'idle',

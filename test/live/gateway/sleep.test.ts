@@ -323,6 +323,18 @@ test('a cell that comes while its kernel falls asleep does not get the process t
   assert.is((await client.reply(cell))['status'], 'ok');
 });
 
+test('a question that wakes a kernel goes to a replica with its variables, which stays in front', async () => {
+  const { kernel, client, sleep } = await used({ limits: PATIENT });
+  await sleep();
+  kernel.executor = 0;
+  const [first, joining, last] = [...kernel.members.values()];
+  joining!.joined = false;
+  client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
+  for (const { host, member } of [joining!, last!, first!])
+    kit.brain.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
+  assert.is(kernel.front(), last);
+});
+
 test('a kernel sleeps while one of its hosts is lost', async () => {
   const { kernel } = await used({ hosts: 3 });
   kit.agents.kill('h3');

@@ -234,8 +234,8 @@ test('a process that is starting comes before other standbys once a cell waits',
 test('a standby that is asked in the place of the executor is heard, until the next cell', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1', 1);
-  await world.run(1_000);
   const { python, replica } = world.hosts[1]!;
+  assert.ok(await world.run(1_000, () => replica!.position().process === 'behind'));
   const part = new Uint8Array();
   replica!.toKernel('shell', {
     header: part,
@@ -244,6 +244,8 @@ test('a standby that is asked in the place of the executor is heard, until the n
     content: part,
     buffers: [],
   });
+  assert.ok(await world.run(1_000, () => python!.sent.length > 0));
+  assert.equal([...python!.vars], [['x', 1]]);
   python!.print(part);
   assert.is(notices(world, 'output').length, 1);
   await runCell(world, 1, 'x=2', 1);
