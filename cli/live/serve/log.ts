@@ -1,11 +1,11 @@
-import { fstatSync, ftruncateSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { unwritable } from '../../../traces/files/output.ts';
+import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';
 
 /** A log file that is larger is set aside; of those one is kept. */
 const MOST_BYTES = 50e6;
-const LOOK_MS = 60_000;
 
 /**
  * A log of a process of the system: DATA/logs/NAME.ndjson, and errors on stderr when `aloud`. Level
@@ -17,52 +17,37 @@ export function openLog(data: string, name: string, aloud: boolean): Logger {
   const level = levelOf(process.env['NBOS_LOG']);
   const streams =
     process.env['NBOS_LOG_TO'] === 'stdout'
-      ? [{ level, stream: pino.destination({ dest: 1, sync: false }) }]
+      ? [
+          {
+            level,
+            stream: pino.destination({ dest: 1, sync: false, maxLength: MOST_WAITING_BYTES }),
+          },
+        ]
       : [{ level, stream: openFile(data, name) }, ...(aloud ? [ALOUD] : [])];
   const base = { part: name, pid: process.pid };
   const formatters = { level: (label: string) => ({ level: label }) };
   const log = pino({ level, base, formatters }, pino.multistream(streams));
-  if (process.listenerCount('unhandledRejection') === 0)
+  if (process.listenerCount('unhandledRejection') === 0) {
+    // Stderr may be a file on a full disk, or a pipe whose reader has left.
+    process.stderr.on('error', () => undefined);
     process.on('unhandledRejection', (error) =>
       log.error({ err: error }, 'something failed that nobody had waited for'),
     );
+  }
   return log;
 }
 
 const ALOUD = { level: 'error' as const, stream: { write: writeLine } };
 
 /** @throws NbosError file-unwritable */
-function openFile(data: string, name: string): ReturnType<typeof pino.destination> {
+function openFile(data: string, name: string): LogFile {
   const folder = join(data, 'logs');
   const file = join(folder, `${name}.ndjson`);
-  let dest: number;
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
-    setAside(file);
-    // Open now: a command that fails at once still has its lines written when it exits.
-    dest = openSync(file, 'a', 0o600);
+    return new LogFile(file, MOST_BYTES);
   } catch (error) {
     throw unwritable(file, error);
-  }
-  const target = pino.destination({ dest, sync: false });
-  setInterval(() => rotate(target, dest, file), LOOK_MS).unref();
-  return target;
-}
-
-/** True when the file was large. */
-function setAside(file: string): boolean {
-  const size = statSync(file, { throwIfNoEntry: false })?.size ?? 0;
-  if (size <= MOST_BYTES) return false;
-  renameSync(file, `${file}.1`);
-  return true;
-}
-
-/** A process that has become another user may not rename the file: then that begins anew. */
-function rotate(target: ReturnType<typeof pino.destination>, dest: number, file: string): void {
-  try {
-    if (setAside(file)) target.reopen(file);
-  } catch {
-    if (fstatSync(dest).size > MOST_BYTES) ftruncateSync(dest);
   }
 }
 

@@ -1,10 +1,12 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { LogFile } from '../../../cli/live/serve/log-file.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { eventually } from '../wire/eventually.ts';
 
 const OPEN = join(PROJECT_ROOT, 'dist/cli/live/serve/log.js');
 
@@ -13,7 +15,11 @@ function logged(data: string, env: NodeJS.ProcessEnv) {
   const code = `import { openLog } from ${JSON.stringify(OPEN)};
     openLog(${JSON.stringify(data)}, 'h1', true).error('too bad');`;
   const words = ['--input-type=module', '-e', code];
-  return spawnSync(process.execPath, words, { env: { ...process.env, ...env }, encoding: 'utf8' });
+  return spawnSync(process.execPath, words, {
+    env: { ...process.env, ...env },
+    encoding: 'utf8',
+    timeout: 60_000,
+  });
 }
 
 test('lines go to a file, or where a container engine looks for them', () => {
@@ -28,6 +34,34 @@ test('lines go to a file, or where a container engine looks for them', () => {
     assert.is(usual.stdout, '');
     assert.is(usual.stderr, 'h1: too bad\n');
     assert.match(readFileSync(join(folder, 'h1.ndjson'), 'utf8'), line);
+  } finally {
+    rmSync(data, { recursive: true });
+  }
+});
+
+const NO_FULL = existsSync('/dev/full') ? '' : 'no /dev/full';
+
+testWithPart(test, NO_FULL, 'a log on a full disk neither ends nor blocks its process', () => {
+  const data = mkdtempSync(join(tmpdir(), 'nbos-log-'));
+  try {
+    mkdirSync(join(data, 'logs'));
+    symlinkSync('/dev/full', join(data, 'logs', 'h1.ndjson'));
+    assert.is(logged(data, { NBOS_LOG_TO: '' }).status, 0);
+  } finally {
+    rmSync(data, { recursive: true });
+  }
+});
+
+test('a large log is set aside again and again while its process runs', async () => {
+  const data = mkdtempSync(join(tmpdir(), 'nbos-log-'));
+  const path = join(data, 'h1.ndjson');
+  try {
+    const file = new LogFile(path, 3);
+    for (const line of ['first\n', 'second\n', 'third\n']) {
+      file.write(line);
+      await eventually(() => readFileSync(path, 'utf8') === line);
+    }
+    assert.is(readFileSync(`${path}.1`, 'utf8'), 'second\n');
   } finally {
     rmSync(data, { recursive: true });
   }
