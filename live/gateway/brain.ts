@@ -163,7 +163,7 @@ export class Brain {
       recovery: () => this.recovery,
     });
     this.recovery = new Recovery({
-      ...{ ...all, driver, visits, forgotten: this.forgotten },
+      ...{ ...all, driver, visits, forgotten: this.forgotten, patience: patienceOf(limits) },
       expected: options.hosts,
       waitMs: limits.recoveryMs,
       majorityMs: limits.majorityMs,

@@ -142,7 +142,9 @@ export class LiveKernel implements Line {
   hasSlept = false;
   /** by host: what it was taken over from while fewer than a majority had told of it */
   minority: Map<string, KernelReport> | undefined;
-  /** starts of replicas that wait until a majority has told */
+  /** its cell runs on a host that had not reported when this gateway took the kernel over */
+  awaitsExecutor = false;
+  /** starts of replicas that wait until a majority has told, and until such a cell is over */
   readonly heldStarts: StartContainer[] = [];
 
   constructor(meta: KernelMeta, session: number) {

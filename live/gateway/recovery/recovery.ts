@@ -1,19 +1,18 @@
 import type { Logger } from 'pino';
+import { inBackground } from '../../background.ts';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
 import { newCell } from '../cells/cell.ts';
-import type { Cells } from '../cells/cells.ts';
 import { startedAtOf } from '../cells/core-terms.ts';
 import { rememberAs } from '../cells/replies.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Driver } from '../driver.ts';
-import type { Hosts, LiveHost } from '../hosts/hosts.ts';
+import type { LiveHost } from '../hosts/hosts.ts';
 import type { Forgotten } from '../kernels/forgotten.ts';
 import { BEFORE, cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { Visits } from '../kernels/visits.ts';
 import type { Pools } from '../replicas/pools.ts';
-import type { Replicas } from '../replicas/replicas.ts';
+import { type AbsentExecutorOptions, awaitExecutor } from './absent-executor.ts';
 import { type Adopted, Adoption } from './adoption.ts';
 import { hearOf } from './minority.ts';
 import { decidedCell, type Reconciler } from './reconcile.ts';
@@ -30,13 +29,9 @@ import {
   unreportedOf,
 } from './reports.ts';
 
-export interface RecoveryOptions {
-  loop: CoreLoop;
+export interface RecoveryOptions extends AbsentExecutorOptions {
   table: KernelTable;
-  hosts: Hosts;
   pools: Pools;
-  replicas: Replicas;
-  cells: Cells;
   reconciler: Reconciler;
   delivery: Delivery;
   driver: Driver;
@@ -268,6 +263,10 @@ export class Recovery {
     this.#addMembers(kernel, best, reports);
     table.add(kernel);
     this.#options.onNamed(kernel);
+    const executor = kernel.members.get(
+      best.open.find(({ attempt }) => attempt > 0)?.executor ?? 0,
+    );
+    kernel.awaitsExecutor = !kernel.visits && executor !== undefined && !this.#isUp(executor.host);
     const adopted = this.#adoption.session(kernel);
     if (kernel.pinned.length > 0)
       loop.post({ kind: 'session-pinned', session: kernel.session, pinned: true });
@@ -380,9 +379,8 @@ export class Recovery {
     const { epoch } = kernel;
     const at = startedAtOf(this.#options.loop, open);
     cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway: false });
-    if (!this.#adoption.run(kernel, cell, adopted)) {
-      const message = 'its host was lost while the cell ran, and its variables with what it did';
-      cells.step(kernel, cell, { kind: 'host-lost', message, isAlone: false });
-    }
+    if (this.#adoption.run(kernel, cell, adopted)) return;
+    const over = awaitExecutor(this.#options, kernel, cell);
+    inBackground(this.#options.log, 'waiting for an executor failed', over, { kernel: kernel.id });
   }
 }

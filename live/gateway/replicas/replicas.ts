@@ -54,7 +54,7 @@ export class Replicas {
 
   /** All containers of one kernel that core starts in one step. */
   start(kernel: LiveKernel, effects: readonly StartContainer[]): void {
-    if (kernel.minority !== undefined) {
+    if (kernel.minority !== undefined || kernel.awaitsExecutor) {
       // A host may hold a member that is not known here, which a start there would remove.
       kernel.heldStarts.push(...effects);
       return;

@@ -1,6 +1,15 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Client, create, type Kit, pause, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  Client,
+  create,
+  type Kit,
+  newBrain,
+  pause,
+  startKit,
+  stopKit,
+  until,
+} from './brain-kit.ts';
 
 let kit: Kit;
 test.after.each(() => stopKit(kit));
@@ -73,6 +82,56 @@ test('a silent host is given up once nothing on it is worth waiting for', async 
   assert.is(reply['status'], 'error');
   assert.is(reply['ename'], 'ExecutorLost');
   await until(() => !kit.brain.hosts.isUp(host), 'lost');
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+});
+
+for (const hosts of [3, 4])
+  test(`a new gateway of ${hosts} hosts is patient with a host that is silent at its start`, async () => {
+    kit = startKit({ hosts, limits: { patienceLeastMs: 60_000 } });
+    const id = await create(kit);
+    const cell = new Client('a').attach(kit.brain, id).run('hang');
+    await until(() => kit.agents.runs.size === 1 && executorOf(kit, id) !== '', 'the cell runs');
+    const host = executorOf(kit, id);
+    kit.agents.cut(host, true);
+    kit.brain.close();
+    kit.brain = newBrain(kit.agents, {}, { patienceLeastMs: 60_000 });
+    kit.agents.connect(
+      kit.brain,
+      kit.agents.hosts.filter((each) => each !== host),
+    );
+    await kit.brain.recovery.done;
+    const client = new Client('a').attach(kit.brain, id);
+    const behind = client.run('print 1');
+    await until(() => kit.agents.groups.get(id)!.log.nextCell > 2, 'the next cell is accepted');
+    kit.agents.cut(host, false);
+    kit.agents.connect(kit.brain, [host]);
+    await until(() => kit.brain.hosts.isUp(host), 'heard again');
+    assert.is(executorOf(kit, id), host);
+    kit.agents.end(id);
+    assert.is((await client.reply(cell))['status'], 'ok');
+    assert.is((await client.reply(behind))['status'], 'ok');
+    const { members } = kit.brain.table.get(id)!;
+    const areUsed = () => [...members.values()].every((each) => each.ready && each.container >= 0);
+    await until(() => members.size === 3 && areUsed(), 'three replicas again');
+    kit.brain.loop.core.check();
+  });
+
+test('a long cell outlives a time in which the gateway hears no host at all', async () => {
+  kit = startKit({ limits: { ...PATIENCE, patienceShare: 10_000 } });
+  const id = await create(kit);
+  const client = new Client('a').attach(kit.brain, id);
+  const cell = client.run('hang');
+  await until(() => kit.brain.table.get(id)!.running?.state === 'running', 'the cell runs');
+  const since = performance.now() + 20;
+  const { hosts } = kit.brain;
+  await until(() => hosts.get(executorOf(kit, id))!.lastBeatAt > since, 'it has run for a while');
+  const up = (): number => kit.agents.hosts.filter((host) => hosts.isUp(host)).length;
+  for (const host of kit.agents.hosts) kit.agents.cut(host, true);
+  await until(() => up() === 1, 'all other hosts are lost');
+  for (const host of kit.agents.hosts) kit.agents.cut(host, false);
+  await until(() => up() === 4, 'all are back');
+  kit.agents.end(id);
+  assert.is((await client.reply(cell))['status'], 'ok');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
