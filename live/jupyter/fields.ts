@@ -92,8 +92,25 @@ function skipSpace(json: Uint8Array, from: number): number {
   return at;
 }
 
-/** The value of UTF-8 JSON; undefined when it is none. */
+/** Strings, lists and objects of one JSON text: the time to parse it grows with their number. */
+export const MOST_VALUES = 500_000;
+
+/** Whether parsing would hold up the loop: 16 MB of `[{},{},…]` take seconds. */
+export function hasTooManyValues(json: Uint8Array): boolean {
+  if (json.length <= MOST_VALUES) return false;
+  let values = 0;
+  for (let at = 0; at < json.length && values <= MOST_VALUES; at++) {
+    const byte = json[at];
+    if (byte === QUOTE || byte === 0x7b || byte === 0x5b) values++;
+    if (byte === QUOTE) at = endOfString(json, at);
+    if (at < 0) break;
+  }
+  return values > MOST_VALUES;
+}
+
+/** The value of UTF-8 JSON; undefined when it is none, or has too many values. */
 export function parseJson(bytes: Uint8Array): unknown {
+  if (hasTooManyValues(bytes)) return undefined;
   try {
     return JSON.parse(decoder.decode(bytes));
   } catch {

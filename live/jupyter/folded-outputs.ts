@@ -1,4 +1,4 @@
-import { parseObject, readField } from './fields.ts';
+import { hasTooManyValues, parseObject, readField } from './fields.ts';
 import type { JupyterMessage } from './message.ts';
 import { TerminalText } from './terminal-text.ts';
 
@@ -57,6 +57,7 @@ export class FoldedOutputs {
     if (!KINDS.has(type) || (this.#taking.size > 0 && type !== 'update_display_data')) return;
     const content = parseObject(message.content);
     if (content !== undefined) this.addOutput(type, content);
+    else if (hasTooManyValues(message.content)) this.#leftOut++;
   }
 
   /** An Output widget names the request whose outputs it takes, and none when it ends. */

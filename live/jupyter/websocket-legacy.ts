@@ -1,4 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
+import { hasTooManyValues, MOST_VALUES, parseObject } from './fields.ts';
 import { membersOf } from './json-members.ts';
 import { CHANNELS, type Channel, type JupyterMessage, type MessageHeader } from './message.ts';
 import type { FramedMessage } from './websocket-v1.ts';
@@ -39,12 +40,8 @@ export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
 
 /** @throws NbosError message-invalid */
 export function headerOf({ header }: JupyterMessage): MessageHeader {
-  try {
-    const parsed = JSON.parse(Buffer.from(header).toString()) as MessageHeader | null;
-    if (typeof parsed === 'object' && parsed !== null) return parsed;
-  } catch {
-    // Said below.
-  }
+  const parsed = parseObject(header);
+  if (parsed !== undefined) return parsed as MessageHeader;
   throw invalid('has a header that is no JSON object');
 }
 
@@ -73,13 +70,14 @@ function withBuffers(json: Buffer, buffers: readonly Uint8Array[]): Buffer {
  * @throws NbosError message-invalid
  */
 export function decodeLegacy(data: Buffer, binary: boolean): FramedMessage {
-  if (!binary && data[0] !== 0) return fromJson(data.toString(), []);
+  if (!binary && data[0] !== 0) return fromJson(data, []);
   const parts = partsOf(data);
-  return fromJson(parts[0]!.toString(), parts.slice(1));
+  return fromJson(parts[0]!, parts.slice(1));
 }
 
-function fromJson(json: string, buffers: readonly Uint8Array[]): FramedMessage {
-  const members = membersOf(json);
+function fromJson(json: Buffer, buffers: readonly Uint8Array[]): FramedMessage {
+  if (hasTooManyValues(json)) throw invalid(`has more than ${MOST_VALUES} values`);
+  const members = membersOf(json.toString());
   const named = members.get('channel') ?? '"shell"';
   const channel = CHANNELS.find((each) => `"${each}"` === named);
   if (channel === undefined) throw invalid(`names no channel but ${named.slice(0, 40)}`);

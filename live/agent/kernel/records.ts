@@ -2,7 +2,7 @@ import { closeSync, constants, fstatSync, openSync, read, readSync, rmSync } fro
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
-import { parseObject } from '../../jupyter/fields.ts';
+import { hasTooManyValues, parseObject } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
@@ -108,6 +108,7 @@ function checkSize(size: number, file: string): void {
 
 function parseRecord(text: string, file: string): PickedRecord {
   checkSize(text.length, file);
+  if (hasTooManyValues(Buffer.from(text))) throw damaged(file, 'it has too many values');
   let record: Partial<PickedRecord> & { v?: number };
   try {
     record = JSON.parse(text);

@@ -1,4 +1,4 @@
-import { readField } from '../../jupyter/fields.ts';
+import { hasTooManyValues, MOST_VALUES, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 import { answerOf } from '../delivery/answers.ts';
@@ -40,9 +40,13 @@ export class Intake {
       this.#refuse(kernel, link, message, `more than ${queueLimit} cells wait for this kernel`);
       return;
     }
-    if (bytesOf(message) + openBytes(kernel) > queueBytes) {
+    if (requestBytes(message) + openBytes(kernel) > queueBytes) {
       const most = `${Math.floor(queueBytes / 2 ** 20)} MB`;
       this.#refuse(kernel, link, message, `the code of cells that wait has more than ${most}`);
+      return;
+    }
+    if ([message.metadata, message.content].some(hasTooManyValues)) {
+      this.#refuse(kernel, link, message, `the request has more than ${MOST_VALUES} values`);
       return;
     }
     if (this.#options.isDraining()) {
@@ -73,10 +77,6 @@ export class Intake {
     delivery.answer(kernel, asker, 'shell', reply);
     delivery.status(kernel, 'idle', message.header);
   }
-}
-
-function bytesOf({ content, buffers }: JupyterMessage): number {
-  return buffers.reduce((sum, { length }) => sum + length, content.length);
 }
 
 function openBytes({ cells }: LiveKernel): number {

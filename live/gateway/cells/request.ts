@@ -4,6 +4,7 @@ import {
   vectorForGpus,
   ZERO,
 } from '../../../core/books/resources.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 
 /** What the parts of an execute_request, as JSON text, ask of the gateway. */
@@ -47,9 +48,10 @@ export function isCounted(submit: SubmitEntry): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
-/** Of its code and buffers, about. */
-export function requestBytes({ content, buffers }: SubmitEntry): number {
-  return buffers.reduce((sum, { length }) => sum + length, content.length);
+/** Of all parts of a request, about. */
+export function requestBytes(request: SubmitEntry | JupyterMessage): number {
+  const { header, metadata, content, buffers } = request;
+  return [header, metadata, content, ...buffers].reduce((sum, { length }) => sum + length, 0);
 }
 
 /** Whether cells behind this one are not run when it fails. */

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
-import { readField } from '../../jupyter/fields.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { framesOf } from '../../wire/codec.ts';
@@ -37,7 +37,6 @@ const PASSIVE: ReadonlySet<string> = new Set([
   'comm_info_request',
   'interrupt_request',
 ]);
-const decoder = new TextDecoder();
 
 /** Carries messages between clients and the process that speaks for a kernel. */
 export class Router {
@@ -111,13 +110,7 @@ export class Router {
     channel: Channel,
     { header, content }: JupyterMessage,
   ): void {
-    let restart = false;
-    try {
-      const asked = JSON.parse(decoder.decode(content)) as { restart?: unknown };
-      restart = asked.restart === true;
-    } catch {
-      // Without readable content it is the plain request.
-    }
+    const restart = parseObject(content)?.['restart'] === true;
     const said = JSON.stringify({ status: 'ok', restart });
     const reply = answerOf('shutdown_reply', kernel.id, header, said);
     this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);

@@ -1,3 +1,4 @@
+import { parseObject } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { headerOf } from '../cells/cell.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
@@ -53,7 +54,7 @@ export class WithoutProcess {
     if (!type.endsWith(REQUEST)) return;
     const { id } = kernel;
     const known = type === 'kernel_info_request' ? this.#infos.get(kernel.meta.spec) : undefined;
-    const content = ANSWERS[type]?.(parsed(asked), kernel) ?? REFUSAL;
+    const content = ANSWERS[type]?.(parseObject(asked) ?? {}, kernel) ?? REFUSAL;
     const name = `${type.slice(0, -REQUEST.length)}_reply`;
     const reply = answerOf(name, id, header, JSON.stringify(content));
     link.client.send('iopub', statusMessage(id, 'busy', header));
@@ -66,15 +67,6 @@ export class WithoutProcess {
     // A cell waits: the page is to show that again.
     const [first] = kernel.cells.values();
     if (first !== undefined) link.client.send('iopub', statusMessage(id, 'busy', headerOf(first)));
-  }
-}
-
-function parsed(bytes: Uint8Array): Record<string, unknown> {
-  try {
-    const value: unknown = JSON.parse(Buffer.from(bytes).toString('utf8'));
-    return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
-  } catch {
-    return {};
   }
 }
 

@@ -1,7 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { parseObject } from '../../../live/jupyter/fields.ts';
+import { decodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import type { AgentNotice } from '../../../live/wire/messages.ts';
-import { create, startKit, stopKit, until } from '../gateway/brain-kit.ts';
+import { Client, create, startKit, stopKit, until } from '../gateway/brain-kit.ts';
 
 const LEASE_MS = 200;
 
@@ -20,6 +22,25 @@ test('a host whose beats wait behind the outputs of one kernel is not lost to al
       await new Promise(setImmediate);
     }
     await until(() => !brain.hosts.isUp('h1'), 'a silent host is lost');
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('messages of very many values are not parsed; long texts are', () => {
+  const many = `[${'{},'.repeat(600_000)}0]`;
+  const message = Buffer.from(`{"header":{},"content":{"x":${many}}}`);
+  assert.ok(parseObject(message) === undefined);
+  assert.throws(() => decodeLegacy(message, false), /more than \d+ values/);
+  assert.ok(parseObject(Buffer.from(`{"text":"${many}"}`)));
+});
+
+test('the metadata of a cell is bounded like its code', async () => {
+  const kit = startKit({ limits: { kernelQueueBytes: 2 ** 21 } });
+  try {
+    const client = new Client('a').attach(kit.brain, await create(kit));
+    for (const x of ['x'.repeat(2 ** 21), new Array(600_000).fill({})])
+      assert.is((await client.reply(client.run('print 1', { x })))['ename'], 'CellRejected');
   } finally {
     stopKit(kit);
   }

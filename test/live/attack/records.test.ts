@@ -108,5 +108,11 @@ testWithPart(test, MISSING_PYTHON, 'who destroys a record loses nothing but time
   }
 });
 
+test('a record of very many small values is not parsed', async () => {
+  const folders = spoolWith(() => undefined);
+  writeFileSync(join(folders.spool, 'r.json'), `{"v":1,"x":[${'{},'.repeat(600_000)}0]}`);
+  assert.match(await refusal(folders), /too many values/);
+});
+
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 test.run();
