@@ -17,6 +17,7 @@ const KERNEL = {
   healthyMs: [10_000, 'a process that lived so long did not fail at its start'],
   entryBytes: [1_048_576, 'a change of variables that is larger goes to files'],
   tableBytes: [4_194_304, '… and so do further ones when all variables together have more'],
+  mostTableBytes: [33_554_432, 'a cell fails that makes the list of variables and files larger'],
   replyBytes: [262_144, 'a longer reply is cut to how the cell ended'],
   maxQueued: [256, 'messages for a process that is not up yet'],
   devicesMs: [2_000, 'a cell whose GPUs are not free by then runs elsewhere'],

@@ -66,8 +66,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#options = options;
     this.kernel = kernel;
     this.#meta = found.identity.meta;
-    const { entryBytes, tableBytes } = limits;
-    const table = new KernelTable({ kernel, blobs, entryBytes, tableBytes });
+    const table = new KernelTable({ ...limits, kernel, blobs });
     const process = new KernelProcess({
       ...{ kernel, table, limits, log, now },
       make: (first, events) => {

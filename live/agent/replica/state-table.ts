@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
 import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
 import type { Delta, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
@@ -12,6 +13,8 @@ export interface TableOf {
   readonly entryBytes: number;
   /** the same of all that the log holds: it is written and read whole */
   readonly tableBytes: number;
+  /** a change is refused when the log would hold more even then */
+  readonly mostTableBytes: number;
 }
 
 const NAMES_TOLD = 8;
@@ -55,10 +58,26 @@ export class KernelTable {
     const fitting = await withFewerInline(delta, most, (blob, bytes) =>
       writeWhole(join(folder, blob.hash), bytes, { durable: false }),
     );
+    this.#checkRoom(fitting);
     const files = filesOf(fitting.units);
     if (files.length > 0)
       await blobs.replicate(kernel, files, voters, Math.floor(voters.length / 2) + 1);
     return fitting;
+  }
+
+  /** The helper keeps far below this limit, but user code can forge the helper's records. */
+  #checkRoom({ units, dropped }: Delta): void {
+    if (units.length === 0) return;
+    const { mostTableBytes } = this.#of;
+    const replaced = new Set([...dropped, ...units.map(({ id }) => id)]);
+    let bytes = units.reduce((sum, unit) => sum + bytesOf(unit), 0);
+    for (const unit of this.#log.units.values()) if (!replaced.has(unit.id)) bytes += bytesOf(unit);
+    if (bytes <= mostTableBytes) return;
+    throw new NbosError(
+      'entry-too-large',
+      `the list of this kernel's variables would have more than ${mostTableBytes} bytes`,
+      'Delete variables, or restart the kernel.',
+    );
   }
 
   /** Counted anew only after a change. */
@@ -106,6 +125,14 @@ export class KernelTable {
     for (const hash of also) keep.add(hash);
     return this.#of.blobs.collect(this.#of.kernel, keep);
   }
+}
+
+const unitBytes = new WeakMap<Unit, number>();
+
+/** What a unit takes in a snapshot of the log. */
+function bytesOf(unit: Unit): number {
+  if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
+  return unitBytes.get(unit)!;
 }
 
 /** What IPython names by itself: `_`, `__`, `___` and `Out[3]`. */

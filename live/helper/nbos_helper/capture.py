@@ -17,6 +17,11 @@ from .units import (
 )
 from .witness import find_witness
 
+# A kernel's log names every buffer in about 170 bytes, and agents read that list whole.
+MOST_PIECES = 60_000
+# A unit takes as much room there as so many buffers.
+UNIT_PIECES = 4
+
 
 class Pass:
     """One capture: what its picklers share. Gone afterwards, with every reference it holds."""
@@ -243,7 +248,21 @@ def keep_limits(registry, units, limits):
         total -= record.nbytes
         record.travels = False
         record.reasons = {name: reason for name in names}
+    if units:
+        keep_pieces(registry, units, limits.get('pieces', MOST_PIECES))
     return [record.id for record in units if not record.travels and record.id in had]
+
+
+def keep_pieces(registry, units, most):
+    """Leaves the changed units with the most buffers behind, until the state has few enough."""
+    total = sum(UNIT_PIECES + len(each.hashes) for each in registry.units.values() if each.travels)
+    reason = 'this kernel has too many separate arrays and variables: join them into larger ones'
+    for record in sorted(units, key=lambda each: -len(each.hashes)):
+        names = [key for kind, key in record.roots if kind == 'n']
+        if total > most and record.travels and names:
+            total -= UNIT_PIECES + len(record.hashes)
+            record.travels = False
+            record.reasons = dict.fromkeys(names, reason)
 
 
 def is_output(name):

@@ -16,7 +16,7 @@ capture(user_ns, reached, registry, tracker, limits) -> delta
     when it was not computed. `tracker.write_blob(view) -> blob` hashes and spools bytes (and
     keeps no reference to `view`). `limits`: {'quotaBytes': 0 for none, 'outBytes': of one Out
     entry, 'unitSeconds': of one call of user code while pickling, 'excluded': names that stay out
-    with the reason shown}; each may be left out.
+    with the reason shown, 'pieces': most buffers of all units}; each may be left out.
 
 apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, message}],
                                                        'recovered': [ids]}

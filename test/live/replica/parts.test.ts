@@ -27,6 +27,7 @@ import {
 } from '../../../live/log/delta.ts';
 import type { Delta, StartEntry } from '../../../live/log/entries.ts';
 import { PATIENCE } from '../../../live/log/patience.ts';
+import { errorOf } from '../wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
 import { META, startOf, submitOf } from './world.ts';
 
@@ -105,7 +106,13 @@ test('variables of a kernel that are small one by one do not make its log large'
       files.push(...found.map(({ hash }) => hash));
     },
   } as unknown as Blobs;
-  const table = new KernelTable({ kernel: 'k', blobs, entryBytes: 50_000, tableBytes: 100_000 });
+  const table = new KernelTable({
+    kernel: 'k',
+    blobs,
+    entryBytes: 50_000,
+    tableBytes: 100_000,
+    mostTableBytes: 1e6,
+  });
   const made: string[] = [];
   for (let at = 0; at < 20; at++) {
     const hash = String(at).padStart(64, '0');
@@ -123,7 +130,13 @@ test('variables of a kernel that are small one by one do not make its log large'
 });
 
 test('a lost cell names what is lost first, and own data before modules and outputs', () => {
-  const table = new KernelTable({ kernel: 'k', blobs: {} as Blobs, entryBytes: 1, tableBytes: 1 });
+  const table = new KernelTable({
+    kernel: 'k',
+    blobs: {} as Blobs,
+    entryBytes: 1,
+    tableBytes: 1,
+    mostTableBytes: 1,
+  });
   assert.is(table.survivors(), 'There were no variables before it.');
   const names = ['_', 'Out[3]', 'connection', '_own', 'x1', 'x2', 'x3', 'x4', 'x5', 'x6', 'x7'];
   const units = names.map((name) => unitOf(name, 1, '1'));
@@ -221,6 +234,17 @@ test('what a host keeps beside a log is read back, and damage is refused', () =>
   for (let cut = 0; cut < text.length; cut += 7)
     assert.is(codeOf(text.slice(0, cut)), 'log-corrupt');
   assert.is(codeOf(text.replace('"v":1', '"v":9')), 'format-version');
+});
+
+test('small changes do not add up to a table without limit', async () => {
+  const blobs = { directory: () => '' } as unknown as Blobs;
+  const limits = { entryBytes: 1e6, tableBytes: 1e6, mostTableBytes: 15_000 };
+  const table = new KernelTable({ kernel: 'k', blobs, ...limits });
+  const change = (id: string) =>
+    deltaOf({ units: [{ ...unitOf(id, 1, '1'), names: ['x'.repeat(10_000)] }] });
+  table.log.apply(1, { v: 1, type: 'state', epoch: 0, delta: await table.keep(change('a'), []) });
+  await table.keep(change('a'), []);
+  assert.is((await errorOf(table.keep(change('b'), []))).code, 'entry-too-large');
 });
 
 test.run();
