@@ -154,9 +154,18 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder);
+  const keys = await keyPair(keysFolder, 'gateway');
   const relay = new Relay();
   const { brain, recording } = brainOf(options, config, limits, relay);
-  const keys = await keyPair(keysFolder, 'gateway');
+  const closeRest = async (links?: AgentLinks): Promise<void> => {
+    brain.close();
+    links?.close();
+    await recording.close();
+  };
+  const giveUp = async (error: unknown, links?: AgentLinks): Promise<never> => {
+    await closeRest(links);
+    throw error;
+  };
   const allowed = new AllowList(keysFolder);
   const known = new Set(options.hosts);
   const links = await AgentLinks.listen({
@@ -173,7 +182,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     },
     onNotice: (host, notice, frames) => brain.notice(host, notice, frames),
     onLost: (host) => brain.gone(host),
-  });
+  }).catch(giveUp);
   relay.links = options.leadership?.serves(links) ?? links;
   let http: HttpServer | undefined;
   const admin = new Admin({
@@ -184,22 +193,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     parts: recording.journal.parts,
   });
   const workloads = openWorkloads(options, brain, () => [http?.url ?? '', adminToken]);
-  const closeRest = async (): Promise<void> => {
-    brain.close();
-    links.close();
-    await recording.close();
-  };
-  try {
-    http = await serveHttp({
-      ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
-      ...{ metrics: recording.registry, workspace: options.workspace },
-      ...{ enableFaults: options.enableFaults, leadership: options.leadership },
-      limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
-    });
-  } catch (error) {
-    await closeRest();
-    throw error;
-  }
+  http = await serveHttp({
+    ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
+    ...{ metrics: recording.registry, workspace: options.workspace },
+    ...{ enableFaults: options.enableFaults, leadership: options.leadership },
+    limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
+  }).catch((error) => giveUp(error, links));
   const server = http;
   return {
     ...{ url: server.url, port: server.port },
@@ -212,7 +211,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       if (graceful) await admin.drain();
       await server.close(graceful);
       await recording.writeRun();
-      await closeRest();
+      await closeRest(links);
     },
   };
 }

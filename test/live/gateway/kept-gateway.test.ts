@@ -6,6 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
+import { Brain } from '../../../live/gateway/brain.ts';
 import { KeptGateway, type KeptOptions } from '../../../live/gateway/kept-gateway.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 
@@ -81,6 +82,25 @@ test('one that fails each time is given up', async () => {
   await eventually(() => why.length === 1);
   assert.match(String(why[0]), /a fault in the scheduler/);
   await kept.close(false);
+});
+
+test('a gateway whose port for hosts is taken leaves no scheduler running', async () => {
+  const options = optionsOf(0, () => undefined);
+  const first = await KeptGateway.start(options);
+  const { close } = Brain.prototype;
+  let closed = 0;
+  Brain.prototype.close = function () {
+    closed++;
+    close.call(this);
+  };
+  try {
+    const second = { ...options, data: join(data, 'second'), linkPort: first.linkPort };
+    assert.is((await errorOf(KeptGateway.start(second))).code, 'port-taken');
+    assert.is(closed, 1);
+  } finally {
+    Brain.prototype.close = close;
+    await first.close(false);
+  }
 });
 
 test.run();
