@@ -181,6 +181,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       brain.hello(hello);
     },
     onNotice: (host, notice, frames) => brain.notice(host, notice, frames),
+    onHeard: (host) => brain.hosts.heard(host),
     onLost: (host) => brain.gone(host),
   }).catch(giveUp);
   relay.links = options.leadership?.serves(links) ?? links;

@@ -27,6 +27,8 @@ export interface AgentLinksOptions {
   onHello(host: string, hello: AgentHello): void;
   /** Anything else an agent says, in its order. */
   onNotice(host: string, notice: AgentNotice, frames: readonly Buffer[]): void;
+  /** Any message came from the host, answers included. */
+  onHeard?(host: string): void;
   /** The link of a host ended. Often this is seen only by its beats staying away. */
   onLost(host: string): void;
 }
@@ -79,8 +81,19 @@ export class AgentLinks {
       onMessage: (connection, head, frames) => {
         const host = hosts.get(connection);
         if (host === undefined) return;
+        options.onHeard?.(host);
         if (head.t === 'answer') requests.settle(host, head as Answer);
-        else for (const notice of noticesOf(head)) options.onNotice(host, notice, frames);
+        else
+          for (const notice of noticesOf(head))
+            try {
+              options.onNotice(host, notice, frames);
+            } catch (error) {
+              // The notices behind this one may be about other kernels.
+              options.log.error(
+                { err: error, host, notice: notice.t },
+                'a notice could not be handled',
+              );
+            }
       },
       onGone: (connection) => {
         const host = hosts.get(connection);

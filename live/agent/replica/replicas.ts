@@ -238,8 +238,7 @@ export class Replicas {
           const replica = this.#replicas.get(kernel);
           if (replica === undefined && !this.#unusable.has(kernel)) return;
           this.#replicas.delete(kernel);
-          await replica?.stop('leave');
-          await this.#reopen(kernel);
+          await Promise.resolve(replica?.stop('leave')).finally(() => this.#reopen(kernel));
         }),
       ),
     );

@@ -274,4 +274,13 @@ test('an agent starts without a gateway, and with what it remembers of the other
   await system.startHost('h2');
 });
 
+test('a stopped replica is opened again although closing it fails', async () => {
+  await ask(start(K1));
+  const old = one.replicas.get(K1)!;
+  old.stop = () => Promise.reject(new Error('too many open files'));
+  old.parts.tell({ t: 'replica-failed', kernel: K1, member: 1, code: 'disk-full', message: '' });
+  await ask({ t: 'fault', fault: { kind: 'disk-full', forMs: 20 } });
+  await eventually(() => one.replicas.get(K1) !== old);
+});
+
 test.run();

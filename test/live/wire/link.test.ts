@@ -320,4 +320,29 @@ bothWays('an agent that comes anew replaces its old link; one that left is notic
   links.close();
 });
 
+test('a notice that fails does not take those behind it; an answer is a sign of life', async () => {
+  const seen: string[] = [];
+  const links = await AgentLinks.listen({
+    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder), log },
+    onHello: () => undefined,
+    onLost: () => undefined,
+    onHeard: () => seen.push('heard'),
+    onNotice: () => {
+      seen.push('notice');
+      throw new Error('a fault in the gateway');
+    },
+  });
+  const { client } = agent(links.endpoint);
+  try {
+    await eventually(() => links.connected('h1') && client.up);
+    const notice = { t: 'pooled-ready', pooled: 'p' };
+    client.send({ t: 'many', notices: [notice, notice] } as Head);
+    client.send(answerOk(1, undefined));
+    await eventually(() => seen.join() === 'heard,notice,notice,heard');
+  } finally {
+    client.close();
+    links.close();
+  }
+});
+
 test.run();
