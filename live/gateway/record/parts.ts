@@ -51,7 +51,7 @@ export function partsIn(folder: string): Part[] {
 export class Parts {
   readonly folder: string;
   #last: (Position & { readonly piece: Piece }) | undefined;
-  #waiting: (() => void)[] = [];
+  readonly #waiting = new Set<() => void>();
 
   constructor(folder: string) {
     this.folder = folder;
@@ -65,19 +65,19 @@ export class Parts {
   wrote(part: string, offset: number, lines: Buffer): void {
     const next = { part, offset: offset + lines.length };
     this.#last = { part, offset, piece: { lines, next } };
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const wake of waiting) wake();
+    for (const wake of this.#waiting) wake();
   }
 
   /** Resolves when more is written, or after `ms`. */
   whenWritten(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms);
-      this.#waiting.push(() => {
+      const wake = (): void => {
         clearTimeout(timer);
+        this.#waiting.delete(wake);
         resolve();
-      });
+      };
+      const timer = setTimeout(wake, ms);
+      this.#waiting.add(wake);
     });
   }
 
