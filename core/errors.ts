@@ -71,7 +71,6 @@ export const ERROR_CODES = {
   'change-refused': "A change of a kernel's members that cannot be made.",
   'replica-stopped': 'A replica that has stopped on its host.',
   'provision-failed': 'A further host that did not come, or one that could not be given back.',
-  'environment-invalid': 'A variable that a kernel cannot get.',
   'image-failed': 'An image of kernels that could not be built.',
   'python-missing': 'No Python interpreter with ipykernel.',
   'engine-absent': 'A container engine that does not answer.',

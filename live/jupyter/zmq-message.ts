@@ -1,5 +1,4 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { parseObject } from './fields.ts';
 import type { JupyterMessage } from './message.ts';
 
 const DELIMITER = Buffer.from('<IDS|MSG>');
@@ -73,11 +72,4 @@ function isDelimiter(frame: Uint8Array): boolean {
 function isSignedBy(message: JupyterMessage, signature: Uint8Array, key: string): boolean {
   const expected = Buffer.from(signatureOf(message, key), 'latin1');
   return signature.length === expected.length && timingSafeEqual(expected, signature);
-}
-
-/** Whether the four parts are JSON objects, as they must be before anything of them is believed. */
-export function isWellFormed(message: JupyterMessage): boolean {
-  return [message.header, message.parent, message.metadata, message.content].every(
-    (part) => parseObject(part) !== undefined,
-  );
 }

@@ -1,5 +1,4 @@
 import { delimiter, join } from 'node:path';
-import { NbosError } from '../../../core/errors.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -59,9 +58,6 @@ const SECRET_ADDRESS = /:\/\/[^/\s]*@/;
 /** Names that a kernelspec or a client may not set: they decide what runs, or which GPUs are seen. */
 const RESERVED =
   /^(NBOS_|LD_PRELOAD$|LD_AUDIT$|DYLD_INSERT|JPY_|CUDA_VISIBLE_DEVICES$|PYTHONHASHSEED$)/;
-const NAME = /^[A-Za-z_][A-Za-z0-9_]{0,127}$/;
-const MAX_VALUE_BYTES = 16 * 1024;
-const MAX_VARIABLES = 256;
 
 /** Where a Python kernel runs and where what it installs goes. */
 export interface PackagePlace {
@@ -130,38 +126,4 @@ function isInherited(name: string, value: string): boolean {
   if (/^(PIP|UV)_/.test(name) && SECRET_ADDRESS.test(value)) return false;
   if (INHERITED.has(name) || PROXIES.test(name)) return true;
   return INHERITED_PREFIXES.some((prefix) => name.startsWith(prefix)) && !SECRETS.test(name);
-}
-
-/**
- * Checks the variables that a client sends with a new kernel (KERNEL_*) or that a kernelspec sets.
- * They go to the process as they are and never through a shell. Returns those that may be passed
- * on; other names of a client are dropped, as Jupyter's own gateways do. Throws
- * `environment-invalid` for names that are none, values that no process can have, and too many.
- */
-export function validEnvironment(
-  sent: Readonly<Record<string, unknown>>,
-  from: 'client' | 'kernelspec',
-): Record<string, string> {
-  const entries = Object.entries(sent);
-  if (entries.length > MAX_VARIABLES)
-    throw invalid(`${entries.length} variables`, `at most ${MAX_VARIABLES} can be passed`);
-  const valid: Record<string, string> = {};
-  for (const [name, value] of entries) {
-    if (from === 'client' && !name.startsWith('KERNEL_')) continue;
-    if (!NAME.test(name)) throw invalid(JSON.stringify(name.slice(0, 40)), 'it is no name');
-    if (typeof value !== 'string' || value.includes('\0'))
-      throw invalid(name, 'its value must be text without NUL');
-    if (Buffer.byteLength(value) > MAX_VALUE_BYTES)
-      throw invalid(name, `its value is longer than ${MAX_VALUE_BYTES} bytes`);
-    if (!RESERVED.test(name)) valid[name] = value;
-  }
-  return valid;
-}
-
-function invalid(name: string, reason: string): NbosError {
-  return new NbosError(
-    'environment-invalid',
-    `environment of the kernel: ${name}: ${reason}`,
-    'Send KERNEL_* variables as plain text, or leave them out.',
-  );
 }

@@ -2,12 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { parseHeader, parseObject, readField } from '../../../live/jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader, streamNote } from '../../../live/jupyter/headers.ts';
-import {
-  isWellFormed,
-  parseZmqFrames,
-  signatureOf,
-  zmqFrames,
-} from '../../../live/jupyter/zmq-message.ts';
+import { parseZmqFrames, signatureOf, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { randomBytesOf, seeded } from './seeded.ts';
 
 const message = messageOf({
@@ -94,12 +89,6 @@ test('what is no object has no fields', () => {
     assert.is(readField(bytesOf(text), 'msg_id'), undefined, text);
   assert.is(parseObject(bytesOf('[1]')), undefined);
   assert.is(parseHeader(bytesOf('{"msg_id":"x"}')), undefined);
-});
-
-test('a message of which one part is no object is not well formed', () => {
-  assert.ok(isWellFormed(message));
-  assert.not(isWellFormed({ ...message, metadata: bytesOf('[]') }));
-  assert.not(isWellFormed({ ...message, content: bytesOf('{') }));
 });
 
 test('a note answers the request it is given', () => {

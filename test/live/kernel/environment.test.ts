@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { writeConnection } from '../../../live/agent/kernel/connection-file.ts';
-import { kernelEnvironment, validEnvironment } from '../../../live/agent/kernel/environment.ts';
+import { kernelEnvironment } from '../../../live/agent/kernel/environment.ts';
 import { findKernelSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
 
@@ -79,29 +79,6 @@ test('kernels inherit what is on the list, and nothing else', () => {
   assert.is(placed['PIP_INDEX_URL'], undefined);
   assert.is(placed['PIP_CERT'], '/cert');
   assert.is(placed['UV_INDEX_URL'], 'https://i');
-});
-
-test('variables of a client are checked', () => {
-  const sent = { KERNEL_A: '$(rm -rf /); `x`', PATH: '/evil', KERNEL_PATH: '' };
-  assert.equal(validEnvironment(sent, 'client'), { KERNEL_A: sent.KERNEL_A, KERNEL_PATH: '' });
-  assert.equal(validEnvironment({ R_X: 'y', CUDA_VISIBLE_DEVICES: '1' }, 'kernelspec'), {
-    R_X: 'y',
-  });
-  const many = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`KERNEL_${i}`, '']));
-  const wrong: Record<string, unknown>[] = [
-    { KERNEL_A: 5 },
-    { KERNEL_A: 'a\0b' },
-    { 'KERNEL_A=B': 'x' },
-    { KERNEL_A: 'x'.repeat(20_000) },
-    many,
-  ];
-  for (const each of wrong)
-    try {
-      validEnvironment(each, 'client');
-      assert.unreachable(JSON.stringify(each).slice(0, 60));
-    } catch (error) {
-      assert.is(codeOf(error), 'environment-invalid');
-    }
 });
 
 test('a directory too long for sockets is refused with the way out', async () => {
