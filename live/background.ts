@@ -1,8 +1,6 @@
-import type { Logger } from 'pino';
-
 /** For work that nobody waits for: when it fails, `what` is logged with the error and `fields`. */
 export function inBackground(
-  log: Logger,
+  log: { warn(fields: object, message: string): void },
   what: string,
   work: Promise<unknown>,
   fields: Record<string, unknown> = {},

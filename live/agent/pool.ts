@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
+import { inBackground } from '../background.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type {
   KernelRuntime,
@@ -43,7 +44,8 @@ export class Processes {
     this.#orphanMs = orphanMs;
     this.#tell = tell;
     this.#log = log;
-    this.#timer = setInterval(() => void this.#refresh(), REFRESH_MS);
+    const refresh = (): void => inBackground(log, 'the pool was not refreshed', this.#refresh());
+    this.#timer = setInterval(refresh, REFRESH_MS);
     this.#timer.unref();
   }
 

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
+import { isOverWithin } from '../../../live/within.ts';
 import { interruption } from '../../arguments.ts';
 
 /** Set for children: they end when the process that started them is gone. */
@@ -93,7 +94,6 @@ function endOf(child: ChildProcess): Promise<string> {
 
 async function stopped(child: ChildProcess, ended: Promise<string>): Promise<void> {
   child.kill('SIGTERM');
-  const kill = setTimeout(() => child.kill('SIGKILL'), END_MS);
+  if (!(await isOverWithin(ended, END_MS))) child.kill('SIGKILL');
   await ended;
-  clearTimeout(kill);
 }

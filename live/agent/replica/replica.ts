@@ -1,5 +1,6 @@
 import type { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
+import { inBackground } from '../../background.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
@@ -203,9 +204,9 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#outputs.begin(start!, submit);
     const cell = new CellRunner(this.#cellOf, start!, submit);
     this.#cell = cell;
-    void cell
-      .run(this.#faults.shift())
-      .then((outcome) => this.#decider.decide(cell.start, outcome));
+    const ran = cell.run(this.#faults.shift());
+    const decided = ran.then((outcome) => this.#decider.decide(cell.start, outcome));
+    this.#inBackground('a cell was not decided', decided);
   }
 
   #letGo(): void {
@@ -262,9 +263,8 @@ export class KernelReplica implements Replica, GroupMachine {
   onRole({ role }: RoleStatus): void {
     this.#saving.onRole();
     if (role !== 'leader' || this.#log.meta !== undefined) return;
-    this.#group
-      .propose([{ v: 1, type: 'create', meta: this.#meta }])
-      .catch((error: unknown) => this.#warn(error, 'the first entry of a kernel was not written'));
+    const created = this.#group.propose([{ v: 1, type: 'create', meta: this.#meta }]);
+    this.#inBackground('the first entry of a kernel was not written', created);
   }
 
   onLostQuorum(): void {
@@ -278,9 +278,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { kernel, member } = this;
     this.#options.tell({ t: 'replica-failed', kernel, member, code, message });
     this.#cell?.giveUp('executor-died', `The log on this host failed: ${message}.`);
-    this.#process
-      .stop(true)
-      .catch((failure: unknown) => this.#warn(failure, 'a kernel process did not end'));
+    this.#inBackground('a kernel process did not end', this.#process.stop(true));
   }
 
   step(messages: readonly Message[], from: string): void {
@@ -351,9 +349,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   resendOutputs(from: number): void {
-    this.#outputs
-      .resend(from)
-      .catch((error: unknown) => this.#warn(error, 'outputs were not sent again'));
+    this.#inBackground('outputs were not sent again', this.#outputs.resend(from));
   }
 
   outputsSeen(upTo: number): void {
@@ -409,7 +405,7 @@ export class KernelReplica implements Replica, GroupMachine {
     await blobs.remove(this.kernel);
   }
 
-  #warn(error: unknown, message: string): void {
-    this.#options.log.warn({ kernel: this.kernel, err: error }, message);
+  #inBackground(what: string, work: Promise<unknown>): void {
+    inBackground(this.#options.log, what, work, { kernel: this.kernel });
   }
 }

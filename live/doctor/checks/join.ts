@@ -1,6 +1,7 @@
 import { connect } from 'node:net';
 import { Dealer } from 'zeromq';
 import { type HostKeys, readHostKeys } from '../../wire/host-keys.ts';
+import { within } from '../../within.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 
 const REACH_MS = 5_000;
@@ -58,21 +59,19 @@ async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Prom
     ...{ linger: 0, curveServerKey: gateway },
     ...{ curvePublicKey: pair.publicKey, curveSecretKey: pair.secretKey },
   });
-  let timer: NodeJS.Timeout | undefined;
+  const refused = `${endpoint} does not let this host in`;
+  const wrong = 'The keys are of another gateway: copy them anew from nbos keys.';
+  const told = new Promise<Told>((resolve) => {
+    socket.events.on('handshake', () => resolve(ok(`${endpoint} lets this host in`)));
+    socket.events.on('handshake:error:auth', () =>
+      resolve(problem(refused, 'Make keys for it there: nbos keys; one removed is shut out.')),
+    );
+    socket.events.on('handshake:error:protocol', () => resolve(problem(refused, wrong)));
+    socket.connect(endpoint);
+  });
   try {
-    return await new Promise<Told>((resolve) => {
-      const refused = `${endpoint} does not let this host in`;
-      socket.events.on('handshake', () => resolve(ok(`${endpoint} lets this host in`)));
-      socket.events.on('handshake:error:auth', () =>
-        resolve(problem(refused, 'Make keys for it there: nbos keys; one removed is shut out.')),
-      );
-      const wrong = 'The keys are of another gateway: copy them anew from nbos keys.';
-      socket.events.on('handshake:error:protocol', () => resolve(problem(refused, wrong)));
-      timer = setTimeout(() => resolve(problem(`${refused}: no answer`, wrong)), REACH_MS);
-      socket.connect(endpoint);
-    });
+    return await within(told, REACH_MS, () => problem(`${refused}: no answer`, wrong));
   } finally {
-    clearTimeout(timer);
     socket.close();
   }
 }

@@ -1,6 +1,7 @@
 import type { Logger } from 'pino';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/record/reasons.ts';
+import { inBackground } from '../../background.ts';
 import type { Patience } from '../../log/patience.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -146,9 +147,8 @@ export class Cells {
     const { links, log } = this.#options;
     const host = kernel.members.get(member)?.host;
     if (host === undefined) return;
-    links
-      .request(host, { t: 'interrupt', kernel: kernel.id, member })
-      .catch((error) => log.warn({ err: error, kernel: kernel.id }, 'not interrupted'));
+    const asked = links.request(host, { t: 'interrupt', kernel: kernel.id, member });
+    inBackground(log, 'not interrupted', asked, { kernel: kernel.id });
   }
 
   #reply(kernel: LiveKernel, cell: Cell): void {

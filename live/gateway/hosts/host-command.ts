@@ -5,6 +5,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { isOverWithin } from '../../within.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
 export interface HostCommandOptions {
@@ -144,7 +145,7 @@ async function endOf(child: ChildProcess, stop: AbortSignal): Promise<string> {
   const how = await Promise.race([ended, stopped]);
   if (how !== 'late') return how;
   signalGroup(child, 'SIGTERM');
-  await Promise.race([ended, sleep(END_MS)]);
+  await isOverWithin(ended, END_MS);
   signalGroup(child, 'SIGKILL');
   return how;
 }

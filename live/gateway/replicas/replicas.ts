@@ -333,7 +333,7 @@ export class Replicas {
     if (member.position !== undefined) Object.assign(member.position, NO_PROCESS);
     if (member.joined) return;
     // It never became a voter: its group need not know it any longer.
-    this.#changes.inTurn(kernel, () => this.#remove(kernel, member)).catch(() => undefined);
+    this.#removeLeftOver(kernel, member);
   }
 
   /** Core has no more use for it. */
