@@ -92,6 +92,9 @@ export class Processes {
         directory: this.#folder(),
         niced: true,
         orphanMs: this.#orphanMs,
+        onDeath: (message) => {
+          if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message });
+        },
       });
       // Or while it started.
       if (!this.#starting.delete(pooled)) {
@@ -99,9 +102,6 @@ export class Processes {
         return;
       }
       this.#pooled.set(pooled, kernel);
-      kernel.onDeath = (exit) => {
-        if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message: exit });
-      };
       this.#tell({ t: 'pooled-ready', pooled });
     } catch (error) {
       this.#starting.delete(pooled);

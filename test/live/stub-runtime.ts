@@ -160,7 +160,7 @@ export class StubFactory implements RuntimeFactory {
 
   async startPooled({ pooled }: PooledOptions): Promise<PooledKernel> {
     const [pid, isOutdated] = [this.#nextPid++, async () => false];
-    return { pooled, pid, isOutdated, onDeath: () => {}, stop: async () => {} };
+    return { pooled, pid, isOutdated, stop: async () => {} };
   }
 
   async endLeftovers(): Promise<readonly number[]> {

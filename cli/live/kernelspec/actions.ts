@@ -113,8 +113,17 @@ export function uninstallKernelspec(given: Arguments): Promise<void> {
 
 /** `nbos kernelspec run FILE`: from the sockets of a connection file to a kernel of the gateway. */
 export async function runRelay(given: Arguments): Promise<void> {
-  const relay = new Relay(readConnectionFile(demandedText(given, 'file')));
-  relay.onNote = (text) => printNote(given, `nbos: ${text}`);
+  const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
+  let restarts = false;
+  let resolveEnd: (code: number) => void;
+  const end = new Promise<number>((resolve) => (resolveEnd = resolve));
+  const relay = new Relay(readConnectionFile(demandedText(given, 'file')), {
+    onNote,
+    onShutdown: (restart) => {
+      restarts = restart;
+      resolveEnd(0);
+    },
+  });
   await relay.open();
   const kernel = await RemoteKernel.create(new AdminClient(findSystem()), {
     spec: textOf(given, 'spec') ?? '',
@@ -122,24 +131,15 @@ export async function runRelay(given: Arguments): Promise<void> {
     path: '',
     awayMs: AWAY_MS,
   });
-  let restarts = false;
-  const end = new Promise<number>((resolveEnd) => {
-    relay.onShutdown = (restart) => {
-      restarts = restart;
-      resolveEnd(0);
-    };
-    kernel.onLost = (error) => {
-      printNote(given, `nbos: ${error.message}`);
-      resolveEnd(1);
-    };
-    process.removeAllListeners('SIGINT');
-    process.on('SIGINT', () => {
-      relay.interrupt().catch((error: Error) => printNote(given, `nbos: ${error.message}`));
-    });
-    process.removeAllListeners('SIGTERM');
-    process.once('SIGTERM', () => resolveEnd(0));
-    whenOrphaned(() => resolveEnd(0));
-  });
+  kernel.onLost = (error) => {
+    onNote(error.message);
+    resolveEnd(1);
+  };
+  process.removeAllListeners('SIGINT');
+  process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
+  process.removeAllListeners('SIGTERM');
+  process.once('SIGTERM', () => resolveEnd(0));
+  whenOrphaned(() => resolveEnd(0));
   relay.attach(kernel);
   const code = await end;
   // Jupyter restarts a kernel by starting another relay, whose kernel must be empty.

@@ -31,6 +31,12 @@ export interface Relayed {
 const MOST_SENDERS = 10_000;
 const LINGER_MS = 500;
 
+export interface RelayEvents {
+  /** A client asked for the end, or the end before a `restart`; `close` has not been called yet. */
+  onShutdown(restart: boolean): void;
+  onNote(text: string): void;
+}
+
 interface Waiting {
   channel: Channel;
   message: JupyterMessage;
@@ -42,9 +48,7 @@ interface Waiting {
  * echoed here, also while the gateway is away.
  */
 export class Relay {
-  /** A client asked for the end, or the end before a `restart`; `close` has not been called yet. */
-  onShutdown: (restart: boolean) => void = () => undefined;
-  onNote: (text: string) => void = () => undefined;
+  readonly #events: RelayEvents;
   readonly #connection: ConnectionFile;
   readonly #shell = router();
   readonly #control = router();
@@ -57,7 +61,8 @@ export class Relay {
   #waiting: Waiting[] = [];
   #closed = false;
 
-  constructor(connection: ConnectionFile) {
+  constructor(connection: ConnectionFile, events: RelayEvents) {
+    this.#events = events;
     this.#connection = connection;
   }
 
@@ -104,7 +109,7 @@ export class Relay {
       for await (const frames of socket) take(frames);
     };
     loop().catch((error: Error) => {
-      if (!this.#closed) this.onNote(`a socket failed: ${error.message}`);
+      if (!this.#closed) this.#events.onNote(`a socket failed: ${error.message}`);
     });
   }
 
@@ -112,7 +117,9 @@ export class Relay {
     const parsed = parseZmqFrames(frames, this.#connection.key);
     const header = parsed && parseHeader(parsed.message.header);
     if (parsed === undefined || header === undefined) {
-      this.onNote(`a message on ${channel} is not signed with the key of the connection file`);
+      this.#events.onNote(
+        `a message on ${channel} is not signed with the key of the connection file`,
+      );
       return;
     }
     const { identities, message } = parsed;
@@ -149,7 +156,7 @@ export class Relay {
     if (header.msg_type !== 'shutdown_request') return false;
     const restart = parseObject(message.content)?.['restart'] === true;
     answer('shutdown_reply', { status: 'ok', restart });
-    this.onShutdown(restart);
+    this.#events.onShutdown(restart);
     return true;
   }
 
@@ -188,7 +195,7 @@ export class Relay {
       )
       .catch((error: NodeJS.ErrnoException) => {
         // The client that asked has left.
-        if (error.code !== 'EHOSTUNREACH') this.onNote(`sending failed: ${error.message}`);
+        if (error.code !== 'EHOSTUNREACH') this.#events.onNote(`sending failed: ${error.message}`);
       });
     this.#outboxes.set(socket, next);
   }

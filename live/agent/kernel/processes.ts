@@ -69,7 +69,6 @@ export class ProcessFactory extends KernelFactory {
 
 class PooledProcess implements PooledKernel {
   readonly pooled: string;
-  onDeath: (exit: string) => void = () => {};
   readonly #options: PooledOptions;
   #kernel: BareKernel | undefined;
 
@@ -85,7 +84,7 @@ class PooledProcess implements PooledKernel {
   }
 
   #ended(exit: string): void {
-    this.onDeath(exit);
+    if (this.#kernel !== undefined) this.#options.onDeath?.(exit);
     void this.#kernel?.kill();
   }
 
@@ -112,7 +111,6 @@ class PooledProcess implements PooledKernel {
   }
 
   async stop(): Promise<void> {
-    this.onDeath = () => {};
     const kernel = this.#kernel;
     this.#kernel = undefined;
     await kernel?.kill();

@@ -136,12 +136,13 @@ export interface PooledOptions {
   directory: string;
   niced: boolean;
   orphanMs: number;
+  /** The process has ended by itself while it waited for a kernel. */
+  onDeath?: (exit: string) => void;
 }
 
 export interface PooledKernel {
   readonly pooled: string;
   readonly pid: number;
-  onDeath: (exit: string) => void;
   /** Packages were installed since it started: a fresh process finds what this one may not. */
   isOutdated(): Promise<boolean>;
   /** Ends the process and removes its folder; nothing once a runtime has taken it. */

@@ -172,7 +172,7 @@ export class PaperRuntimes implements RuntimeFactory {
     await this.#held;
     if (argv.length === 0) throw new NbosError('kernel-failed', 'no command');
     const isOutdated = async (): Promise<boolean> => this.outdated.has(pooled);
-    return { pooled, pid: 1, isOutdated, onDeath: () => undefined, stop: () => Promise.resolve() };
+    return { pooled, pid: 1, isOutdated, stop: () => Promise.resolve() };
   }
   async endLeftovers(): Promise<readonly number[]> {
     return this.leftovers;

@@ -48,6 +48,8 @@ class MemoryKernel implements Relayed {
 
 interface Partner {
   relay: Relay;
+  notes: string[];
+  shutdowns: boolean[];
   kernel: MemoryKernel;
   connection: ConnectionFile;
   endpoint(port: keyof ConnectionFile): string;
@@ -65,12 +67,17 @@ async function withRelay(act: (partner: Partner) => Promise<void>): Promise<void
     control_port: 4,
     hb_port: 5,
   };
-  const relay = new Relay(connection);
+  const notes: string[] = [];
+  const shutdowns: boolean[] = [];
+  const relay = new Relay(connection, {
+    onNote: (text) => notes.push(text),
+    onShutdown: (restart) => shutdowns.push(restart),
+  });
   await relay.open();
   const kernel = new MemoryKernel();
   const endpoint = (port: keyof ConnectionFile) => `ipc://${connection.ip}-${connection[port]}`;
   try {
-    await act({ relay, kernel, connection, endpoint });
+    await act({ relay, notes, shutdowns, kernel, connection, endpoint });
   } finally {
     await relay.close();
     rmSync(folder, { recursive: true, force: true });
@@ -155,7 +162,7 @@ test('input_request reaches the client that executes, its answer the kernel', ()
   }));
 
 test('heartbeats are echoed, interrupts and the end are answered by the relay', () =>
-  withRelay(async ({ relay, kernel, endpoint }) => {
+  withRelay(async ({ relay, shutdowns, kernel, endpoint }) => {
     relay.attach(kernel);
     const heartbeat = new Request({ linger: 0, receiveTimeout: WAIT_MS });
     heartbeat.connect(endpoint('hb_port'));
@@ -166,23 +173,18 @@ test('heartbeats are echoed, interrupts and the end are answered by the relay', 
     await control.send(zmqFrames(request('interrupt_request'), KEY) as Buffer[]);
     assert.is(typeOf(await reply(control)), 'interrupt_reply');
     assert.is(kernel.interrupts, 1);
-    const ends = new Promise<void>((resolve) => {
-      relay.onShutdown = () => resolve();
-    });
     await control.send(zmqFrames(request('shutdown_request', { restart: false }), KEY) as Buffer[]);
     const answer = await reply(control);
     assert.equal(parseObject(answer.content), { status: 'ok', restart: false });
-    await ends;
+    assert.equal(shutdowns, [false]);
     assert.is(kernel.received.length, 0);
     heartbeat.close();
     control.close();
   }));
 
 test('what is not signed with the key, or is no message, is dropped with a note', () =>
-  withRelay(async ({ relay, kernel, endpoint }) => {
+  withRelay(async ({ relay, notes, kernel, endpoint }) => {
     relay.attach(kernel);
-    const notes: string[] = [];
-    relay.onNote = (text) => notes.push(text);
     const shell = new Dealer({ linger: 0, receiveTimeout: WAIT_MS });
     shell.connect(endpoint('shell_port'));
     await shell.send(zmqFrames(request('execute_request'), 'another key') as Buffer[]);

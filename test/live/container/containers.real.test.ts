@@ -87,11 +87,8 @@ containerTest('what nobody took is ended, and what fits nobody', async () => {
 
 containerTest('one that ends while it waits is told, and leaves nothing', async () => {
   const factory = await factoryOf();
-  const pooled = await factory.startPooled(pooledOptions('d'));
   let exit = '';
-  pooled.onDeath = (how) => {
-    exit = how;
-  };
+  await factory.startPooled({ ...pooledOptions('d'), onDeath: (how) => (exit = how) });
   const container = await containerIn(join(root, 'd'));
   await untilSo('paused', async () => (await container.inspect()).State.Paused);
   await container.remove({ force: true });
