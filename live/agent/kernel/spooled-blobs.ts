@@ -17,13 +17,19 @@ export interface BlobFolders {
 }
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
+const BLOBS_A_TURN = 32;
 
 /**
  * Brings the blobs of a record from the spool to the host's folder. Throws `kernel-failed` when one
  * is no plain file.
  */
 export async function takeBlobs(folders: BlobFolders, blobs: readonly Blob[]): Promise<void> {
-  for (const { hash } of blobs) await takeBlob(folders, hash);
+  let taken = 0;
+  for (const hash of new Set(blobs.map((blob) => blob.hash))) {
+    await takeBlob(folders, hash);
+    // A blob that the host has already is passed without a wait, and a record may name thousands.
+    if (++taken % BLOBS_A_TURN === 0) await new Promise(setImmediate);
+  }
 }
 
 async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {

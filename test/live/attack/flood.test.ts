@@ -31,6 +31,7 @@ test('messages of very many values are not parsed; long texts are', () => {
   const many = `[${'{},'.repeat(600_000)}0]`;
   const message = Buffer.from(`{"header":{},"content":{"x":${many}}}`);
   assert.ok(parseObject(message) === undefined);
+  assert.ok(parseObject(Buffer.from(`{"x":[${'1,'.repeat(2_100_000)}1]}`)) === undefined);
   assert.throws(() => decodeLegacy(message, false), /more than \d+ values/);
   assert.ok(parseObject(Buffer.from(`{"text":"${many}"}`)));
 });

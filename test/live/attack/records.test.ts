@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { pickRecord } from '../../../live/agent/kernel/records.ts';
-import type { BlobFolders } from '../../../live/agent/kernel/spooled-blobs.ts';
+import { type BlobFolders, takeBlobs } from '../../../live/agent/kernel/spooled-blobs.ts';
 import type { Blob, Unit } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
 import { MISSING_PYTHON, TestKernel } from '../kernel/kernel-kit.ts';
@@ -112,6 +112,16 @@ test('a record of very many small values is not parsed', async () => {
   const folders = spoolWith(() => undefined);
   writeFileSync(join(folders.spool, 'r.json'), `{"v":1,"x":[${'{},'.repeat(600_000)}0]}`);
   assert.match(await refusal(folders), /too many values/);
+});
+
+test('the loop turns while a record names many blobs that the host has already', async () => {
+  const folders = spoolWith(() => undefined);
+  const blobs = Array.from({ length: 100 }, (_, at) => ({ hash: `${at}`, bytes: 0, mac: '' }));
+  for (const { hash } of blobs) writeFileSync(join(folders.blobs, hash), '');
+  let hasTurned = false;
+  setImmediate(() => (hasTurned = true));
+  await takeBlobs(folders, blobs);
+  assert.ok(hasTurned);
 });
 
 test.after(() => rmSync(folder, { recursive: true, force: true }));
