@@ -39,6 +39,11 @@ const MOST_REFUSALS = 3;
 const MOST_FETCHED_AT_ONCE = 8;
 const MOST_STORED_AT_ONCE = 4;
 const MOST_OFFERED_AT_ONCE = 2_000;
+/**
+ * A host of this machine links and checks each offered file before it answers. An offer that it
+ * answers too late is made again, which only adds to its work: so such offers are small.
+ */
+const MOST_LINKED_AT_ONCE = 64;
 
 /** Where a fetch waits for its blob. */
 interface Fetch {
@@ -263,13 +268,28 @@ export class PeerBlobs implements Blobs {
     const near = this.#isNear(host);
     if (!near && files.length === 1 && files[0]!.bytes <= CHUNK_BYTES)
       return new Set([files[0]!.hash]);
+    if (!near || files.length <= MOST_LINKED_AT_ONCE) return this.#offer(host, kernel, files, near);
+    const missing = await this.#offer(host, kernel, files, false);
+    const toLink = files.filter(({ hash }) => missing.has(hash));
+    return this.#offer(host, kernel, toLink, true);
+  }
+
+  /** The files that the host lacks; with `links`, after it has tried to link them in. */
+  async #offer(
+    host: string,
+    kernel: string,
+    files: readonly { hash: string; bytes: number }[],
+    links: boolean,
+  ): Promise<Set<string>> {
+    const near = this.#isNear(host);
     const missing = new Set<string>();
-    for (let at = 0; at < files.length; at += MOST_OFFERED_AT_ONCE) {
-      const some = files.slice(at, at + MOST_OFFERED_AT_ONCE);
+    const most = links ? MOST_LINKED_AT_ONCE : MOST_OFFERED_AT_ONCE;
+    for (let at = 0; at < files.length; at += most) {
+      const some = files.slice(at, at + most);
       const bytes = some.reduce((sum, each) => sum + each.bytes, 0);
       const waitMs = this.#limits.stallMs + (near ? bytes / SLOW_BYTES_PER_MS : 0);
       const hashes = some.map(({ hash }) => hash);
-      const folder = near ? { folder: this.#files.directory(kernel) } : {};
+      const folder = links ? { folder: this.#files.directory(kernel) } : {};
       const lacks = await this.#offers.ask(host, { kernel, hashes, ...folder }, waitMs);
       for (const hash of lacks.missing) missing.add(hash);
       if (lacks.far) this.#far.set(host, performance.now() + FAR_MS);

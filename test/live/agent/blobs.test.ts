@@ -90,6 +90,19 @@ test('blobs of every size come to all hosts, byte for byte', async () => {
   assert.equal(left, []);
 });
 
+SUITES[1]!('many files are offered for linking a few at a time', async () => {
+  const blobs = await Promise.all(Array.from({ length: 65 }, () => spooled(first, bytes(16))));
+  const { take } = second.blobs;
+  let largest = 0;
+  second.blobs.take = (from, message, frames) => {
+    if (message.t === 'offer-blobs' && message.folder)
+      largest = Math.max(largest, message.hashes.length);
+    take.call(second.blobs, from, message, frames);
+  };
+  await first.blobs.replicate(KERNEL, blobs, NAMES, 3).finally(() => (second.blobs.take = take));
+  assert.is(largest, 64);
+});
+
 test('a quorum is enough, and inline blobs need none', async () => {
   third.faults.cut(600_000);
   const blob = await spooled(first, bytes(2 * MIB));
