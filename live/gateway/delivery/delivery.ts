@@ -64,7 +64,7 @@ export class Delivery {
   readonly #options: DeliveryOptions;
   readonly #waiters = new Map<LiveKernel, Waiter[]>();
   /** kernels with outputs that agents have not been told of as seen */
-  readonly #unseen = new Map<LiveKernel, number>();
+  readonly #unseen = new Map<LiveKernel, { member: number; upTo: number }>();
   readonly #gaps = new WeakMap<LiveKernel, Gap>();
   readonly #budget: ReplayBudget;
   #flushAt = 0;
@@ -262,8 +262,7 @@ export class Delivery {
     if (dropped !== undefined) client.send('iopub', dropped);
     for (const entry of missed) if (!this.#replayed(kernel, link, entry)) return link;
     if (kernel.pendingInput !== undefined) client.send('stdin', kernel.pendingInput.message);
-    const { executor } = kernel;
-    if (kernel.streams.expected(executor) !== undefined) this.#saw(kernel, executor);
+    this.replied(kernel, kernel.executor);
     return link;
   }
 
@@ -373,7 +372,10 @@ export class Delivery {
 
   /** Clients have what came from this replica: its agent is told soon, many outputs at once. */
   #saw(kernel: LiveKernel, member: number): void {
-    this.#unseen.set(kernel, member);
+    const next = kernel.streams.expected(member);
+    if (next === undefined) return;
+    // Counted now: when the agent is told, the clients may be gone and more may have come.
+    this.#unseen.set(kernel, { member, upTo: next - 1 });
     if (this.#flushing !== undefined) return;
     const wait = Math.max(0, this.#flushAt + SEEN_GAP_MS - performance.now());
     this.#flushing = setTimeout(() => this.#flush(), wait);
@@ -381,18 +383,19 @@ export class Delivery {
 
   /** The reply of a cell has left: told even when it had no outputs. */
   replied(kernel: LiveKernel, member: number): void {
-    if (isWatched(kernel)) this.#saw(kernel, member);
+    if (!isWatched(kernel)) return;
+    kernel.noteReplied();
+    this.#saw(kernel, member);
   }
 
   #flush(): void {
     this.#flushing = undefined;
     this.#flushAt = performance.now();
-    for (const [kernel, member] of this.#unseen) {
+    for (const [kernel, { member, upTo }] of this.#unseen) {
       const host = kernel.members.get(member)?.host;
-      const next = kernel.streams.expected(member);
-      if (host === undefined || next === undefined) continue;
-      const seen = { t: 'outputs-seen' as const, kernel: kernel.id, upTo: next - 1 };
-      this.#options.links.tell(host, { ...seen, replied: kernel.replied() });
+      if (host === undefined) continue;
+      const seen = { t: 'outputs-seen' as const, kernel: kernel.id, upTo };
+      this.#options.links.tell(host, { ...seen, replied: kernel.toldReplied });
     }
     this.#unseen.clear();
   }

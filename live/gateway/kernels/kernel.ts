@@ -227,15 +227,14 @@ export class LiveKernel implements Line {
     return pinned ?? (name === undefined ? '' : `${name.name}: ${name.reason}`);
   }
 
-  /** Replies of all cells that the log decided up to this index have left. */
-  replied(): number {
+  /** Clients have all replies that have left: moves `toldReplied` on. */
+  noteReplied(): void {
     // Cells of a gateway before this one, which it is about to answer.
-    if (this.unknown.size + this.dropped.length > 0) return this.toldReplied;
+    if (this.unknown.size + this.dropped.length > 0) return;
     let until = this.appliedIndex;
     for (const { decidedAt } of this.cells.values())
       if (decidedAt > 0) until = Math.min(until, decidedAt - 1);
     this.toldReplied = Math.max(this.toldReplied, until);
-    return this.toldReplied;
   }
 
   /** A cell has ended whose outputs are yet to come from this replica. */
