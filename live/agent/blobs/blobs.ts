@@ -5,6 +5,7 @@ import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
 import { AGENT_LIMITS } from '../limits.ts';
 import type { Blobs } from '../ports.ts';
+import { fewAtOnce } from './few-at-once.ts';
 import { BlobFiles, HASH } from './files.ts';
 import { type BlobSource, fetchBlob, restored } from './from-store.ts';
 import { adopt } from './hard-links.ts';
@@ -36,6 +37,8 @@ const RETRY_MS = 200;
 const FAR_MS = 60_000;
 /** Times that a host may say no before it is left out. */
 const MOST_REFUSALS = 3;
+/** Fewer than a link carries at once: thousands of files of one kernel leave room for others. */
+const MOST_SENT_AT_ONCE = 8;
 const MOST_FETCHED_AT_ONCE = 8;
 const MOST_STORED_AT_ONCE = 4;
 const MOST_OFFERED_AT_ONCE = 2_000;
@@ -149,13 +152,7 @@ export class PeerBlobs implements Blobs {
     for (const blob of filesOf(blobs))
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) !== blob.bytes) missing.push(blob);
     const others = hosts.filter((host) => host !== this.#host);
-    const fetchers = Array.from({ length: Math.min(MOST_FETCHED_AT_ONCE, missing.length) });
-    await Promise.all(
-      fetchers.map(async () => {
-        for (let next = missing.shift(); next !== undefined; next = missing.shift())
-          await this.#ensureOne(kernel, next, others);
-      }),
-    );
+    await fewAtOnce(missing, MOST_FETCHED_AT_ONCE, (blob) => this.#ensureOne(kernel, blob, others));
   }
 
   /**
@@ -163,18 +160,12 @@ export class PeerBlobs implements Blobs {
    * `store-corrupt` for one that is damaged there or gone, or what the store or the disk says.
    */
   async fetchStored(kernel: string, blobs: readonly Blob[]): Promise<void> {
-    const open = filesOf(blobs);
     const store = this.#store;
-    const fetchers = Array.from({ length: Math.min(MOST_STORED_AT_ONCE, open.length) });
-    await Promise.all(
-      fetchers.map(async () => {
-        for (let next = open.shift(); next !== undefined; next = open.shift()) {
-          if ((await this.#files.sizeOnDisk(kernel, next.hash)) === next.bytes) continue;
-          if (store === undefined || !(await fetchBlob(this.#files, store, kernel, next)))
-            throw corrupt(store?.name ?? 'no store', `blobs/${next.hash}`, 'it is not there');
-        }
-      }),
-    );
+    await fewAtOnce(filesOf(blobs), MOST_STORED_AT_ONCE, async (blob) => {
+      if ((await this.#files.sizeOnDisk(kernel, blob.hash)) === blob.bytes) return;
+      if (store === undefined || !(await fetchBlob(this.#files, store, kernel, blob)))
+        throw corrupt(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
+    });
   }
 
   collect(kernel: string, keep: ReadonlySet<string>): Promise<void> {
@@ -236,17 +227,19 @@ export class PeerBlobs implements Blobs {
         const missing = await this.#missingThere(host, kernel, round);
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
-        const outcomes = await Promise.allSettled(
-          open.map(async (each) => {
-            await this.#sender.push(host, kernel, each.hash, each.bytes);
-            stored(each.hash);
-          }),
-        );
-        open = open.filter((_, at) => {
-          const outcome = outcomes[at]!;
-          if (outcome.status === 'rejected') last = outcome.reason as NbosError;
-          return outcome.status === 'rejected';
+        let isAway = false;
+        await fewAtOnce(open, MOST_SENT_AT_ONCE, async ({ hash, bytes }) => {
+          if (isAway) return;
+          try {
+            await this.#sender.push(host, kernel, hash, bytes);
+            missing.delete(hash);
+            stored(hash);
+          } catch (error) {
+            last = error as NbosError;
+            isAway ||= last.code === 'peer-unreachable';
+          }
         });
+        open = open.filter(({ hash }) => missing.has(hash));
       } catch (error) {
         last = error as NbosError;
       }

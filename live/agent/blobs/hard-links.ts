@@ -1,5 +1,6 @@
 import { lstat, readFile, rm } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
+import { fewAtOnce } from './few-at-once.ts';
 import type { BlobFiles } from './files.ts';
 import { FileHash, hashOf } from './hash-worker.ts';
 import { CHUNK_BYTES } from './sender.ts';
@@ -21,23 +22,19 @@ export async function adopt(
   folder: string,
 ): Promise<{ missing: string[]; far: boolean }> {
   if (!isAbsolute(folder)) return { missing: [...hashes], far: true };
-  const left = [...hashes];
   const missing: string[] = [];
   let far = true;
   const taken: { hash: string; path: string; bytes: number }[] = [];
-  const takeNext = async (): Promise<void> => {
-    for (let hash = left.pop(); hash !== undefined; hash = left.pop()) {
-      const path = await files.linkPart(kernel, hash, join(folder, hash));
-      if (path !== undefined) far = false;
-      const bytes = path === undefined ? undefined : await checkedSize(path, hash);
-      if (path !== undefined && bytes !== undefined) taken.push({ hash, path, bytes });
-      else {
-        missing.push(hash);
-        if (path !== undefined) await rm(path, { force: true });
-      }
+  await fewAtOnce(hashes, AT_ONCE, async (hash) => {
+    const path = await files.linkPart(kernel, hash, join(folder, hash));
+    if (path !== undefined) far = false;
+    const bytes = path === undefined ? undefined : await checkedSize(path, hash);
+    if (path !== undefined && bytes !== undefined) taken.push({ hash, path, bytes });
+    else {
+      missing.push(hash);
+      if (path !== undefined) await rm(path, { force: true });
     }
-  };
-  await Promise.all(Array.from({ length: Math.min(AT_ONCE, left.length) }, takeNext));
+  });
   if (taken.length > 0) await files.keepLinked(kernel, taken);
   return { missing, far };
 }

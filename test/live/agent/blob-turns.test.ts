@@ -1,0 +1,42 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
+import type { Carry } from '../../../live/agent/blobs/sender.ts';
+import { eventually } from '../wire/eventually.ts';
+
+test("a kernel's file is sent while the many files of its neighbour are under way", async () => {
+  const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
+  const sentFor: string[] = [];
+  // The other host wants every file, and never says that it has stored one.
+  const carry: Carry = (host, message) => {
+    if (message.t === 'blob') sentFor.push(message.kernel);
+    if (message.t !== 'offer-blobs') return true;
+    const { id, hashes: missing } = message;
+    setImmediate(() => blobs.take(host, { t: 'wanted-blobs', id, missing, far: true }, []));
+    return true;
+  };
+  const limits = { link: false, stallMs: 600_000 };
+  const blobs = new PeerBlobs('h1', root, carry, pino({ level: 'silent' }), limits);
+  const replicate = async (kernel: string, length: number): Promise<void> => {
+    await blobs.prepare(kernel);
+    const hashes = Array.from({ length }, (_, at) => String(at).padStart(64, '0'));
+    for (const hash of hashes) writeFileSync(join(blobs.directory(kernel), hash), 'x');
+    const files = hashes.map((hash) => ({ hash, bytes: 1, mac: '' }));
+    blobs.replicate(kernel, files, ['h1', 'h2'], 2).catch(() => undefined);
+    await eventually(() => sentFor.includes(kernel));
+  };
+  try {
+    await replicate('many', 40);
+    await replicate('one', 1);
+    assert.ok(sentFor.length < 40);
+  } finally {
+    blobs.close();
+    rmSync(root, { recursive: true });
+  }
+});
+
+test.run();
