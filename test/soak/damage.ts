@@ -1,9 +1,13 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { KernelStatus } from '../../live/admin-types.ts';
 import type { System } from '../live/e2e/system.ts';
 import { pick } from './notebook.ts';
 
 export const HOSTS = 4;
 const REPLICAS = 3;
 const RECOVERY_MS = 600_000;
+const LOOK_MS = 1_000;
+const UNUSABLE = ['dead', 'starting'];
 /** A process that is killed takes its leaks along, so this agent lives from start to end. */
 const NEVER_KILLED = 'h1';
 
@@ -35,12 +39,15 @@ export const DAMAGES = {
 
 /** Waits until all hosts and replicas are there: more damage before that could take a majority. */
 export async function recovered(system: System): Promise<void> {
-  let lacking: unknown[] = [];
+  let lacking: KernelStatus[] | undefined;
   const isWhole = async (): Promise<boolean> => {
+    await sleep(LOOK_MS);
     const { hosts, kernels } = await system.status();
-    lacking = kernels.filter(
+    // Some kernel is waking at any moment, so each has to be whole only once.
+    const open = kernels.filter(({ id }) => lacking?.some((each) => each.id === id) ?? true);
+    lacking = open.filter(
       ({ replicas }) =>
-        replicas.length !== REPLICAS || replicas.some(({ process }) => process === 'dead'),
+        replicas.length !== REPLICAS || replicas.some(({ process }) => UNUSABLE.includes(process)),
     );
     return hosts.filter(({ up }) => up).length === HOSTS && lacking.length === 0;
   };

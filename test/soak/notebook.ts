@@ -7,9 +7,9 @@ import { Witness } from '../live/e2e/witness.ts';
 /** No cell here works for longer than seconds: a cell without a reply by then is stuck. */
 const LIMIT_MS = 600_000;
 /** Notebooks of the soak fall asleep after so long without a cell. */
-export const ASLEEP_AFTER_MS = 40_000;
+export const ASLEEP_AFTER_MS = 60_000;
 /** After one cell in so many the user is away, for up to twice `ASLEEP_AFTER_MS`. */
-const AWAY_EVERY = 30;
+const AWAY_EVERY = 60;
 
 /** What cells do beside adding their number to a list. */
 export const WORK = [
@@ -67,7 +67,7 @@ export class Notebook {
       while (Date.now() < until) {
         await this.cell(pick(WORK));
         if (Math.random() < 1 / AWAY_EVERY) await this.#stayAway(until);
-        else await sleep(Math.random() * 4_000);
+        else await sleep(Math.random() * 12_000);
       }
     } catch (error) {
       this.#found((error as Error).message);

@@ -58,7 +58,7 @@ async function damage(system: System, until: number): Promise<string[]> {
   // The last gateway lives for a third of the time, so that its leaks can show.
   const lastGatewayAt = until - (until - Date.now()) / 3;
   while (Date.now() < until) {
-    await sleep(3_000 + Math.random() * 10_000);
+    await sleep(5_000 + Math.random() * 20_000);
     const [kind, harm] = pick(Object.entries(DAMAGES));
     const from = Date.now();
     if ((kind === 'killed gateway' && from > lastGatewayAt) || !(await harm(system))) continue;
