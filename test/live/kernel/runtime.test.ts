@@ -15,7 +15,8 @@ const after = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 
 function kernelTest(name: string, body: (kernel: TestKernel) => Promise<void>): void {
   testWithPart(test, MISSING_PYTHON, name, async () => {
-    const kernel = new TestKernel();
+    // A cell stops this process for a while. A kernel that ended as an orphan could not resume it.
+    const kernel = new TestKernel({}, { orphanMs: 300_000 });
     try {
       await kernel.runtime.start();
       await body(kernel);
