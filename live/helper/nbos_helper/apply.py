@@ -9,10 +9,11 @@ from . import wire
 from .capture import remove_unit, replace_unit
 from .class_making import BY_NAME_ONLY, make_class, set_attribute
 from .classes import can_become
+from .packs import unpack
 from .patches import apply_patch
 from .registry import UnitRecord, cell_numbers
 from .set_order import fill_in_order
-from .units import LAST_OUTPUTS, PATCHED_FORMAT, SKELETON_FORMAT
+from .units import LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKELETON_FORMAT
 from .wire import Placeholder
 from .witness import Look
 
@@ -92,7 +93,9 @@ class LoadedUnit:
         self.patch = b''
         if outer['v'] == PATCHED_FORMAT:
             self.patch, outer = outer['patch'], pickle.loads(self.buffers.pop(0))
-        if outer['v'] != SKELETON_FORMAT:
+        if outer['v'] == PACKED_FORMAT:
+            self.buffers = unpack(self.buffers, outer['layout'])
+        elif outer['v'] != SKELETON_FORMAT:
             raise ValueError(f'state of format {outer["v"]}, this helper reads {SKELETON_FORMAT}')
         self.outer = outer
         self.classes = outer['classes']

@@ -7,6 +7,7 @@ import types
 
 from . import wire
 from .own_dicts import find_shared
+from .packs import Pack
 from .pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
 from .reducers import HANDLERS, classify
 from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
@@ -277,7 +278,11 @@ def unit_of(run, record):
     for content_hash, view in zip(dump.hashes, dump.views):
         blob = blobs.get(content_hash)
         if blob is None:
-            blob = run.tracker.write_blob(view, content_hash)
+            if isinstance(view, Pack):
+                # Hashed again: a thread of the user may have written meanwhile.
+                blob = run.tracker.write_blob(b''.join(view.views), None)
+            else:
+                blob = run.tracker.write_blob(view, content_hash)
             if 'inline' not in blob:
                 blobs[content_hash] = blob
         buffers.append(blob)

@@ -18,6 +18,7 @@ import types
 
 from .classes import declared_class
 from .memory import address_of_buffer
+from .packs import Pack, pack
 from .naming import is_importable, is_made_by_hand, type_name
 from .pickler import dump_roots
 from .wire import ClassContent
@@ -25,6 +26,8 @@ from .wire import ClassContent
 SKELETON_FORMAT = 1
 # A patch for a skeleton, which is the first of the unit's buffers.
 PATCHED_FORMAT = 2
+# A skeleton with a `layout`, which says where its buffers lie in packs.
+PACKED_FORMAT = 3
 OUT_BYTES = 1024 * 1024
 REASONS_SHOWN = 3
 # Objects; older Pythons do not show the memo to the collector, and then it is copied.
@@ -221,8 +224,9 @@ def finish_dump(run, dump, reasons):
             classes.append((key, declared))
             dump.findings.classes |= referred
     findings = dump.findings
+    dump.views, layout = pack([buffer.raw() for buffer in findings.buffers])
     dump.skeleton = pickle.dumps({
-        'v': SKELETON_FORMAT,
+        **({'v': PACKED_FORMAT, 'layout': layout} if layout else {'v': SKELETON_FORMAT}),
         'names': names,
         'classes': classes,
         'refers': (sorted(findings.classes), sorted(findings.globals)),
@@ -234,9 +238,11 @@ def finish_dump(run, dump, reasons):
         'body': dump.body,
     }, 5)
     dump.digest = hashlib.sha256(dump.skeleton).hexdigest()
-    dump.views = [buffer.raw() for buffer in dump.findings.buffers]
     tracker, dump.hashes = run.tracker, []
     for view in dump.views:
+        if isinstance(view, Pack):
+            dump.hashes.append(view.digest())
+            continue
         place = (address_of_buffer(view), view.nbytes)
         if place not in run.prints:
             run.prints[place] = tracker.fingerprint(*place, view)[1]
