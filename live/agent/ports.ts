@@ -88,8 +88,11 @@ export interface Blobs {
   ): Promise<void>;
   /** Fetches what is missing here from any of `hosts`; verified. Rejects `blob-lost`. */
   ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void>;
-  /** Removes files of the kernel that are not in `keep` and were not touched for a while. */
-  collect(kernel: string, keep: ReadonlySet<string>): Promise<void>;
+  /**
+   * Removes files of the kernel that are not in `keep` and were not touched for a while. `cellMs`:
+   * for how long a cell has been running; its files stay, since copying them may take minutes.
+   */
+  collect(kernel: string, keep: ReadonlySet<string>, cellMs?: number): Promise<void>;
   remove(kernel: string): Promise<void>;
 }
 

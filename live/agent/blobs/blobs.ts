@@ -168,8 +168,8 @@ export class PeerBlobs implements Blobs {
     });
   }
 
-  collect(kernel: string, keep: ReadonlySet<string>): Promise<void> {
-    return this.#files.collect(kernel, keep);
+  collect(kernel: string, keep: ReadonlySet<string>, cellMs = 0): Promise<void> {
+    return this.#files.collect(kernel, keep, cellMs);
   }
 
   remove(kernel: string): Promise<void> {

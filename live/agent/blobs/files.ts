@@ -33,7 +33,7 @@ export interface Part {
   write(piece: Uint8Array): Promise<void>;
 }
 
-/** An entry that needs a fresh blob is committed within this time, or never. */
+/** A fresh blob waits so long for the entry that needs it, and for as long as its cell runs. */
 const FRESH_MS = 60_000;
 /** A blob in use that is offered again: it may go out of use and come back at once. */
 const AGAIN_MS = 5_000;
@@ -189,11 +189,12 @@ export class BlobFiles {
   }
 
   /** Removes what nothing uses and nothing is about to use. */
-  async collect(kernel: string, keep: ReadonlySet<string>): Promise<void> {
+  async collect(kernel: string, keep: ReadonlySet<string>, cellMs: number): Promise<void> {
+    const asOf = performance.now() - cellMs;
     const names = await readdir(this.directory(kernel)).catch(() => []);
     for (const name of names) {
       if (name.endsWith('.part')) await this.#removeOld(join(this.directory(kernel), name));
-      else if (HASH.test(name)) await this.#consider(kernel, name, keep.has(name));
+      else if (HASH.test(name)) await this.#consider(kernel, name, keep.has(name), asOf);
     }
   }
 
@@ -208,16 +209,16 @@ export class BlobFiles {
     this.#full = full;
   }
 
-  async #consider(kernel: string, hash: string, used: boolean): Promise<void> {
+  async #consider(kernel: string, hash: string, used: boolean, asOf: number): Promise<void> {
     const known = await this.#find(kernel, hash);
     if (known === undefined) return;
     if (used) {
-      if (!known.kept) known.until = 0;
+      if (!known.kept) known.until = Number.NEGATIVE_INFINITY;
       known.kept = true;
       return;
     }
     known.kept = false;
-    if (performance.now() < known.until) return;
+    if (asOf < known.until) return;
     this.#of(kernel).delete(hash);
     const key = `${kernel}/${hash}`;
     const removal = unlink(this.path(kernel, hash)).catch(() => undefined);
@@ -228,7 +229,8 @@ export class BlobFiles {
 
   async #removeOld(path: string): Promise<void> {
     const found = await stat(path).catch(() => undefined);
-    if (found !== undefined && Date.now() - found.mtimeMs > FRESH_MS)
+    // A new link to an old file has the old mtime.
+    if (found !== undefined && Date.now() - found.ctimeMs > FRESH_MS)
       await rm(path, { force: true });
   }
 
@@ -239,7 +241,7 @@ export class BlobFiles {
     const found = await stat(this.path(kernel, hash)).catch(() => undefined);
     if (found === undefined) return undefined;
     const age = Date.now() - found.mtimeMs;
-    const until = performance.now() + Math.max(0, FRESH_MS - age);
+    const until = performance.now() + FRESH_MS - age;
     const seen = { bytes: found.size, durable: false, kept: false, until };
     this.#of(kernel).set(hash, seen);
     return seen;

@@ -20,6 +20,7 @@ export interface SavingOf {
 export class ReplicaSaving implements Savable {
   readonly #of: SavingOf;
   #hasOldFiles = false;
+  #isRemoving = false;
 
   constructor(of: SavingOf) {
     this.#of = of;
@@ -48,12 +49,17 @@ export class ReplicaSaving implements Savable {
   }
 
   tick(): void {
-    if (!this.#hasOldFiles) return;
+    // One removal at a time: an earlier one does not know the files that a later one has kept.
+    if (!this.#hasOldFiles || this.#isRemoving) return;
     this.#hasOldFiles = false;
+    this.#isRemoving = true;
     const { table, saver, kernel } = this.#of;
     table
       .removeOldFiles(saver?.pinned(kernel) ?? [])
-      .catch((error: unknown) => this.#warn(error, 'old state was not removed'));
+      .catch((error: unknown) => this.#warn(error, 'old state was not removed'))
+      .finally(() => {
+        this.#isRemoving = false;
+      });
   }
 
   stop(): void {

@@ -123,7 +123,9 @@ export class KernelTable {
   removeOldFiles(also: Iterable<string>): Promise<void> {
     const keep = new Set(filesOf([...this.#log.units.values()]).map(({ hash }) => hash));
     for (const hash of also) keep.add(hash);
-    return this.#of.blobs.collect(this.#of.kernel, keep);
+    const { running, activeAt } = this.#log;
+    const cellMs = running === undefined ? 0 : Math.max(0, Date.now() - activeAt);
+    return this.#of.blobs.collect(this.#of.kernel, keep, cellMs);
   }
 }
 

@@ -224,6 +224,16 @@ test('a blob on its way into the log outlives collections that do not know it', 
   assert.not(await has(first, old));
 });
 
+test('the files of a cell stay while it runs, also when copying them takes minutes', async () => {
+  const blob = await spooled(first, bytes(100_000));
+  const written = new Date(Date.now() - 300_000);
+  await utimes(join(first.blobs.directory(KERNEL), blob.hash), written, written);
+  await first.blobs.collect(KERNEL, new Set(), 600_000);
+  assert.ok(await has(first, blob));
+  await first.blobs.collect(KERNEL, new Set(), 100_000);
+  assert.not(await has(first, blob));
+});
+
 test('names that lead elsewhere and nonsense change nothing', async () => {
   const hash = 'ef'.repeat(32);
   const chunk = [new Uint8Array(10)];
