@@ -5,7 +5,7 @@ import type { KeyPair } from './keys.ts';
 import { turnBegins } from './loop-turns.ts';
 import type { Nearby, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
-import { receiveAll } from './receive.ts';
+import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
 export interface LinkClientOptions {
   endpoint: string;
@@ -125,6 +125,7 @@ export class LinkClient {
       (frames) => this.#take(frames),
       log,
       () => !current(),
+      LINK_SLICE_MS,
     );
   }
 

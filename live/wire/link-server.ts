@@ -7,7 +7,7 @@ import { turnBegins } from './loop-turns.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
-import { receiveAll } from './receive.ts';
+import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 import { type Domain, type Gatekeeper, guard } from './zap.ts';
 
 export interface LinkServerOptions {
@@ -106,6 +106,7 @@ export class LinkServer {
       ([id, ...frames]) => server.#take(id!.toString('latin1'), frames),
       options.log,
       () => server.#closed,
+      LINK_SLICE_MS,
     );
     return server;
   }

@@ -5,6 +5,11 @@ interface Log {
 
 /** ms of handling messages without a break; then others on the loop get their turn. */
 const SLICE_MS = 2;
+/**
+ * A link carries the messages of all kernels, so it may read for as long as the rest of the loop
+ * took, up to this limit. With less, a busy agent sends more than it reads and never catches up.
+ */
+export const LINK_SLICE_MS = 50;
 const AGAIN_MS = 100;
 
 /**
@@ -17,8 +22,10 @@ export async function receiveAll(
   take: (frames: Buffer[]) => void,
   log: Log,
   closed: () => boolean,
+  mostSliceMs = SLICE_MS,
 ): Promise<void> {
   let since = performance.now();
+  let sliceMs = SLICE_MS;
   while (!closed())
     try {
       for await (const frames of socket) {
@@ -27,9 +34,11 @@ export async function receiveAll(
         } catch (error) {
           log.warn({ err: error }, 'a message could not be handled');
         }
-        if (performance.now() - since < SLICE_MS) continue;
+        const pausedAt = performance.now();
+        if (pausedAt - since < sliceMs) continue;
         await new Promise(setImmediate);
         since = performance.now();
+        sliceMs = Math.min(mostSliceMs, Math.max(SLICE_MS, since - pausedAt));
       }
       // Ends by itself only when the socket is closed.
       return;
