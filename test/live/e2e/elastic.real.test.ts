@@ -107,6 +107,7 @@ esac
       ...['gateway', '--hosts', '2', '--min-hosts', '1', '--replicas', '1', '--gpus-per-host', '1'],
       ...['--provision-command', path, '--set', 'scaleInHoldMs=3000', '--port', '0'],
     ]);
+    await own.until('the first host has reported', async () => (await own.fetch('/healthz')).ok);
     const first = await own.notebook(GPU);
     assert.equal(asked(), ['up h1']);
     const long = first.client.execute('import time; time.sleep(6)');
