@@ -6,6 +6,7 @@ import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
 import { holdSockets, writeConnection } from './connection-file.ts';
+import { waitedForCoreMs } from './cpu-share.ts';
 import { helperProgram, injection } from './injection.ts';
 import type { KernelLimits } from './limits.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
@@ -44,6 +45,7 @@ const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
 const NUDGE_GROWTH = 1.3;
 const MAX_NUDGE_MS = 500;
+const MAX_CORE_WAIT_MS = 600_000;
 /** Output that was on its way when the process died comes within so long. */
 const QUIET_MS = 20;
 const MAX_DRAIN_MS = 250;
@@ -134,9 +136,12 @@ export class BareKernel {
     const from = performance.now();
     while (!(await holdSockets(this.directory))) {
       if (this.#dead !== '') throw died(this.#dead);
-      if (performance.now() > until) throw await this.#silent();
+      if (await this.#isLate(until)) throw await this.#silent();
       // A slow start means a busy machine, and frequent looks would make it busier.
-      await this.#wait(Math.max(LISTEN_MS, (performance.now() - from) / 20), () => false);
+      await this.#wait(
+        Math.max(LISTEN_MS, Math.min(MAX_NUDGE_MS, (performance.now() - from) / 20)),
+        () => false,
+      );
     }
   }
 
@@ -149,12 +154,15 @@ export class BareKernel {
     const sent: string[] = [];
     while (!(answered && this.#iopubSeen)) {
       if (this.#dead !== '') throw died(this.#dead);
-      if (performance.now() > until) throw await this.#silent();
+      if (await this.#isLate(until)) throw await this.#silent();
       // A kernel that starts finds one question waiting, not one for each nudge.
       if (sent.length === 0 || answered) {
         const header = newHeader('kernel_info_request', this.session);
         sent.push(header.msg_id);
-        const answer = this.#expect(header.msg_id, this.#options.limits.processStartMs);
+        const answer = this.#expect(
+          header.msg_id,
+          this.#options.limits.processStartMs + MAX_CORE_WAIT_MS,
+        );
         answer.then(() => (answered = true)).catch(() => undefined);
         this.send('shell', messageOf({ header }));
       }
@@ -162,6 +170,12 @@ export class BareKernel {
       patience = Math.min(MAX_NUDGE_MS, patience * NUDGE_GROWTH);
     }
     for (const id of sent) this.#forget(id);
+  }
+
+  /** Waits for a core do not count: a new process would be as slow, and begin from nothing. */
+  async #isLate(until: number): Promise<boolean> {
+    const lateMs = performance.now() - until;
+    return lateMs > 0 && lateMs > Math.min(MAX_CORE_WAIT_MS, await waitedForCoreMs(this.pid));
   }
 
   async #silent(): Promise<NbosError> {

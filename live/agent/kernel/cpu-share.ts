@@ -62,6 +62,12 @@ function renice(ids: readonly number[], nice: number): void {
   }
 }
 
+/** For how long a process has been waiting for a core in all, ms; 0 where that is not known. */
+export async function waitedForCoreMs(pid: number): Promise<number> {
+  const text = await readFile(`/proc/${pid}/schedstat`, 'utf8').catch(() => '');
+  return Number(text.split(' ')[1] ?? 0) / 1e6;
+}
+
 /** Whether this user may give a process its normal priority back. */
 export async function canPrioritize(): Promise<boolean> {
   if (process.getuid?.() === 0) return true;

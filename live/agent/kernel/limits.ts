@@ -1,7 +1,10 @@
 import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 
 const PROCESS = {
-  processStartMs: [60_000, 'a process must answer within so long after its start'],
+  processStartMs: [
+    60_000,
+    'a process must answer within so long after its start, waits for a core apart',
+  ],
   answerMs: [30_000, 'it must answer a small question within so long'],
   loadMs: [600_000, 'it must have loaded variables within so long'],
   shutdownMs: [5_000, 'it must end within so long when it is asked to'],
@@ -9,7 +12,7 @@ const PROCESS = {
   idleMs: [10_000, 'a cell that has replied must be idle within so long, and the other way round'],
   standbysAtOnce: [0, 'standbys that a host starts at the same time; 0: one for each core'],
   standbyTurnMs: [
-    15_000,
+    30_000,
     'after so long, a standby that is still starting lets the next one start',
   ],
   standbyDelayMs: [
