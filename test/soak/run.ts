@@ -53,7 +53,7 @@ async function close(system: System, notebooks: readonly Notebook[]): Promise<st
 }
 
 /** Returns the kind of each damage that was done. */
-async function damage(system: System, until: number): Promise<string[]> {
+async function damage(system: System, until: number, wrong: string[]): Promise<string[]> {
   const done: string[] = [];
   // The last gateway lives for a third of the time, so that its leaks can show.
   const lastGatewayAt = until - (until - Date.now()) / 3;
@@ -62,8 +62,14 @@ async function damage(system: System, until: number): Promise<string[]> {
     const [kind, harm] = pick(Object.entries(DAMAGES));
     const from = Date.now();
     if ((kind === 'killed gateway' && from > lastGatewayAt) || !(await harm(system))) continue;
-    await recovered(system);
     done.push(kind);
+    try {
+      await recovered(system);
+    } catch (error) {
+      // The notebooks go on without more damage, and are checked at the end all the same.
+      wrong.push((error as Error).message);
+      break;
+    }
     console.log(`${new Date(from).toISOString()} ${kind}; whole after ${Date.now() - from} ms`);
   }
   return done;
@@ -120,7 +126,7 @@ try {
   const notebooks = await open(system, tokens, count);
   const until = Date.now() + minutes * 60_000;
   const work = notebooks.map((notebook) => notebook.work(until));
-  const damages = await damage(system, until);
+  const damages = await damage(system, until, wrong);
   await Promise.all(work);
   wrong.push(...(await close(system, notebooks)));
   console.log(`${minutes} minutes, ${count} notebooks, ${Math.min(count, USERS.length)} users`);
