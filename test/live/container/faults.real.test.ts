@@ -1,4 +1,4 @@
-// time-limit: 300 s
+// time-limit: 600 s
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE, LABELS } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import { textOf } from '../e2e/notebook-client.ts';
-import { System } from '../e2e/system.ts';
+import { PATIENT, System } from '../e2e/system.ts';
 import { Witness } from '../e2e/witness.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';
 import { giveToKernels } from './kernel-user.ts';
@@ -28,7 +28,7 @@ test.before(async () => {
   files = join(engines.folder, 'workspace');
   mkdirSync(files);
   giveToKernels(files);
-  const limits = ['--memory-mb', String(MEMORY_MB)];
+  const limits = ['--memory-mb', String(MEMORY_MB), ...PATIENT];
   system = await System.up(['--docker', machine.engine, '--workspace', files, ...limits]);
   neighbour = await ready('kept = "the neighbour"');
 });

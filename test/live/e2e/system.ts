@@ -7,7 +7,10 @@ import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/adm
 import { PROJECT_ROOT } from '../../skip.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 
-const READY_MS = 60_000;
+/** A start may pull an image first. */
+const READY_MS = 240_000;
+/** Options for tests that lose no host: on a busy machine an agent may be silent for seconds. */
+export const PATIENT = ['--set', 'patienceLeastMs=30000'];
 /** ms in which what was ended is buried; a kernel that was forgotten ends itself only later */
 const BURIED_MS = 8_000;
 
@@ -47,10 +50,10 @@ export class System {
   async start(words: readonly string[], prefix: readonly string[] = []): Promise<ChildProcess> {
     const child = this.spawn([...words, '--data', this.data], prefix);
     await new Promise<void>((resolve, reject) => {
-      const late = setTimeout(
-        () => reject(new Error(`not ready in ${READY_MS} ms:\n${this.output}`)),
-        READY_MS,
-      );
+      const late = setTimeout(() => {
+        child.kill('SIGTERM');
+        reject(new Error(`not ready in ${READY_MS} ms:\n${this.output}`));
+      }, READY_MS);
       let seen = '';
       child.stdout!.on('data', (text: Buffer) => {
         seen += text.toString();

@@ -31,7 +31,7 @@ for (const [policy, gpusPerHost] of Object.entries(GPUS_PER_HOST)) {
       const numbers = cells.numbers('cell_index');
       const ran = cells.texts('session_id').map((id, row) => `${id} ${numbers[row]}`);
       assert.is(new Set(ran).size, USERS * CELLS_EACH);
-      assert.ok(cells.texts('status').every((status) => status === 'completed'));
+      assert.equal([...new Set(cells.texts('status'))], ['completed']);
       assert.ok(fidelity.isSame);
       assert.is(fidelity.compared, fidelity.events);
       // How close they come depends on the machine: `npm run bench:fidelity` judges that.
