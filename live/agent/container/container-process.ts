@@ -83,6 +83,8 @@ export class ContainerProcess implements StartedProcess {
   }
 
   prioritize(): void {
+    // Asked in every tick while a cell waits. `attend` repeats a request that has failed.
+    if (this.#wantsNormal) return;
     this.#wantsNormal = true;
     void this.#raise();
   }

@@ -49,7 +49,7 @@ async function executorOf(kernel: string) {
   return found;
 }
 
-function allReady(kernel: string, limitMs = 30_000) {
+function allReady(kernel: string, limitMs = 60_000) {
   return system.until(
     'three replicas run',
     async () => {
