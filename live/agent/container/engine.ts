@@ -3,6 +3,7 @@ import { Agent as HttpAgent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { inspect } from 'node:util';
 import Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import { within } from '../../within.ts';
@@ -25,7 +26,10 @@ export class Engine {
     this.place = place;
     // Of a connection that was kept, nobody knows whether the engine is still there, or lets us in.
     const Agent = options.protocol === 'https' ? HttpsAgent : HttpAgent;
-    const own = { ...options, agent: new Agent({ keepAlive: false }) };
+    // For each request docker-modem inspects the agent to any depth, also with its debug log off.
+    // With the sockets of ten containers in the agent, that took half a core.
+    const agent = Object.assign(new Agent({ keepAlive: false }), { [inspect.custom]: () => place });
+    const own = { ...options, agent };
     this.docker = new Docker({ ...own, timeout: ANSWER_MS });
     this.patient = new Docker(own);
   }
