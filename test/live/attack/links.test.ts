@@ -8,6 +8,8 @@ import { exchanging } from './exchange.ts';
 /** Ann's kernel exchanges a folder of hers for a link that leads out, while she asks for files. */
 const test = suite('folders exchanged for links');
 const ROUNDS = 60;
+/** Which form a request meets is chance, so the rounds go on until both were met, for so long. */
+const BOTH_FORMS_MS = 60_000;
 const SECRETS = { 'notes.txt': 'of somebody else', 'list.txt': 'also', empty: undefined };
 let http: Served;
 let outside: string;
@@ -36,7 +38,9 @@ async function whileExchanged(attempt: (round: number) => Promise<boolean>): Pro
   const stop = await exchanging(own, `${own}.link`);
   const seen = { folder: 0, other: 0 };
   try {
-    for (let round = 0; round < ROUNDS; round++)
+    const until = performance.now() + BOTH_FORMS_MS;
+    const lacksOne = (): boolean => seen.folder * seen.other === 0 && performance.now() < until;
+    for (let round = 0; round < ROUNDS || lacksOne(); round++)
       seen[(await attempt(round)) ? 'folder' : 'other']++;
   } finally {
     await stop();
