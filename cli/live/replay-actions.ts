@@ -5,7 +5,7 @@ import { formatDuration } from '../../core/config/duration.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
-import { RemoteKernel } from '../../live/client/remote-kernel.ts';
+import { type KernelListener, RemoteKernel } from '../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../live/client/replay/clock.ts';
 import type { WriteRun } from '../../live/client/replay/conclude.ts';
 import { checkFits, playedSessions } from '../../live/client/replay/plan.ts';
@@ -210,11 +210,11 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
   const player = {
     ...{ signal, clock },
     patienceMs: PATIENCE_MS,
-    open: async (session: PlayedSession) => {
+    open: async (session: PlayedSession, listener: KernelListener) => {
       const path = `replay/${reporter.name}/${session.id}.ipynb`;
       const env = { KERNEL_GPUS: String(session.gpus), JPY_SESSION_NAME: path };
       try {
-        const kernel = await RemoteKernel.create(client, { spec: '', env, path });
+        const kernel = await RemoteKernel.create(client, { spec: '', env, path, ...listener });
         progress.opened(session, kernel.id);
         return kernel;
       } finally {

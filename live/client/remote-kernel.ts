@@ -24,7 +24,13 @@ interface Outgoing {
   readonly cell: string;
 }
 
-export interface CreateRemote {
+export interface KernelListener {
+  onMessage(channel: Channel, message: JupyterMessage, header: MessageHeader): void;
+  /** The kernel or the gateway is gone for good. */
+  onLost(error: NbosError): void;
+}
+
+export interface CreateRemote extends Partial<KernelListener> {
   /** kernelspec, '' for the gateway's own choice */
   spec: string;
   /** KERNEL_* variables */
@@ -43,10 +49,7 @@ export class RemoteKernel {
   readonly id: string;
   /** of our connection; messages may carry other sessions */
   readonly session = randomUUID();
-  onMessage: (channel: Channel, message: JupyterMessage, header: MessageHeader) => void = () =>
-    undefined;
-  /** The kernel or the gateway is gone for good. */
-  onLost: (error: NbosError) => void = () => undefined;
+  readonly #listener: Partial<KernelListener>;
   readonly #client: AdminClient;
   /** id of its Jupyter session, '' for a kernel without one */
   readonly #jupyterSession: string;
@@ -62,8 +65,14 @@ export class RemoteKernel {
   #retry: NodeJS.Timeout | undefined;
   #closed = false;
 
-  private constructor(client: AdminClient, id: string, jupyterSession: string, awayMs = AWAY_MS) {
-    this.#awayMs = awayMs;
+  private constructor(
+    client: AdminClient,
+    id: string,
+    jupyterSession: string,
+    wanted: CreateRemote,
+  ) {
+    this.#listener = wanted;
+    this.#awayMs = wanted.awayMs ?? AWAY_MS;
     this.#client = client;
     this.id = id;
     this.#jupyterSession = jupyterSession;
@@ -72,7 +81,7 @@ export class RemoteKernel {
   /** Makes a kernel and connects to it. @throws what the gateway refuses with */
   static async create(client: AdminClient, wanted: CreateRemote): Promise<RemoteKernel> {
     const { id, jupyterSession } = await made(client, wanted);
-    const kernel = new RemoteKernel(client, id, jupyterSession, wanted.awayMs);
+    const kernel = new RemoteKernel(client, id, jupyterSession, wanted);
     try {
       await kernel.#connect();
     } catch (error) {
@@ -157,7 +166,7 @@ export class RemoteKernel {
       const header = parseHeader(message.header);
       if (channel === 'shell' && this.#unanswered.size > 0)
         this.#unanswered.delete(parseHeader(message.parent)?.msg_id ?? '');
-      if (header !== undefined) this.onMessage(channel, message, header);
+      if (header !== undefined) this.#listener.onMessage?.(channel, message, header);
     } catch (error) {
       // One bad frame is the gateway's fault; what follows it may be whole.
       if (!(error instanceof NbosError)) throw error;
@@ -185,7 +194,7 @@ export class RemoteKernel {
     if (this.#closed) return;
     this.#closed = true;
     clearTimeout(this.#retry);
-    this.onLost(error);
+    this.#listener.onLost?.(error);
   }
 }
 

@@ -130,11 +130,12 @@ export async function runRelay(given: Arguments): Promise<void> {
     env: kernelVariables(),
     path: '',
     awayMs: AWAY_MS,
+    onMessage: (channel, message, header) => relay.answer(channel, message, header),
+    onLost: (error) => {
+      onNote(error.message);
+      resolveEnd(1);
+    },
   });
-  kernel.onLost = (error) => {
-    onNote(error.message);
-    resolveEnd(1);
-  };
   process.removeAllListeners('SIGINT');
   process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
   process.removeAllListeners('SIGTERM');

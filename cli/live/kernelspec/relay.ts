@@ -22,7 +22,6 @@ export interface ConnectionFile {
 export interface Relayed {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
-  onMessage: (channel: Channel, message: JupyterMessage, header: MessageHeader) => void;
   interrupt(): Promise<void>;
   close(): Promise<void>;
 }
@@ -91,7 +90,6 @@ export class Relay {
   /** Requests that came before go to the kernel now. */
   attach(kernel: Relayed): void {
     this.#kernel = kernel;
-    kernel.onMessage = (channel, message, header) => this.#answer(channel, message, header);
     for (const { channel, message } of this.#waiting.splice(0)) kernel.send(channel, message);
   }
 
@@ -171,7 +169,8 @@ export class Relay {
     this.#senders.delete(oldest!);
   }
 
-  #answer(channel: Channel, message: JupyterMessage, header: MessageHeader): void {
+  /** Passes a message of the kernel on to the clients. */
+  answer(channel: Channel, message: JupyterMessage, header: MessageHeader): void {
     const { key } = this.#connection;
     if (channel === 'iopub') {
       const topic = Buffer.from(`kernel.${this.#kernel?.session ?? ''}.${header.msg_type}`);

@@ -1,7 +1,9 @@
+import { EventEmitter, on } from 'node:events';
 import type { NbosError } from '../../../core/errors.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
-import type { Channel, JupyterMessage, MessageHeader } from '../../jupyter/message.ts';
+import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import type { KernelListener } from '../remote-kernel.ts';
 import type { WorkloadClock } from './clock.ts';
 
 /** One cell to play, in ms of workload time. */
@@ -28,8 +30,6 @@ export interface PlayedSession {
 export interface PlayedKernel {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
-  onMessage: (channel: Channel, message: JupyterMessage, header: MessageHeader) => void;
-  onLost: (error: NbosError) => void;
   close(): Promise<void>;
 }
 
@@ -39,7 +39,7 @@ export type UserState = 'away' | 'thinking' | 'waiting' | 'running';
 export interface Player {
   readonly clock: WorkloadClock;
   /** Opens a session, with a kernel that subscribes to so many GPUs. */
-  open(session: PlayedSession): Promise<PlayedKernel>;
+  open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
   /** ends everything: Ctrl-C or the limit of time */
   readonly signal: AbortSignal;
   /** real time that a reply may take beyond the cell's own, ms */
@@ -56,8 +56,13 @@ export async function playSession(session: PlayedSession, player: Player): Promi
   // Notebooks that are open from the start on are opened before the clock runs.
   if (session.openAtMs > 0 && !(await clock.until(session.openAtMs, signal))) return;
   let kernel: PlayedKernel;
+  let loss: NbosError | undefined;
+  const heard = new EventEmitter().on('error', (error: NbosError) => (loss = error));
   try {
-    kernel = await player.open(session);
+    kernel = await player.open(session, {
+      onMessage: (...message) => heard.emit('message', ...message),
+      onLost: (error) => heard.emit('error', error),
+    });
   } catch (error) {
     player.onNote(`session ${session.id} was not opened: ${(error as Error).message}`);
     for (const _cell of session.cells) player.onCell('lost');
@@ -67,8 +72,9 @@ export async function playSession(session: PlayedSession, player: Player): Promi
     for (const cell of session.cells) {
       player.onState(session, 'thinking');
       if (!(await clock.until(clock.at() + cell.thinkMs, signal))) return;
+      if (loss !== undefined) throw loss;
       player.onState(session, 'waiting', cell);
-      player.onCell(await runCell(kernel, session, cell, player));
+      player.onCell(await runCell({ kernel, heard }, session, cell, player));
     }
     player.onState(session, 'thinking');
     await clock.until(clock.at() + session.closeAfterMs, signal);
@@ -88,8 +94,10 @@ export function cellCode(index: number, realMs: number): string {
   return `import time\ntime.sleep(${seconds})\ncells_run = ${index + 1}\n`;
 }
 
+type Heard = Parameters<KernelListener['onMessage']>;
+
 async function runCell(
-  kernel: PlayedKernel,
+  { kernel, heard }: { kernel: PlayedKernel; heard: EventEmitter },
   session: PlayedSession,
   cell: PlayedCell,
   { signal, patienceMs, clock, onState }: Player,
@@ -106,30 +114,31 @@ async function runCell(
     stop_on_error: false,
   };
   const metadata = { nbos: { gpus: cell.gpus, notices: true } };
-  const reply = new Promise<'ok' | 'error' | 'lost'>((resolve, reject) => {
-    const late = setTimeout(() => end('lost'), realMs + patienceMs);
-    const abandon = (): void => end('lost');
-    const end = (outcome: 'ok' | 'error' | 'lost'): void => {
-      clearTimeout(late);
-      signal.removeEventListener('abort', abandon);
-      resolve(outcome);
-    };
-    kernel.onMessage = (channel, message, { msg_type }) => {
-      if (parseHeader(message.parent)?.msg_id !== header.msg_id) return;
+  const ended = new AbortController();
+  const end = (): void => ended.abort();
+  const late = setTimeout(end, realMs + patienceMs);
+  signal.addEventListener('abort', end);
+  try {
+    const messages = on(heard, 'message', { signal: ended.signal }) as AsyncIterable<Heard>;
+    kernel.send('shell', messageOf({ header, metadata, content }));
+    for await (const [channel, message, { msg_type }] of messages) {
+      if (parseHeader(message.parent)?.msg_id !== header.msg_id) continue;
       if (msg_type === 'execute_input') onState(session, 'running', cell);
       const reason = channel === 'iopub' ? waitReason(message) : '';
       if (reason !== '') onState(session, 'waiting', cell, reason);
-      if (channel !== 'shell' || msg_type !== 'execute_reply') return;
-      end(parseObject(message.content)?.['status'] === 'ok' ? 'ok' : 'error');
-    };
-    kernel.onLost = (error) => {
-      reject(error);
-      end('lost');
-    };
-    signal.addEventListener('abort', abandon);
-  });
-  kernel.send('shell', messageOf({ header, metadata, content }));
-  return reply;
+      if (channel === 'shell' && msg_type === 'execute_reply') return outcomeOf(message);
+    }
+  } catch (error) {
+    if (!ended.signal.aborted) throw error;
+  } finally {
+    clearTimeout(late);
+    signal.removeEventListener('abort', end);
+  }
+  return 'lost';
+}
+
+function outcomeOf(reply: JupyterMessage): 'ok' | 'error' {
+  return parseObject(reply.content)?.['status'] === 'ok' ? 'ok' : 'error';
 }
 
 /** What a message says about why a cell waits, for people; '' for all other messages. */

@@ -17,11 +17,13 @@ test('a kernel of an open notebook is not given up after an hour without its gat
   const { url } = gateway;
   const client = new AdminClient({ url, token: TOKEN });
   const wanted = { spec: '', env: {}, path: '' };
-  const notebook = await RemoteKernel.create(client, { ...wanted, awayMs: AWAY_MS });
-  const other = await RemoteKernel.create(client, wanted);
   const lost: string[] = [];
-  notebook.onLost = () => lost.push('notebook');
-  other.onLost = () => lost.push('other');
+  const notebook = await RemoteKernel.create(client, {
+    ...wanted,
+    awayMs: AWAY_MS,
+    onLost: () => lost.push('notebook'),
+  });
+  const other = await RemoteKernel.create(client, { ...wanted, onLost: () => lost.push('other') });
   await gateway.stop();
   let tries = 0;
   const closed = createServer((socket) => {
@@ -47,16 +49,20 @@ test('a kernel of an open notebook is not given up after an hour without its gat
 test('a cell that a gateway did not answer before it ended is sent again, others are not', async () => {
   const gateway = await FakeGateway.start();
   const client = new AdminClient({ url: gateway.url, token: TOKEN });
-  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  const replies: string[] = [];
+  const kernel = await RemoteKernel.create(client, {
+    spec: '',
+    env: {},
+    path: '',
+    onMessage: (channel, message) => {
+      if (channel === 'shell') replies.push(parseHeader(message.parent)!.msg_id);
+    },
+  });
   const run = (code: string): void =>
     kernel.send(
       'shell',
       messageOf({ header: newHeader('execute_request', 'me'), content: { code } }),
     );
-  const replies: string[] = [];
-  kernel.onMessage = (channel, message) => {
-    if (channel === 'shell') replies.push(parseHeader(message.parent)!.msg_id);
-  };
   const seen: string[] = [];
   let endsAt = 'b';
   gateway.respond = (channel, message, send) => {

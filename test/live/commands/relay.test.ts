@@ -25,7 +25,11 @@ class MemoryKernel implements Relayed {
   readonly received: { channel: Channel; message: JupyterMessage }[] = [];
   respond: Respond = echo;
   interrupts = 0;
-  onMessage: Relayed['onMessage'] = () => undefined;
+  readonly #relay: Relay;
+
+  constructor(relay: Relay) {
+    this.#relay = relay;
+  }
 
   send(channel: Channel, message: JupyterMessage): void {
     this.received.push({ channel, message });
@@ -33,7 +37,7 @@ class MemoryKernel implements Relayed {
   }
 
   say(channel: Channel, message: JupyterMessage): void {
-    this.onMessage(channel, message, parseHeader(message.header)!);
+    this.#relay.answer(channel, message, parseHeader(message.header)!);
   }
 
   interrupt(): Promise<void> {
@@ -74,7 +78,7 @@ async function withRelay(act: (partner: Partner) => Promise<void>): Promise<void
     onShutdown: (restart) => shutdowns.push(restart),
   });
   await relay.open();
-  const kernel = new MemoryKernel();
+  const kernel = new MemoryKernel(relay);
   const endpoint = (port: keyof ConnectionFile) => `ipc://${connection.ip}-${connection[port]}`;
   try {
     await act({ relay, notes, shutdowns, kernel, connection, endpoint });

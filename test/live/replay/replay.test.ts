@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert';
 import { partsSince } from '../../../cli/live/replay-actions.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { POLICIES } from '../../../core/policies/index.ts';
+import type { KernelListener } from '../../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../../live/client/replay/clock.ts';
 import { checkFits, playedSessions } from '../../../live/client/replay/plan.ts';
 import {
@@ -82,25 +83,23 @@ interface Played {
 /** Plays a session on a kernel that answers each request by `answer`. */
 async function played(
   session: PlayedSession,
-  answer: (kernel: PlayedKernel, header: Uint8Array) => void,
+  answer: (kernel: KernelListener, header: Uint8Array) => void,
   signal = new AbortController().signal,
 ): Promise<Played> {
   const seen: Played = { requests: [], outcomes: [], closed: 0, notes: [], states: [] };
-  const kernel: PlayedKernel = {
+  const kernelFor = (listener: KernelListener): PlayedKernel => ({
     session: 's',
-    onMessage: () => undefined,
-    onLost: () => undefined,
     send: (_channel, message) => {
       const metadata = parseObject(message.metadata) as { nbos: { gpus: unknown } };
       const code = String(parseObject(message.content)!['code']);
       seen.requests.push({ code, gpus: metadata.nbos.gpus });
-      answer(kernel, message.header);
+      answer(listener, message.header);
     },
     close: () => {
       seen.closed++;
       return Promise.resolve();
     },
-  };
+  });
   const clock = new WorkloadClock(1_000);
   clock.start();
   await playSession(session, {
@@ -108,14 +107,14 @@ async function played(
     onState: (_, state, cell, reason) =>
       seen.states.push([state, cell?.index, reason].join(' ').trim()),
     patienceMs: 30,
-    open: () => Promise.resolve(kernel),
+    open: (_, listener) => Promise.resolve(kernelFor(listener)),
     onCell: (outcome) => seen.outcomes.push(outcome),
     onNote: (text) => seen.notes.push(text),
   });
   return seen;
 }
 
-const reply = (kernel: PlayedKernel, parent: Uint8Array, status: string): void => {
+const reply = (kernel: KernelListener, parent: Uint8Array, status: string): void => {
   const header = newHeader('execute_reply', 'k');
   kernel.onMessage('shell', messageOf({ header, parent, content: { status } }), header);
 };
@@ -157,6 +156,16 @@ test('a kernel that is gone ends its session with a note', async () => {
     kernel.onLost(new NbosError('kernel-unknown', 'it is gone')),
   );
   assert.equal([seen.outcomes, seen.closed], [[], 1]);
+  assert.match(seen.notes[0]!, 'it is gone');
+});
+
+test('no cell waits for a kernel that was lost while its user thought', async () => {
+  const cells = SESSION.cells.map((cell) => ({ ...cell, thinkMs: 20_000 }));
+  const seen = await played({ ...SESSION, cells }, (kernel, header) => {
+    reply(kernel, header, 'ok');
+    kernel.onLost(new NbosError('kernel-unknown', 'it is gone'));
+  });
+  assert.equal([seen.requests.length, seen.outcomes], [1, ['ok']]);
   assert.match(seen.notes[0]!, 'it is gone');
 });
 
