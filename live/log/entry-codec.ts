@@ -2,6 +2,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
+import { parseInTurns } from './json-in-turns.ts';
 
 /** An entry as the payload of the Raft log. */
 export function encodeEntry(entry: LogEntry): string {
@@ -22,6 +23,14 @@ export function parseEntry(payload: Payload): LogEntry {
   } catch {
     throw invalid('it is no JSON');
   }
+  checkEntry(value);
+  return value;
+}
+
+/** As `parseEntry`, for a payload so large that other kernels must not wait for it. */
+export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
+  const text = typeof payload === 'string' ? payload : UTF8.decode(payload);
+  const value = await parseInTurns(text).catch(() => Promise.reject(invalid('it is no JSON')));
   checkEntry(value);
   return value;
 }

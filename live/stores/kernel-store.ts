@@ -1,5 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Blob, Unit } from '../log/entries.ts';
+import { parseInTurns } from '../log/json-in-turns.ts';
 import type { KernelLogState } from '../log/log-state.ts';
 import { contentOfFile, PIECE_BYTES, Sum } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';
@@ -157,7 +158,7 @@ export class KernelStore {
     if (text === undefined)
       throw corrupt(this.name, key, 'it was sealed by another system, or changed');
     const [head = '{}', ...units] = text.toString().trimEnd().split('\n');
-    return { ...JSON.parse(head), units: units.map((line) => JSON.parse(line) as Unit) };
+    return { ...JSON.parse(head), units: (await parseInTurns(`[${units.join()}]`)) as Unit[] };
   }
 
   async objects(kernel: string): Promise<SavedObjects> {

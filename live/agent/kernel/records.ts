@@ -7,6 +7,7 @@ import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
+import { parseInTurns } from '../../log/json-in-turns.ts';
 import { isDuration } from '../../log/value-checks.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
@@ -50,7 +51,7 @@ export async function takeRecord(
   text: string,
   place: string,
 ): Promise<PickedRecord> {
-  const record = parseRecord(text, place);
+  const record = await parseRecord(text, place);
   if (record.delta !== null) {
     const outside = record.delta.units
       .flatMap((unit) => [unit.skeleton, ...unit.buffers])
@@ -106,12 +107,12 @@ function checkSize(size: number, file: string): void {
     throw damaged(file, `it has ${size} bytes, at most ${MOST_BYTES} are taken`);
 }
 
-function parseRecord(text: string, file: string): PickedRecord {
+async function parseRecord(text: string, file: string): Promise<PickedRecord> {
   checkSize(text.length, file);
   if (hasTooManyValues(Buffer.from(text))) throw damaged(file, 'it has too many values');
   let record: Partial<PickedRecord> & { v?: number };
   try {
-    record = JSON.parse(text);
+    record = (await parseInTurns(text)) as typeof record;
   } catch {
     throw damaged(file, 'it is not JSON');
   }

@@ -10,7 +10,8 @@ import {
   type Snapshot,
 } from '../../../core/raft/index.ts';
 import type { LogEntry } from '../../log/entries.ts';
-import { parseEntry } from '../../log/entry-codec.ts';
+import { parseEntry, parseLargeEntry } from '../../log/entry-codec.ts';
+import { PIECE_CHARS } from '../../log/json-in-turns.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { ForwardAnswer, StoredUpdate } from '../ports.ts';
 import {
@@ -271,10 +272,12 @@ export class Group {
       this.#commitTicks = 0;
     } else if (ready.hardState !== undefined && this.#commitTicks === 0)
       this.#commitTicks = this.#options.limits.commitTicks;
+    const parsed = ready.committed.some(isLarge) ? await largeEntries(ready.committed) : undefined;
+    if (this.#stopped) return true;
     this.#storage.write(ready);
     this.#send(ready.messages);
     if (ready.snapshot !== undefined) this.#restore(ready.snapshot);
-    for (const entry of ready.committed) this.#apply(entry);
+    for (const entry of ready.committed) this.#apply(entry, parsed?.get(entry));
     if (this.#stopped) return true;
     this.node.advance();
     if (ready.status !== undefined) {
@@ -326,12 +329,12 @@ export class Group {
     if (add !== undefined) this.#addresses.set(add.member, add.host);
   }
 
-  #apply(entry: Entry): void {
+  #apply(entry: Entry, parsed: LogEntry | undefined): void {
     if (this.#stopped) return;
     this.#applied = entry.index;
     this.#entriesSinceSnapshot++;
     this.#bytesSinceSnapshot += entry.data.length;
-    if (entry.kind === 'data') this.#machine.apply(entry.index, parseEntry(entry.data));
+    if (entry.kind === 'data') this.#machine.apply(entry.index, parsed ?? parseEntry(entry.data));
     this.#proposals.onApplied(entry.index, entry.term);
   }
 
@@ -361,7 +364,8 @@ export class Group {
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     const { members } = this;
-    const data = encodeSnapshot({ members, state: this.#machine.snapshot() });
+    const data = await encodeSnapshot({ members, state: this.#machine.snapshot() });
+    if (this.#stopped) return true;
     this.#lastSnapshotBytes = data.length;
     const snapshot = this.node.snapshotAt(this.#applied, data);
     if (snapshot === undefined) return false;
@@ -378,4 +382,14 @@ export class Group {
     if (compacts) this.#storage.compact(compactTo);
     return true;
   }
+}
+
+function isLarge({ kind, data }: Entry): boolean {
+  return kind === 'data' && data.length > PIECE_CHARS;
+}
+
+async function largeEntries(entries: readonly Entry[]): Promise<Map<Entry, LogEntry>> {
+  const parsed = new Map<Entry, LogEntry>();
+  for (const entry of entries.filter(isLarge)) parsed.set(entry, await parseLargeEntry(entry.data));
+  return parsed;
 }

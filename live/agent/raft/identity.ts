@@ -8,6 +8,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
+import { stringifyInTurns } from '../../log/json-in-turns.ts';
 import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
@@ -86,8 +87,8 @@ export interface SnapshotData {
   readonly state: unknown;
 }
 
-export function encodeSnapshot({ members, state }: SnapshotData): string {
-  return JSON.stringify({ v: FORMAT, members, state });
+export function encodeSnapshot({ members, state }: SnapshotData): Promise<string> {
+  return stringifyInTurns({ v: FORMAT, members, state });
 }
 
 /** Undefined for the empty snapshot that a group begins with. */

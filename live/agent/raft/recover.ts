@@ -64,7 +64,7 @@ export async function beginAlone(
       index,
       term,
       config: configurationOf([member]),
-      data: encodeSnapshot({ members, state }),
+      data: await encodeSnapshot({ members, state }),
     },
     entries: [],
   });

@@ -211,12 +211,12 @@ test('definitions load first, and what failed is told by name', () => {
   ]);
 });
 
-test('what a host keeps beside a log is read back, and damage is refused', () => {
+test('what a host keeps beside a log is read back, and damage is refused', async () => {
   const members = [{ member: 1, host: 'h1' }];
   const identity = { member: 1, meta: META, members };
   const text = encodeIdentity(identity);
   assert.equal(parseIdentity('k', text), identity);
-  assert.equal(parseSnapshot('k', encodeSnapshot({ members, state: { a: 1 } })), {
+  assert.equal(parseSnapshot('k', await encodeSnapshot({ members, state: { a: 1 } })), {
     members,
     state: { a: 1 },
   });

@@ -1,0 +1,100 @@
+/**
+ * JSON of megabytes, read and written in pieces, with a turn of the event loop after each piece.
+ * A thread would not help: copying the objects from or to the thread holds up the loop as long as
+ * parsing them does.
+ */
+import { setImmediate as turn } from 'node:timers/promises';
+
+/** Characters of one piece, which takes a few milliseconds. */
+export const PIECE_CHARS = 256 * 1024;
+/** Writing one value takes as long as writing so many characters. */
+const CHARS_A_VALUE = 16;
+/** Each level of a large text is searched for its commas again. */
+const MOST_LEVELS = 16;
+
+const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] =
+  Buffer.from('"\\,[]{}');
+const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
+
+/** As `JSON.parse`. @throws SyntaxError, also for a large value that is more than 16 levels deep */
+export async function parseInTurns(json: string, level = 0): Promise<unknown> {
+  if (json.length <= PIECE_CHARS) return JSON.parse(json);
+  const text = json.trim();
+  const brackets = `${text.at(0)}${text.at(-1)}`;
+  if (!/^[[{]/.test(brackets)) return JSON.parse(text);
+  if (!['[]', '{}'].includes(brackets)) throw new SyntaxError('a bracket is not closed');
+  if (level === MOST_LEVELS) throw new SyntaxError('the JSON is nested too deeply');
+  const pieces = await piecesOf(text.slice(1, -1).trim());
+  const members: unknown[] = [];
+  for (const piece of pieces) {
+    if (pieces.length > 1 && piece.trim() === '') throw new SyntaxError('a comma has no value');
+    const parse = brackets === '[]' ? elementsIn : entriesIn;
+    for (const member of await parse(piece, level + 1)) members.push(member);
+    await turn();
+  }
+  return brackets === '[]' ? members : Object.fromEntries(members as [string, unknown][]);
+}
+
+async function elementsIn(piece: string, level: number): Promise<unknown[]> {
+  return piece.length > PIECE_CHARS ? [await parseInTurns(piece, level)] : JSON.parse(`[${piece}]`);
+}
+
+async function entriesIn(piece: string, level: number): Promise<[string, unknown][]> {
+  if (piece.length <= PIECE_CHARS) return Object.entries(JSON.parse(`{${piece}}`));
+  const [head = '', key = ''] = KEY.exec(piece) ?? [];
+  return [[JSON.parse(key), await parseInTurns(piece.slice(head.length), level)]];
+}
+
+/** Cuts members apart at their commas. A piece that is longer than `PIECE_CHARS` is one member. */
+async function piecesOf(members: string): Promise<string[]> {
+  const pieces: string[] = [];
+  let [from, lastComma, depth, inString, turnAt] = [0, -1, 0, false, PIECE_CHARS];
+  const memberEndsAt = (at: number): void => {
+    if (at - from > PIECE_CHARS && lastComma >= from) {
+      pieces.push(members.slice(from, lastComma));
+      from = lastComma + 1;
+    }
+    lastComma = at;
+  };
+  for (let at = 0; at < members.length; at++) {
+    if (at >= turnAt) turnAt = await turn(at + PIECE_CHARS);
+    const code = members.charCodeAt(at);
+    if (code === QUOTE) inString = !inString;
+    else if (inString) at += Number(code === BACKSLASH);
+    else if (code === COMMA && depth === 0) memberEndsAt(at);
+    else depth += depthChange(code);
+  }
+  memberEndsAt(members.length);
+  return [...pieces, members.slice(from)];
+}
+
+function depthChange(code: number): number {
+  if (code === OPEN_LIST || code === OPEN_OBJECT) return 1;
+  return code === CLOSE_LIST || code === CLOSE_OBJECT ? -1 : 0;
+}
+
+/** As `JSON.stringify`, for plain data that nobody changes meanwhile. */
+export async function stringifyInTurns(value: unknown): Promise<string> {
+  if (typeof value !== 'object' || roomAfter(value, PIECE_CHARS) >= 0) return JSON.stringify(value);
+  const isList = Array.isArray(value);
+  let [text, room] = ['', PIECE_CHARS];
+  for (const [key, member] of isList ? value.entries() : Object.entries(value!)) {
+    if (member === undefined && !isList) continue;
+    room = roomAfter(member, room);
+    const json = room < 0 ? await stringifyInTurns(member) : JSON.stringify(member);
+    text += `${text && ','}${isList ? '' : `${JSON.stringify(key)}:`}${json ?? 'null'}`;
+    if (room < 0) room = await turn(PIECE_CHARS);
+  }
+  return isList ? `[${text}]` : `{${text}}`;
+}
+
+/** What the value leaves of so many characters, about. Counting stops below 0. */
+function roomAfter(value: unknown, chars: number): number {
+  let room = chars - CHARS_A_VALUE - (typeof value === 'string' ? value.length : 0);
+  if (typeof value !== 'object' || value === null) return room;
+  for (const member of Array.isArray(value) ? value : Object.values(value)) {
+    if (room < 0) break;
+    room = roomAfter(member, room);
+  }
+  return room;
+}

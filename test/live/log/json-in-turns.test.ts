@@ -1,0 +1,56 @@
+import { setImmediate as turn } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import seedrandom from 'seedrandom';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PIECE_CHARS, parseInTurns, stringifyInTurns } from '../../../live/log/json-in-turns.ts';
+
+const WORDS = ['', 'a', '"', '\\', '\\"', '],[', '},{"', ':', '__proto__', '7', 'ü😀', '\n'];
+const LONG = JSON.stringify('x'.repeat(PIECE_CHARS));
+
+/** A value of about so many characters. */
+function valueFrom(random: () => number, chars: number, level = 0): unknown {
+  const pick = <T>(list: readonly T[]): T => list[Math.floor(random() * list.length)]!;
+  if (chars < 200 || level === 5)
+    return pick([null, true, random(), undefined, [], {}, pick(WORDS).repeat(chars * 3)]);
+  const length = pick([1, 2, 3, 100]);
+  const members = Array.from({ length }, () => valueFrom(random, chars / length, level + 1));
+  if (random() < 0.5) return members;
+  return Object.fromEntries(members.map((member, at) => [pick(WORDS) + (at || ''), member]));
+}
+
+async function turnsDuring(work: Promise<unknown>): Promise<number> {
+  let turns = 0;
+  const done = work.then(() => true);
+  while (!(await Promise.race([done, turn(false)]))) turns++;
+  return turns;
+}
+
+test('random values are written and read as JSON does', async () => {
+  for (let seed = 0; seed < 30; seed++) {
+    const value = valueFrom(seedrandom(String(seed)), 3 * PIECE_CHARS);
+    assert.ok((await stringifyInTurns(value)) === JSON.stringify(value), `seed ${seed}`);
+    const text = JSON.stringify(value, null, seed % 2);
+    assert.ok(isDeepStrictEqual(await parseInTurns(text), JSON.parse(text)), `seed ${seed}`);
+  }
+});
+
+test('a large text that is no JSON, or is nested without end, is refused', async () => {
+  const lists = ['[L,]', '[,L]', '[L,,L]', '[L L]', '[L}', '[L', '[L],[L]', '["L]'];
+  const objects = ['{L}', '{"a":L,}', '{a:L}', '{"a" L}', '{"a":L}}'];
+  for (const form of [...lists, ...objects, `${'['.repeat(20)}L${']'.repeat(20)}`]) {
+    const outcome = await parseInTurns(form.replaceAll('L', LONG)).catch((error) => error);
+    assert.instance(outcome, SyntaxError, form);
+  }
+});
+
+test('the loop turns after each piece, and not at all for a small value', async () => {
+  const buffers = Array.from({ length: 40_000 }, (_, bytes) => ({ hash: 'a'.repeat(64), bytes }));
+  const value = { delta: { units: [{ buffers }] } };
+  const text = JSON.stringify(value);
+  assert.ok((await turnsDuring(parseInTurns(text))) >= text.length / PIECE_CHARS);
+  assert.ok((await turnsDuring(stringifyInTurns(value))) >= text.length / PIECE_CHARS);
+  assert.is(await turnsDuring(parseInTurns('[1]').then(stringifyInTurns)), 0);
+});
+
+test.run();
