@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { inBackground } from '../background.ts';
+import { POOLED_HASH_SEED } from '../log/entries.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type {
   KernelRuntime,
@@ -10,11 +11,13 @@ import type {
 } from './kernel/runtime.ts';
 import { OPERATOR, userOf } from './kernel/user-place.ts';
 
-/** Hash seed of processes that are started before it is known whose they become. */
-export const POOLED_HASH_SEED = 0;
-
 /** Between two looks whether packages were installed since processes were started ahead. */
 const REFRESH_MS = 2_000;
+/**
+ * After so many looks the gateway is told again which processes wait here. It ends a process that
+ * it gave to a replica which never took it, as when the disk was full or the request was lost.
+ */
+const LOOKS_A_REMINDER = 10;
 
 /** Processes of this host: those started ahead of their kernel, and folders for all. */
 export class Processes {
@@ -28,6 +31,7 @@ export class Processes {
   /** one starts after the other: kernels and their cells come first */
   #starts: Promise<void> = Promise.resolve();
   #folders = 0;
+  #looks = 0;
   readonly #timer: NodeJS.Timeout;
   /** who had a process here last: the next one's is theirs more likely than anybody else's */
   #user = OPERATOR;
@@ -51,6 +55,8 @@ export class Processes {
 
   /** Ends processes that do not know of new packages; the gateway has others started. */
   async #refresh(): Promise<void> {
+    if (++this.#looks % LOOKS_A_REMINDER === 0)
+      for (const pooled of this.names()) this.#tell({ t: 'pooled-ready', pooled });
     for (const [pooled, kernel] of [...this.#pooled]) {
       if (!(await kernel.isOutdated()) || this.#pooled.get(pooled) !== kernel) continue;
       await this.stop(pooled);

@@ -4,6 +4,8 @@ import type { Patience } from './patience.ts';
 /** What a kernel's replicated log holds. Every entry is one JSON payload of the Raft log. */
 
 export const ENTRY_FORMAT = 1;
+/** Seed of Python's hashes in prewarmed processes, and so of each kernel that may take one. */
+export const POOLED_HASH_SEED = 0;
 
 export type LogEntry =
   | CreateEntry

@@ -80,8 +80,10 @@ function filesBelow(folder: string): string[] {
   return all.filter((path) => !RECORDS.test(path));
 }
 
+/** Without stdin, stdout and stderr, which are sockets or files as the parent has chosen. */
 function openFiles(pid: number): string[] {
   return readdirSync(`/proc/${pid}/fd`)
+    .filter((fd) => Number(fd) > 2)
     .flatMap((fd) => unlessGone(() => readlinkSync(`/proc/${pid}/fd/${fd}`)))
     .filter((path) => !path.endsWith('.ldb'));
 }

@@ -16,12 +16,6 @@ export interface PoolsOptions {
   startMs: number;
 }
 
-/**
- * Seed of Python's hashes in processes that are started before it is known whose they become; a
- * kernel that is to take one has the same.
- */
-export const POOLED_HASH_SEED = 0;
-
 /** Processes of the default kernelspec, started ahead as core's pool says. */
 export class Pools {
   readonly #options: PoolsOptions;

@@ -1,0 +1,26 @@
+import { mock } from 'node:test';
+import { pino } from 'pino';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { Processes } from '../../../live/agent/pool.ts';
+import type { AgentNotice } from '../../../live/wire/messages.ts';
+import { StubFactory } from '../stub-runtime.ts';
+
+test('the gateway is reminded of a prewarmed process that nobody has taken', async () => {
+  mock.timers.enable({ apis: ['setInterval'] });
+  const told: AgentNotice[] = [];
+  const log = pino({ level: 'silent' });
+  const pool = new Processes(new StubFactory(), '', 15_000, (notice) => told.push(notice), log);
+  try {
+    for (const name of ['left', 'ended']) await pool.start(name, 'python3', []);
+    await pool.stop('ended');
+    told.length = 0;
+    for (let second = 0; second < 30; second++) mock.timers.tick(1_000);
+    assert.equal(told, [{ t: 'pooled-ready', pooled: 'left' }]);
+  } finally {
+    await pool.close();
+    mock.timers.reset();
+  }
+});
+
+test.run();
