@@ -18,6 +18,11 @@ export const NO_TIMER: Bounds = { max: MOST };
 /** Hosts take a second of silence for a broken network. */
 export const BEAT: Bounds = { max: 500 };
 
+/** A move is answered within so long. Node's `fetch` waits five minutes for an answer. */
+export const MOST_MOVE_MS = 290_000;
+/** What a slow disk and a slow network manage. Time limits grow with the size at this rate. */
+export const SLOW_BYTES_PER_MS = 10_000;
+
 /** The unit is the end of the name. */
 const UNITS: readonly (readonly [end: string, unit: string])[] = [
   ['Ms', 'ms'],

@@ -1,4 +1,5 @@
 import { BEAT, defaultsOf, OR_ZERO, optionsOf } from '../limits.ts';
+import { STORE_LIMITS } from '../stores/checked-store.ts';
 
 const HOST = {
   hostBeatMs: [
@@ -45,6 +46,14 @@ const HOST = {
     OR_ZERO,
   ],
   savesAtOnce: [2, 'kernels of one host that are saved to the store at the same time'],
+  storeTries: [STORE_LIMITS.tries, 'tries of one request to the store', { max: 10 }],
+  storeRetryMs: [
+    STORE_LIMITS.retryMs,
+    'wait before the second try; doubled for each later try',
+    { max: 60_000 },
+  ],
+  storeStallMs: [STORE_LIMITS.stallMs, 'a try fails when no byte has moved for so long'],
+  logMb: [50, 'a larger log of a gateway or host is set aside, and replaces the one before'],
   slowTurnMs: [100, 'a host that was busy with one thing for so long says so in its log'],
 } as const;
 

@@ -16,12 +16,13 @@ import type {
   TokenRecord,
   UserUsage,
 } from '../admin-types.ts';
+import { MOST_MOVE_MS } from '../limits.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import type { Address } from './running.ts';
 
 /** A migration waits for a process to start; nothing else takes long. */
 const ANSWER_MS = 20_000;
-const MIGRATION_MS = 120_000;
+const MIGRATION_MS = MOST_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
 
 interface Wanted {

@@ -41,14 +41,13 @@ export interface AdminOptions {
   policyName: string;
   version: string;
   url: () => string;
-  limits: Pick<GatewayLimits, 'drainMs' | 'keepDeletedDays'>;
+  limits: Pick<GatewayLimits, 'drainMs' | 'moveMs' | 'keepDeletedDays'>;
   /** Shuts the key of a host out, and cuts its link. */
   revokeKey: (host: string) => Promise<void>;
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
 }
 
-const MOVE_MS = 120_000;
 const LOOK_MS = 50;
 const SIGHT_MS = 10_000;
 const SHORT_ID = 8;
@@ -244,10 +243,11 @@ export class Admin implements AdminService {
 
   async #moved(kernel: LiveKernel, from: Member, index: number): Promise<MigrateAnswer> {
     const session = this.#options.brain.loop.core.state.sessions[kernel.session]!;
-    const until = performance.now() + MOVE_MS;
+    const { moveMs } = this.#options.limits;
+    const until = performance.now() + moveMs;
     while (session.migrations.some(({ replica }) => replica === index)) {
       if (performance.now() > until || kernel.closing)
-        throw new NbosError('migrate-refused', `the move did not end within ${MOVE_MS / 1000} s`);
+        throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
       await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
     }
     const now = kernel.memberOfContainer(session.replicas[index]?.container ?? -1);

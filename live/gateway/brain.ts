@@ -243,9 +243,8 @@ export class Brain {
     const { loop, hosts, table } = this;
     const isUp = (host: string): boolean => hosts.isUp(host);
     const isHeard = (host: string): boolean => hosts.isHeard(host);
-    const { outputWaitMs, replayBytes } = limits;
     const proposals = new Proposals({ links, isUp, isHeard, log, timeoutMs: limits.proposeMs });
-    const delivery = new Delivery({ links, isUp, log, outputWaitMs, replayBytes });
+    const delivery = new Delivery({ ...limits, links, isUp, log });
     const waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
     const { saveMs, restoreMs: wholeMs } = limits;
     const savedFirst = new SavedFirst({ links, delivery, log, saveMs, wholeMs });

@@ -9,10 +9,8 @@ import {
   startGateway,
 } from './gateway.ts';
 import { refuseInsecure } from './http/serve.ts';
+import { GATEWAY_LIMITS } from './limits.ts';
 
-/** So many restarts within `CALM_MS` are one too many: what fails each time fails for good. */
-const MOST_RESTARTS = 5;
-const CALM_MS = 600_000;
 const PORT_MS = 10_000;
 const AGAIN_MS = 100;
 
@@ -79,11 +77,12 @@ export class KeptGateway implements Gateway {
 
   async #again(error: unknown): Promise<void> {
     const now = performance.now();
+    const { maxRestarts, restartsMs } = { ...GATEWAY_LIMITS, ...this.#options.limits };
     // To stand by for the other gateway is no failure.
     const isLost = error instanceof NbosError && error.code === 'no-quorum';
-    if (!isLost) this.#restarts = [...this.#restarts.filter((at) => now - at < CALM_MS), now];
+    if (!isLost) this.#restarts = [...this.#restarts.filter((at) => now - at < restartsMs), now];
     if (this.#isClosed) return;
-    if (this.#restarts.length > MOST_RESTARTS) throw error;
+    if (this.#restarts.length > maxRestarts) throw error;
     const { port, linkPort, token } = this.#current;
     await this.#current.close(false);
     const { http, log } = this.#options;

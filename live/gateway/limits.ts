@@ -1,4 +1,4 @@
-import { BEAT, defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
+import { BEAT, defaultsOf, MOST_MOVE_MS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
 import { PATIENCE, type Patience } from '../log/patience.ts';
 
 const MIB = 1024 * 1024;
@@ -47,6 +47,11 @@ const GATEWAY = {
   changeMs: [60_000, 'the hosts of a kernel must be changed within so long'],
   outputWaitMs: [1_000, 'a reply waits so long for outputs that are missing'],
   replayBytes: [512 * MIB, 'messages kept for clients that come back, of all kernels together'],
+  kernelReplayBytes: [32 * MIB, '… and of one kernel'],
+  kernelReplayMessages: [50_000, '… and how many messages of one kernel'],
+  moveMs: [120_000, '`nbos migrate` waits so long for the move to end', { max: MOST_MOVE_MS }],
+  maxRestarts: [5, 'a gateway ends when its scheduler fails more often than this', OR_ZERO],
+  restartsMs: [600_000, '… within so long'],
   waitNoticeMs: [2_000, 'a person is told why a cell waits after so long', OR_ZERO],
   kernelQueue: [1_000, 'most cells of one kernel that wait'],
   kernelQueueBytes: [8 * MIB, 'most code of the cells of one kernel that wait'],

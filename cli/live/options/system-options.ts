@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { type Config, OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
+import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -114,15 +115,22 @@ export function describedStore(given: string | undefined): string | undefined {
  */
 export async function kernelStoreOf(
   data: string,
-  { store }: ClusterFile,
+  { store, limits }: ClusterFile,
 ): Promise<KernelStore | undefined> {
   const url = store === '' ? `file:${join(data, 'store')}` : store;
-  return kernelStoreAt(url, await sealOf(join(data, 'keys')));
+  return kernelStoreAt(url, await sealOf(join(data, 'keys')), limits);
 }
 
 /** The same for a host that joined, which has the seal with its keys. */
-export function kernelStoreAt(url: string, seal: Seal): KernelStore | undefined {
-  return url === NO_STORE ? undefined : new KernelStore(new CheckedStore(openStore(url)), seal);
+export function kernelStoreAt(
+  url: string,
+  seal: Seal,
+  limits: Partial<AgentLimits>,
+): KernelStore | undefined {
+  if (url === NO_STORE) return undefined;
+  const { storeTries, storeRetryMs, storeStallMs } = { ...AGENT_LIMITS, ...limits };
+  const patience = { tries: storeTries, retryMs: storeRetryMs, stallMs: storeStallMs };
+  return new KernelStore(new CheckedStore(openStore(url), patience), seal);
 }
 
 async function describedHosts(

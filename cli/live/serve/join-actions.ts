@@ -70,7 +70,7 @@ export async function joinSystem(given: Arguments): Promise<void> {
   refuseOwnFolders(data, { workspace, docker, store: textOf(given, 'store') });
   const limits = consistentLimits(describedOptions(given).limits);
   const reach = await reachOf(given, gateways[0]!);
-  const log = openLog(data, id, true);
+  const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits);
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess);
@@ -110,7 +110,7 @@ function startJoined(
     ...gpus,
     limits,
     openReplica: replicaOpener(limits),
-    store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex'))),
+    store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
   });
 }
 

@@ -1,19 +1,17 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
+import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';
 
-/** A log file that is larger is set aside; of those one is kept. */
-const MOST_BYTES = 50e6;
-
 /**
- * A log of a process of the system: DATA/logs/NAME.ndjson, and errors on stderr when `aloud`. Level
+ * A log of a process of the system: DATA/logs/NAME.ndjson, and errors on stderr. Level
  * by NBOS_LOG. In containers NBOS_LOG_TO=stdout brings all lines where their engine looks for them.
  * Lines are written in the background. From now on a promise that fails without anybody waiting for
  * it is logged instead of ending this process, which would end other people's cells.
  */
-export function openLog(data: string, name: string, aloud: boolean): Logger {
+export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb }): Logger {
   const level = levelOf(process.env['NBOS_LOG']);
   const streams =
     process.env['NBOS_LOG_TO'] === 'stdout'
@@ -23,7 +21,7 @@ export function openLog(data: string, name: string, aloud: boolean): Logger {
             stream: pino.destination({ dest: 1, sync: false, maxLength: MOST_WAITING_BYTES }),
           },
         ]
-      : [{ level, stream: openFile(data, name) }, ...(aloud ? [ALOUD] : [])];
+      : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
   const base = { part: name, pid: process.pid };
   const formatters = { level: (label: string) => ({ level: label }) };
   const log = pino({ level, base, formatters }, pino.multistream(streams));
@@ -40,12 +38,12 @@ export function openLog(data: string, name: string, aloud: boolean): Logger {
 const ALOUD = { level: 'error' as const, stream: { write: writeLine } };
 
 /** @throws NbosError file-unwritable */
-function openFile(data: string, name: string): LogFile {
+function openFile(data: string, name: string, mostBytes: number): LogFile {
   const folder = join(data, 'logs');
   const file = join(folder, `${name}.ndjson`);
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
-    return new LogFile(file, MOST_BYTES);
+    return new LogFile(file, mostBytes);
   } catch (error) {
     throw unwritable(file, error);
   }

@@ -69,7 +69,7 @@ export async function runGateway(
   let cluster = described;
   try {
     if (keys !== undefined) await installGatewayKeys(join(data, 'keys'), resolve(keys));
-    const log = openLog(data, 'gateway', true);
+    const log = openLog(data, 'gateway', described.limits);
     const { joins } = described;
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;

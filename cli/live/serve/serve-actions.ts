@@ -46,7 +46,7 @@ export async function serveAgent(given: Arguments): Promise<void> {
       `--host: the system in ${data} has no host "${id}"`,
       `It has ${cluster.hosts.map((each) => each.id).join(', ')}.`,
     );
-  const log = openLog(data, id, true);
+  const log = openLog(data, id, cluster.limits);
   const agent = await runAgent({ data, cluster, host, log });
   process.stdout.write(`ready ${id}\n`);
   await untilInterrupted();

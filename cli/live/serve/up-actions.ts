@@ -123,7 +123,7 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady):
 
 /** All hosts of a system, in this process. */
 function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): Promise<Agent[]> {
-  const log = openLog(data, 'hosts', true);
+  const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
     cluster.hosts.map((host) =>
       runAgent({ data, cluster, host, log: log.child({ host: host.id }), nearby }),

@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import type { Blob } from '../../log/entries.ts';
 import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
@@ -31,8 +32,6 @@ export const BLOB_LIMITS: BlobLimits = {
   link: true,
 };
 
-/** What a slow disk and a slow network manage, in bytes a ms; limits grow with the size by it. */
-const SLOW_BYTES_PER_MS = 10_000;
 const RETRY_MS = 200;
 const FAR_MS = 60_000;
 /** Times that a host may say no before it is left out. */

@@ -1,6 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { DEATH_LOGGED } from '../../doctor/exit-diagnosis.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import type { ProcessState } from '../../wire/messages.ts';
@@ -41,8 +42,6 @@ export type ClientChannel = 'shell' | 'control' | 'stdin';
 
 /** How long a standby lets changes gather: each take-over costs the cells beside it time. */
 const STANDBY_MS = 200;
-/** A slow disk reads so much: a variable must not be left out only because it is large. */
-const SLOW_BYTES_PER_MS = 10_000;
 
 /** One process, from its start to its end. */
 interface Life {

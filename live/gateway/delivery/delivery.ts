@@ -11,18 +11,16 @@ import type { Agents } from '../links.ts';
 import { type ExecutionState, statusMessage } from './answers.ts';
 import { droppedNote, missedBy } from './missed.ts';
 import { inOneSession } from './one-session.ts';
-import { ReplayBudget } from './replay-budget.ts';
+import { ReplayBudget, type ReplayLimits } from './replay-budget.ts';
 import type { ReplayEntry } from './replay-buffer.ts';
 import { shownAgain } from './shown-again.ts';
 
-export interface DeliveryOptions {
+export interface DeliveryOptions extends ReplayLimits {
   links: Agents;
   isUp: (host: string) => boolean;
   log: Logger;
   /** ms for which missing outputs are waited for once their host has sent them again */
   outputWaitMs: number;
-  /** bytes of messages that are kept for clients that come back, of all kernels together */
-  replayBytes: number;
 }
 
 /** Output of a kernel's process as an agent numbered it. */
@@ -72,7 +70,7 @@ export class Delivery {
 
   constructor(options: DeliveryOptions) {
     this.#options = options;
-    this.#budget = new ReplayBudget(options.replayBytes);
+    this.#budget = new ReplayBudget(options);
   }
 
   /** The kernel is no more. */

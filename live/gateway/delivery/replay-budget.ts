@@ -1,30 +1,37 @@
+import type { GatewayLimits } from '../limits.ts';
 import type { ReplayBuffer, ReplayEntry } from './replay-buffer.ts';
+
+export type ReplayLimits = Pick<
+  GatewayLimits,
+  'replayBytes' | 'kernelReplayBytes' | 'kernelReplayMessages'
+>;
 
 /** Dropped at once, so that not every further message looks at all buffers. */
 const ENTRIES_AT_ONCE = 256;
 /** Room is made down to this share of the budget. */
 const KEPT_SHARE = 0.9;
 
-/**
- * What all kernels' replay buffers may take together. Above it the oldest messages of all go first.
- */
+/** What the replay buffers may take, each and together. The oldest messages go first. */
 export class ReplayBudget {
-  readonly #mostBytes: number;
+  readonly #limits: ReplayLimits;
   readonly #buffers = new Set<ReplayBuffer>();
   /** at least what the buffers hold: they drop entries by themselves */
   #bytes = 0;
 
-  constructor(mostBytes: number) {
-    this.#mostBytes = mostBytes;
+  constructor(limits: ReplayLimits) {
+    this.#limits = limits;
   }
 
   add(buffer: ReplayBuffer, entry: Parameters<ReplayBuffer['add']>[0]): ReplayEntry {
     const before = buffer.bytes;
     const added = buffer.add(entry);
+    const { replayBytes, kernelReplayBytes, kernelReplayMessages } = this.#limits;
+    while (buffer.bytes > kernelReplayBytes || buffer.length > kernelReplayMessages)
+      buffer.dropOldest(1);
     this.#buffers.add(buffer);
     this.#bytes += Math.max(0, buffer.bytes - before);
-    if (this.#bytes > this.#mostBytes) this.#bytes = this.#held();
-    if (this.#bytes > this.#mostBytes) this.#makeRoom();
+    if (this.#bytes > replayBytes) this.#bytes = this.#held();
+    if (this.#bytes > replayBytes) this.#makeRoom();
     return added;
   }
 
@@ -39,7 +46,7 @@ export class ReplayBudget {
   }
 
   #makeRoom(): void {
-    while (this.#bytes > this.#mostBytes * KEPT_SHARE) {
+    while (this.#bytes > this.#limits.replayBytes * KEPT_SHARE) {
       let oldest: ReplayBuffer | undefined;
       for (const buffer of this.#buffers)
         if (buffer.oldestAt < (oldest?.oldestAt ?? Number.POSITIVE_INFINITY)) oldest = buffer;

@@ -21,8 +21,6 @@ interface Kept extends Omit<ReplayEntry, 'message'> {
   readonly bytes: number;
 }
 
-const MAX_BYTES = 32 << 20;
-const MAX_ENTRIES = 50_000;
 /** Decided cells whose entries are kept. */
 const MAX_CELLS = 64;
 /** What an entry costs beside its bytes. */
@@ -30,7 +28,7 @@ const ENTRY_BYTES = 200;
 
 /**
  * What a kernel's clients were given lately, in order, so that one that comes back gets what it
- * missed. The oldest is dropped above 32 MiB or 50,000 entries; the running cell goes last.
+ * missed. The `ReplayBudget` drops the oldest entries, so the running cell goes last.
  */
 export class ReplayBuffer {
   #entries: (Kept | undefined)[] = [];
@@ -51,9 +49,11 @@ export class ReplayBuffer {
     const [index, at, bytes] = [this.#next++, performance.now(), sizeOf(message)];
     this.#entries.push({ index, channel, packed: pack(message), bytes, cell, known, to, at });
     this.#bytes += bytes;
-    while (this.#bytes > MAX_BYTES || this.#entries.length - this.#first > MAX_ENTRIES)
-      this.#dropOldest();
     return { index, channel, message, cell, known, to, at };
+  }
+
+  get length(): number {
+    return this.#entries.length - this.#first;
   }
 
   get bytes(): number {

@@ -13,7 +13,7 @@ const OPEN = join(PROJECT_ROOT, 'dist/cli/live/serve/log.js');
 /** What a process that logs an error has on its streams. */
 function logged(data: string, env: NodeJS.ProcessEnv) {
   const code = `import { openLog } from ${JSON.stringify(OPEN)};
-    openLog(${JSON.stringify(data)}, 'h1', true).error('too bad');`;
+    openLog(${JSON.stringify(data)}, 'h1', {}).error('too bad');`;
   const words = ['--input-type=module', '-e', code];
   return spawnSync(process.execPath, words, {
     env: { ...process.env, ...env },

@@ -17,7 +17,7 @@ function start(hosts: number): void {
     policyName: 'notebookos',
     version: '1.2.3',
     url: () => 'http://here',
-    limits: { drainMs: 30_000, keepDeletedDays: 7 },
+    limits: { moveMs: 120_000, drainMs: 30_000, keepDeletedDays: 7 },
     revokeKey: async () => undefined,
     journal: async function* () {},
     parts: new Parts(''),

@@ -4,6 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ReplayBudget } from '../../../live/gateway/delivery/replay-budget.ts';
 import { ReplayBuffer } from '../../../live/gateway/delivery/replay-buffer.ts';
+import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 
 const MOST_BYTES = 2_000_000;
@@ -14,7 +15,7 @@ function say(buffer: ReplayBuffer, budget: ReplayBudget, text: string): void {
 }
 
 test('what many notebooks have said is bounded together, and the oldest goes first', () => {
-  const budget = new ReplayBudget(MOST_BYTES);
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
   const quiet = new ReplayBuffer();
   say(quiet, budget, 'first');
   const talkers = Array.from({ length: 20 }, () => new ReplayBuffer());
@@ -42,14 +43,14 @@ test('the memory of what is dropped is free at once', async () => {
   };
   const before = await held();
   const buffer = new ReplayBuffer();
-  const budget = new ReplayBudget(MOST_BYTES);
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
   for (let image = 0; image < 200; image++) say(buffer, budget, 'x'.repeat(500_000));
   const now = (await held()) - before;
   assert.ok(now <= 2 * MOST_BYTES, `${now} bytes are held`);
 });
 
 test('what a kernel that is gone had said counts no more', () => {
-  const budget = new ReplayBudget(MOST_BYTES);
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
   const text = 'x'.repeat(100_000);
   const gone = new ReplayBuffer();
   for (let line = 0; line < 15; line++) say(gone, budget, text);
