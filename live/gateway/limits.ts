@@ -20,6 +20,7 @@ const SLEEP = {
     'a kernel that was shut down is kept so long for its notebook; 0: not',
     OR_ZERO,
   ],
+  sleepsAtOnce: [4, 'processes of one host that end for sleep at the same time'],
   standbyWarmMin: [
     15,
     'without work, only the last executor keeps its process; 0: all do',

@@ -40,6 +40,8 @@ const PATIENCE_MS = 5_000;
  */
 export class Sleep {
   readonly #options: SleepOptions;
+  /** replicas whose process was asked to end, and has not yet */
+  readonly #ending = new Set<Member>();
   readonly #timer: NodeJS.Timeout;
 
   constructor(options: SleepOptions) {
@@ -172,9 +174,13 @@ export class Sleep {
 
   /** Ends the process of one replica. Core then counts its log, but lets no cell run there. */
   #rest(kernel: LiveKernel, member: Member): void {
-    const { links, replicas, log, startMs, loop } = this.#options;
+    const { links, replicas, log, startMs, loop, limits } = this.#options;
     const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
     if (member.isCold || !member.ready || member.leaving || isMoving) return;
+    // Python works hard while it ends: a hundred at once starve their agent, and the host is lost.
+    const beside = [...this.#ending].filter(({ host }) => host === member.host);
+    if (beside.length >= limits.sleepsAtOnce) return;
+    this.#ending.add(member);
     Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);
     const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member };
@@ -186,6 +192,7 @@ export class Sleep {
       })
       .finally(() => {
         member.isEnding = false;
+        this.#ending.delete(member);
       });
   }
 

@@ -44,6 +44,17 @@ test('a kernel that nobody uses has no process, and its next cell brings it back
   assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
 });
 
+test('kernels that fall asleep together end a few processes of a host at a time', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0, sleepsAtOnce: 1 } });
+  const ids = [await create(kit), await create(kit), await create(kit)];
+  const members = () => [...kit.brain.table].flatMap((kernel) => [...kernel.members.values()]);
+  await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
+  for (const kernel of kit.brain.table) kit.brain.sleep.send(kernel, false);
+  const hosts = members().flatMap(({ isEnding, host }) => (isEnding ? host : []));
+  assert.equal(hosts.sort(), [...new Set(members().map(({ host }) => host))].sort());
+  for (const id of ids) await asleep(id);
+});
+
 test('a user puts a kernel to sleep, not under a cell, and what would be lost is said', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
   const id = await create(kit);
