@@ -38,7 +38,7 @@ async function latencies(
   bare: BareKernel,
   stock: StockServer | undefined,
 ): Promise<BenchResult[]> {
-  const { client } = await system.notebook({});
+  const client = await settledNotebook(system);
   const other =
     stock && (await Client.open(stock.url, stock.token, await stock.kernel(), { framing: 'v1' }));
   const [direct, ours, theirs]: number[][] = [[], [], []];
@@ -79,6 +79,16 @@ export async function replyMs(client: NotebookClient): Promise<number> {
 
 /** Time for a pool to be full again, and for standbys to be quiet. */
 const SETTLE_MS = 3000;
+
+/** A notebook beside which nothing starts any more. What starts cost is measured on its own. */
+async function settledNotebook(system: System): Promise<NotebookClient> {
+  const { client, id } = await system.notebook({});
+  await system.until('all replicas run', async () =>
+    (await system.kernel(id)).replicas.every(({ process }) => process === 'ready'),
+  );
+  await sleep(SETTLE_MS);
+  return client;
+}
 
 /** Kernels from nothing and from processes started ahead, beside one bare kernel. */
 async function starts(system: System): Promise<BenchResult[]> {
@@ -135,8 +145,10 @@ const DISPLAYS =
   'from IPython.display import display\nfor i in range(10000): display({"text/plain": str(i)}, raw=True)';
 
 async function outputs(system: System, stock: StockServer | undefined): Promise<BenchResult[]> {
-  const { client } = await system.notebook({});
+  const client = await settledNotebook(system);
   const other = stock && (await Client.open(stock.url, stock.token, await stock.kernel()));
+  // The stock server answers before its kernel has started, which would go on beside our turn.
+  if (other !== undefined) await replyMs(other);
   const results: BenchResult[] = [];
   for (const [name, code, count, goal] of [
     ['2,000 printed lines', LINES, 2000, 1],

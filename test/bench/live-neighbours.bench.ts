@@ -1,6 +1,9 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { AdminClient } from '../../live/client/admin-client.ts';
+import { RemoteKernel } from '../../live/client/remote-kernel.ts';
+import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import type { BenchResult } from './bench.ts';
@@ -29,19 +32,20 @@ export async function run(): Promise<BenchResult[] | string> {
     const session = process.platform === 'linux' ? ['setsid'] : [];
     await system.start(['up', '--port', '0', '--python', PYTHON, '--hosts', '3', ...room], session);
     const clients: NotebookClient[] = [];
-    for (let notebook = 0; notebook < NOTEBOOKS; notebook++) {
+    const printer = await printerOn(system);
+    for (let notebook = 1; notebook < NOTEBOOKS; notebook++) {
       const { client } = await system.notebook();
       await client.run('import os');
       clients.push(client);
     }
-    const [printing, changing, ...others] = clients;
+    const [changing, ...others] = clients;
     const areReady = async (): Promise<boolean> =>
       (await system.status()).kernels.every(({ replicas }) =>
         replicas.every(({ process }) => process === 'ready'),
       );
     await system.until('all standbys have started', areReady, 600_000);
     const quiet = await latencies(others);
-    printing!.execute(PRINTS);
+    printer.print();
     let isOver = false;
     let cells = 0;
     const change = async (): Promise<void> => {
@@ -56,13 +60,30 @@ export async function run(): Promise<BenchResult[] | string> {
       isOver = true;
     };
     await Promise.all([change(), time()]);
+    const printedMb = await printer.end();
     const [p99, before] = [percentile(beside, 0.99), percentile(quiet, 0.99)];
     const name = `pass in ${others.length} notebooks beside two bad neighbours, p99 against without`;
-    const note = `${p99.toFixed(0)} ms against ${before.toFixed(0)} ms; ${cells} cells of 370 MB`;
+    const load = `${cells} cells of 370 MB, ${printedMb.toFixed(0)} MB printed`;
+    const note = `${p99.toFixed(0)} ms against ${before.toFixed(0)} ms; ${load}`;
     return [{ name, value: p99 / before, unit: 'x', target: 2, less: true, note }];
   } finally {
     await system.stop();
   }
+}
+
+/** Its client only counts the output: parsing it here would hold up the clients that are timed. */
+async function printerOn(system: System) {
+  let bytes = 0;
+  const kernel = await RemoteKernel.create(new AdminClient(system), {
+    ...{ spec: '', env: { KERNEL_GPUS: '0' }, path: '' },
+    onMessage: (_channel, { content }) => (bytes += content.length),
+  });
+  const header = newHeader('execute_request', kernel.session);
+  const content = { code: PRINTS, silent: false };
+  return {
+    print: () => kernel.send('shell', messageOf({ header, content })),
+    end: () => kernel.close().then(() => bytes / 1e6),
+  };
 }
 
 async function latencies(clients: readonly NotebookClient[]): Promise<number[]> {
