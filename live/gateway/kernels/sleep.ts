@@ -136,7 +136,7 @@ export class Sleep {
    */
   putAway(kernel: LiveKernel): void {
     if (kernel.isAsleep) void this.#options.forgotten.forget(kernel);
-    else for (const member of this.#reachable(kernel)) this.#rest(kernel, member);
+    else this.#restAll(kernel);
   }
 
   /**
@@ -164,22 +164,30 @@ export class Sleep {
       kernel.isSentToSleep ||
       isOver(kernel.holds === '' ? hibernateAfterMin : hibernatePinnedAfterMin)
     )
-      for (const member of this.#reachable(kernel)) this.#rest(kernel, member);
+      this.#restAll(kernel);
     else if (front === undefined) return;
-    else if (isOver(standbyWarmMin)) {
-      for (const member of this.#reachable(kernel))
-        if (member !== front) this.#rest(kernel, member);
-    } else for (const member of this.#cold(kernel)) this.#wake(kernel, member);
+    else if (isOver(standbyWarmMin)) this.#restAll(kernel, front);
+    else for (const member of this.#cold(kernel)) this.#wake(kernel, member);
+  }
+
+  /**
+   * Ends the processes of a kernel, all together or at a later look. Python works hard while it
+   * ends: a hundred processes at once starve their agent until its host counts as lost.
+   */
+  #restAll(kernel: LiveKernel, except?: Member): void {
+    const { loop, limits } = this.#options;
+    const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
+    const warm = this.#reachable(kernel).filter(
+      (member) => member !== except && member.ready && !member.isCold && !member.leaving,
+    );
+    const hasRoom = ({ host }: Member): boolean =>
+      [...this.#ending].filter((each) => each.host === host).length < limits.sleepsAtOnce;
+    if (!isMoving && warm.every(hasRoom)) for (const member of warm) this.#rest(kernel, member);
   }
 
   /** Ends the process of one replica. Core then counts its log, but lets no cell run there. */
   #rest(kernel: LiveKernel, member: Member): void {
-    const { links, replicas, log, startMs, loop, limits } = this.#options;
-    const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
-    if (member.isCold || !member.ready || member.leaving || isMoving) return;
-    // Python works hard while it ends: a hundred at once starve their agent, and the host is lost.
-    const beside = [...this.#ending].filter(({ host }) => host === member.host);
-    if (beside.length >= limits.sleepsAtOnce) return;
+    const { links, replicas, log, startMs } = this.#options;
     this.#ending.add(member);
     Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);

@@ -50,8 +50,9 @@ test('kernels that fall asleep together end a few processes of a host at a time'
   const members = () => [...kit.brain.table].flatMap((kernel) => [...kernel.members.values()]);
   await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
   for (const kernel of kit.brain.table) kit.brain.sleep.send(kernel, false);
-  const hosts = members().flatMap(({ isEnding, host }) => (isEnding ? host : []));
-  assert.equal(hosts.sort(), [...new Set(members().map(({ host }) => host))].sort());
+  // Any two kernels share a host. A cell must not find a kernel half asleep.
+  const ending = members().map(({ isEnding }) => Number(isEnding === true));
+  assert.is(ending.join(''), '111000000');
   for (const id of ids) await asleep(id);
 });
 
