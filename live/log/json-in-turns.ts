@@ -9,21 +9,20 @@ import { setImmediate as turn } from 'node:timers/promises';
 export const PIECE_CHARS = 256 * 1024;
 /** Writing one value takes as long as writing so many characters. */
 const CHARS_A_VALUE = 16;
-/** Each level of a large text is searched for its commas again. */
-const MOST_LEVELS = 16;
+/** Each level is gone through again, so a value that lies deeper is handled in one piece. */
+const MOST_LEVELS = 6;
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] =
   Buffer.from('"\\,[]{}');
 const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
 
-/** As `JSON.parse`. @throws SyntaxError, also for a large value that is more than 16 levels deep */
+/** As `JSON.parse`. @throws SyntaxError */
 export async function parseInTurns(json: string, level = 0): Promise<unknown> {
-  if (json.length <= PIECE_CHARS) return JSON.parse(json);
+  if (json.length <= PIECE_CHARS || level === MOST_LEVELS) return JSON.parse(json);
   const text = json.trim();
   const brackets = `${text.at(0)}${text.at(-1)}`;
   if (!/^[[{]/.test(brackets)) return JSON.parse(text);
   if (!['[]', '{}'].includes(brackets)) throw new SyntaxError('a bracket is not closed');
-  if (level === MOST_LEVELS) throw new SyntaxError('the JSON is nested too deeply');
   const pieces = await piecesOf(text.slice(1, -1).trim());
   const members: unknown[] = [];
   for (const piece of pieces) {
@@ -74,14 +73,15 @@ function depthChange(code: number): number {
 }
 
 /** As `JSON.stringify`, for plain data that nobody changes meanwhile. */
-export async function stringifyInTurns(value: unknown): Promise<string> {
-  if (typeof value !== 'object' || roomAfter(value, PIECE_CHARS) >= 0) return JSON.stringify(value);
+export async function stringifyInTurns(value: unknown, level = 0): Promise<string> {
+  if (typeof value !== 'object' || level === MOST_LEVELS || roomAfter(value, PIECE_CHARS) >= 0)
+    return JSON.stringify(value);
   const isList = Array.isArray(value);
   let [text, room] = ['', PIECE_CHARS];
   for (const [key, member] of isList ? value.entries() : Object.entries(value!)) {
     if (member === undefined && !isList) continue;
     room = roomAfter(member, room);
-    const json = room < 0 ? await stringifyInTurns(member) : JSON.stringify(member);
+    const json = room < 0 ? await stringifyInTurns(member, level + 1) : JSON.stringify(member);
     text += `${text && ','}${isList ? '' : `${JSON.stringify(key)}:`}${json ?? 'null'}`;
     if (room < 0) room = await turn(PIECE_CHARS);
   }

@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { hasTooManyValues, parseObject } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Delta } from '../../log/entries.ts';
+import type { Blob, Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
 import { parseInTurns } from '../../log/json-in-turns.ts';
 import { isDuration } from '../../log/value-checks.ts';
@@ -120,7 +120,29 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
   const { delta = null, error = '', cuda = false, captureMs = 0 } = record;
   if (delta !== null && !isDelta(delta)) throw damaged(file, 'its delta is not one');
   const took = isDuration(captureMs) ? captureMs : 0;
-  return { delta, error: String(error), cuda: cuda === true, captureMs: took };
+  return {
+    delta: delta && knownFields(delta),
+    error: String(error),
+    cuda: cuda === true,
+    captureMs: took,
+  };
+}
+
+/** User code can forge fields of any depth, which all replicas would keep and write again. */
+function knownFields({ units, dropped, unreplicated, pinned, stateBytes }: Delta): Delta {
+  const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
+    inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
+  return {
+    units: units.map(({ id, version, kind, names, skeleton, buffers }) => {
+      return { id, version, kind, names, skeleton: blobOf(skeleton), buffers: buffers.map(blobOf) };
+    }),
+    dropped,
+    unreplicated: unreplicated.map(({ name, reason, isGone }) =>
+      typeof isGone === 'boolean' ? { name, reason, isGone } : { name, reason },
+    ),
+    pinned,
+    stateBytes,
+  };
 }
 
 function damaged(file: string, reason: string): NbosError {

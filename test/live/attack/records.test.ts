@@ -76,6 +76,14 @@ for (const [what, place] of Object.entries(TRAPS)) {
   });
 }
 
+test('forged fields of a record do not reach the log', async () => {
+  const folders = spoolWith((buffer) => writeFileSync(buffer, 'buffer'));
+  const file = join(folders.spool, 'r.json');
+  const honest = readFileSync(file, 'utf8');
+  writeFileSync(file, honest.replaceAll('{', '{"forged":[[1]],'));
+  assert.equal((await pickRecord(folders, 'r'))?.delta, JSON.parse(honest).delta);
+});
+
 test('a record without end is not read', async () => {
   const folders = spoolWith(() => undefined);
   truncateSync(join(folders.spool, 'r.json'), 2 ** 40);

@@ -35,13 +35,20 @@ test('random values are written and read as JSON does', async () => {
   }
 });
 
-test('a large text that is no JSON, or is nested without end, is refused', async () => {
+test('a large text that is no JSON is refused', async () => {
   const lists = ['[L,]', '[,L]', '[L,,L]', '[L L]', '[L}', '[L', '[L],[L]', '["L]'];
   const objects = ['{L}', '{"a":L,}', '{a:L}', '{"a" L}', '{"a":L}}'];
-  for (const form of [...lists, ...objects, `${'['.repeat(20)}L${']'.repeat(20)}`]) {
+  for (const form of [...lists, ...objects]) {
     const outcome = await parseInTurns(form.replaceAll('L', LONG)).catch((error) => error);
     assert.instance(outcome, SyntaxError, form);
   }
+});
+
+test('a deep value is read and written too, and not gone through for each level', async () => {
+  const text = `${'['.repeat(500)}${LONG}${']'.repeat(500)}`;
+  const again = parseInTurns(text).then(stringifyInTurns);
+  assert.ok((await turnsDuring(again)) < 50);
+  assert.ok((await again) === text);
 });
 
 test('the loop turns after each piece, and not at all for a small value', async () => {
