@@ -53,7 +53,7 @@ const HOST = {
     { max: 60_000 },
   ],
   storeStallMs: [STORE_LIMITS.stallMs, 'a try fails when no byte has moved for so long'],
-  logMb: [50, 'a larger log of a gateway or host is set aside, and replaces the one before'],
+  logMb: [50, 'size at which the log of a gateway or host is rotated; one old file is kept'],
   slowTurnMs: [100, 'a host that was busy with one thing for so long says so in its log'],
 } as const;
 

@@ -28,6 +28,7 @@ export class Processes {
   readonly #log: Logger;
   readonly #pooled = new Map<string, PooledKernel>();
   readonly #starting = new Set<string>();
+  readonly #promised = new Set<string>();
   /** one starts after the other: kernels and their cells come first */
   #starts: Promise<void> = Promise.resolve();
   #folders = 0;
@@ -56,7 +57,8 @@ export class Processes {
   /** Ends processes that do not know of new packages; the gateway has others started. */
   async #refresh(): Promise<void> {
     if (++this.#looks % LOOKS_A_REMINDER === 0)
-      for (const pooled of this.names()) this.#tell({ t: 'pooled-ready', pooled });
+      for (const pooled of this.names())
+        if (!this.#promised.has(pooled)) this.#tell({ t: 'pooled-ready', pooled });
     for (const [pooled, kernel] of [...this.#pooled]) {
       if (!(await kernel.isOutdated()) || this.#pooled.get(pooled) !== kernel) continue;
       await this.stop(pooled);
@@ -67,6 +69,12 @@ export class Processes {
   /** Pooled processes that wait for a kernel. */
   names(): string[] {
     return [...this.#pooled.keys()];
+  }
+
+  /** Keeps a pooled process for `start`, which may fetch state for long before it takes it. */
+  keepFor<Result>(pooled: string, start: Promise<Result>): Promise<Result> {
+    this.#promised.add(pooled);
+    return start.finally(() => this.#promised.delete(pooled));
   }
 
   /** A process that is not started; `pooled` names one to take, if it is there and fits. */

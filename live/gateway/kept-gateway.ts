@@ -77,12 +77,16 @@ export class KeptGateway implements Gateway {
 
   async #again(error: unknown): Promise<void> {
     const now = performance.now();
-    const { maxRestarts, restartsMs } = { ...GATEWAY_LIMITS, ...this.#options.limits };
+    const { schedulerFailures, schedulerFailuresMs } = {
+      ...GATEWAY_LIMITS,
+      ...this.#options.limits,
+    };
     // To stand by for the other gateway is no failure.
     const isLost = error instanceof NbosError && error.code === 'no-quorum';
-    if (!isLost) this.#restarts = [...this.#restarts.filter((at) => now - at < restartsMs), now];
+    if (!isLost)
+      this.#restarts = [...this.#restarts.filter((at) => now - at < schedulerFailuresMs), now];
     if (this.#isClosed) return;
-    if (this.#restarts.length > maxRestarts) throw error;
+    if (this.#restarts.length > schedulerFailures) throw error;
     const { port, linkPort, token } = this.#current;
     await this.#current.close(false);
     const { http, log } = this.#options;

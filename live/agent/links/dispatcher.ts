@@ -39,7 +39,8 @@ export class Dispatcher {
   readonly #requests: {
     [Kind in RequestKind]: (request: RequestOf<Kind>) => Promise<unknown> | unknown;
   } = {
-    'start-replica': (request) => this.#of.replicas.start(request),
+    'start-replica': (request) =>
+      this.#of.processes.keepFor(request.pooled, this.#of.replicas.start(request)),
     'stop-replica': ({ kernel, member, closed }) =>
       this.#of.replicas.stop(kernel, member, closed === true),
     'rest-replica': ({ kernel, member }) => this.#of.replicas.rest(kernel, member),
@@ -49,7 +50,8 @@ export class Dispatcher {
       this.#of.replicas.get(kernel).changeMembers(add, remove),
     'recover-replica': ({ kernel, member, as }) =>
       this.#of.replicas.recoverFrom(kernel, member, as),
-    'restore-replica': (request) => this.#of.replicas.restore(request),
+    'restore-replica': (request) =>
+      this.#of.processes.keepFor(request.pooled, this.#of.replicas.restore(request)),
     'stored-kernel': ({ kernel }) => this.#of.replicas.stored(kernel),
     interrupt: ({ kernel, member }) => this.#of.replicas.get(kernel, member).interrupt(),
     // Answered at once: `pooled-ready` or `pooled-failed` follows.

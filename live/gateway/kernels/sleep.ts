@@ -29,9 +29,7 @@ export interface SleepOptions {
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
 const LOOK_MS = 1_000;
-/**
- * When a kernel's process has not started after this time, processes on its other hosts start too.
- */
+/** Other processes do not wait longer for a process that starts or ends. */
 const PATIENCE_MS = 5_000;
 
 /**
@@ -40,8 +38,8 @@ const PATIENCE_MS = 5_000;
  */
 export class Sleep {
   readonly #options: SleepOptions;
-  /** replicas whose process was asked to end, and has not yet */
-  readonly #ending = new Set<Member>();
+  /** replicas whose process was asked to end, and has not yet: since when */
+  readonly #ending = new Map<Member, number>();
   readonly #timer: NodeJS.Timeout;
 
   constructor(options: SleepOptions) {
@@ -180,15 +178,20 @@ export class Sleep {
     const warm = this.#reachable(kernel).filter(
       (member) => member !== except && member.ready && !member.isCold && !member.leaving,
     );
+    // A process that hangs must not keep others awake, and a user who has asked does not wait.
+    const late = performance.now() - PATIENCE_MS;
     const hasRoom = ({ host }: Member): boolean =>
-      [...this.#ending].filter((each) => each.host === host).length < limits.sleepsAtOnce;
+      kernel.isKept ||
+      kernel.isSentToSleep ||
+      [...this.#ending].filter(([each, since]) => each.host === host && since > late).length <
+        limits.sleepsAtOnce;
     if (!isMoving && warm.every(hasRoom)) for (const member of warm) this.#rest(kernel, member);
   }
 
   /** Ends the process of one replica. Core then counts its log, but lets no cell run there. */
   #rest(kernel: LiveKernel, member: Member): void {
     const { links, replicas, log, startMs } = this.#options;
-    this.#ending.add(member);
+    this.#ending.set(member, performance.now());
     Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);
     const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member };

@@ -12,8 +12,10 @@ test('the gateway is reminded of a prewarmed process that nobody has taken', asy
   const log = pino({ level: 'silent' });
   const pool = new Processes(new StubFactory(), '', 15_000, (notice) => told.push(notice), log);
   try {
-    for (const name of ['left', 'ended']) await pool.start(name, 'python3', []);
+    for (const name of ['left', 'ended', 'promised']) await pool.start(name, 'python3', []);
     await pool.stop('ended');
+    await pool.keepFor('left', Promise.reject(new Error('the disk is full'))).catch(String);
+    void pool.keepFor('promised', new Promise(() => undefined));
     told.length = 0;
     for (let second = 0; second < 30; second++) mock.timers.tick(1_000);
     assert.equal(told, [{ t: 'pooled-ready', pooled: 'left' }]);

@@ -20,7 +20,7 @@ async function longCell(client: Client, kernel: string): Promise<string> {
   const { cell, submit } = live.running!;
   for (let line = 0; line < MANY; line++) {
     const message = streamNote(`${line}\n`, Buffer.from(submit.header), kernel, 'stdout');
-    live.replay.add({ channel: 'iopub', message, cell, known: false, to: '' });
+    kit.brain.delivery.broadcast(live, message, cell);
   }
   return id;
 }

@@ -45,14 +45,15 @@ test('a kernel that nobody uses has no process, and its next cell brings it back
 });
 
 test('kernels that fall asleep together end a few processes of a host at a time', async () => {
-  kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0, sleepsAtOnce: 1 } });
+  kit = startKit({ limits: { hibernateAfterMin: 60, standbyWarmMin: 0, sleepsAtOnce: 1 } });
   const ids = [await create(kit), await create(kit), await create(kit)];
   const members = () => [...kit.brain.table].flatMap((kernel) => [...kernel.members.values()]);
   await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
-  for (const kernel of kit.brain.table) kit.brain.sleep.send(kernel, false);
-  // Any two kernels share a host. A cell must not find a kernel half asleep.
+  for (const kernel of kit.brain.table) kernel.lastActivityMs = 0;
+  kit.brain.sleep.send(kit.brain.table.get(ids[2]!)!, false);
+  // Any two kernels share a host. The second waits whole; the user of the third has asked.
   const ending = members().map(({ isEnding }) => Number(isEnding === true));
-  assert.is(ending.join(''), '111000000');
+  assert.is(ending.join(''), '111000111');
   for (const id of ids) await asleep(id);
 });
 
