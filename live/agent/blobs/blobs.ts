@@ -172,6 +172,7 @@ export class PeerBlobs implements Blobs {
   }
 
   remove(kernel: string): Promise<void> {
+    this.#receiver.forget(kernel);
     return this.#files.remove(kernel);
   }
 

@@ -80,6 +80,11 @@ export class BlobReceiver {
     arrival.work = arrival.work.then(() => this.#write(key, current, offset, chunk));
   }
 
+  /** Closes the files of a kernel that leaves this host; a sender may have died halfway. */
+  forget(kernel: string): void {
+    for (const [key, each] of this.#arrivals) if (each.kernel === kernel) this.#abandon(key, each);
+  }
+
   close(): void {
     for (const [key, arrival] of this.#arrivals) this.#abandon(key, arrival);
   }

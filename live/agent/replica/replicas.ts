@@ -51,6 +51,8 @@ export class Replicas {
   readonly #unusable = new Map<string, NbosError>();
   /** that stopped by themselves: what they had is in the store */
   readonly #stopped = new Set<string>();
+  /** whose removal has failed: even that is a write, which a full disk refuses */
+  readonly #unremoved = new Set<string>();
   readonly #work = new Map<string, Promise<unknown>>();
   /** comings and goings that wait for their turn, by kernel, in order */
   readonly #asked = new Map<string, Asked[]>();
@@ -151,8 +153,7 @@ export class Replicas {
     return this.#asTold(kernel, { member, comes: false }, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica !== undefined && replica.member !== member) return;
-      await this.#purge(kernel);
-      if (closed) this.#of.saver?.ended(kernel);
+      await this.#purge(kernel).finally(() => closed && this.#of.saver?.ended(kernel));
     });
   }
 
@@ -228,13 +229,14 @@ export class Replicas {
     return this.#stopped.size;
   }
 
-  /** Makes replicas anew that stopped, when what stopped them is over. */
+  /** Makes replicas anew that stopped, and finishes removals, when what stopped them is over. */
   async restartStopped(): Promise<void> {
     const kernels = [...this.#stopped];
     this.#stopped.clear();
     await Promise.all(
       kernels.map((kernel) =>
         this.#inTurn(kernel, async () => {
+          if (this.#unremoved.has(kernel)) return this.#purge(kernel);
           const replica = this.#replicas.get(kernel);
           if (replica === undefined && !this.#unusable.has(kernel)) return;
           this.#replicas.delete(kernel);
@@ -350,11 +352,20 @@ export class Replicas {
     this.#told.delete(kernel);
     this.#pooled.delete(kernel);
     this.#replied.delete(kernel);
-    await replica?.stop('purge');
-    await store.remove(kernel);
-    await blobs.remove(kernel);
-    await rm(join(options.folder, 'outputs', kernel), { recursive: true, force: true });
-    await this.#resting.remove(kernel);
+    try {
+      await replica?.stop('purge');
+      await store.remove(kernel);
+      await blobs.remove(kernel);
+      await rm(join(options.folder, 'outputs', kernel), { recursive: true, force: true });
+      await this.#resting.remove(kernel);
+      this.#unremoved.delete(kernel);
+    } catch (error) {
+      this.#unremoved.add(kernel);
+      this.failed(kernel);
+      // These files may be what fills the disk.
+      await blobs.remove(kernel);
+      throw error;
+    }
   }
 
   /** A start in its turn, unless the same member is to go again, or another to come, by now. */

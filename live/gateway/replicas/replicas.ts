@@ -394,7 +394,11 @@ export class Replicas {
   discard(host: string, kernel: string, member: number, closed = false): void {
     const whole = closed ? { closed } : {};
     const { links, log, startMs } = this.#options;
-    const stopped = links.request(host, { t: 'stop-replica', kernel, member, ...whole }, startMs);
+    const ask = () => links.request(host, { t: 'stop-replica', kernel, member, ...whole }, startMs);
+    // A host that was lost reports its replicas later; after a short gap it reports nothing.
+    const stopped = ask().catch((error: NbosError) =>
+      error.code === 'link-timeout' ? ask() : Promise.reject(error),
+    );
     inBackground(log, 'not removed', stopped, { kernel, host });
   }
 }

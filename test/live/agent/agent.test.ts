@@ -237,6 +237,17 @@ test('a full disk refuses writes for a while, and what stopped comes back', asyn
   assert.is(one.replicas.get(K1)!.said.at(-1), 'kill-replica');
 });
 
+test('a replica that is removed while the disk is full leaves neither files nor a log', async () => {
+  await ask(start(K1));
+  const { store } = one.replicas.get(K1)!.parts;
+  await ask({ t: 'fault', fault: { kind: 'disk-full', forMs: 60_000 } });
+  assert.is(await codeOf(ask({ t: 'stop-replica', kernel: K1, member: 1 })), 'disk-full');
+  assert.equal(await readdir(join(system.folder, 'h1', 'blobs')), []);
+  assert.equal(await store.kernels(), [K1]);
+  await ask({ t: 'fault', fault: { kind: 'disk-full', forMs: 20 } });
+  await eventually(async () => (await store.kernels()).length === 0);
+});
+
 test('a replica that fails to open for a passing reason is opened again', async () => {
   await ask(start(K1));
   await one.agent.close();

@@ -1,9 +1,12 @@
 import type { NbosError } from '../../../core/errors.ts';
 
 /** Waits until `holds` says so; throws after `timeoutMs`. */
-export async function eventually(holds: () => boolean, timeoutMs = 30_000): Promise<void> {
+export async function eventually(
+  holds: () => boolean | Promise<boolean>,
+  timeoutMs = 30_000,
+): Promise<void> {
   const end = performance.now() + timeoutMs;
-  while (!holds()) {
+  while (!(await holds())) {
     if (performance.now() > end) throw new Error(`not within ${timeoutMs} ms: ${holds}`);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
