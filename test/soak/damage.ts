@@ -4,6 +4,8 @@ import type { System } from '../live/e2e/system.ts';
 import { pick } from './notebook.ts';
 
 export const HOSTS = 4;
+/** As under systemd, each part has a session of its own, which root may put before the kernels. */
+export const AS_SERVICE = ['setsid'];
 const REPLICAS = 3;
 const RECOVERY_MS = 600_000;
 const LOOK_MS = 1_000;
@@ -22,7 +24,7 @@ export const DAMAGES = {
   'killed host': async (system: System) => {
     const host = pick((await system.status()).hosts.filter(({ id }) => id !== NEVER_KILLED));
     system.kill(host.pid);
-    system.spawn(['agent', '--host', host.id, '--data', system.data]);
+    system.spawn(['agent', '--host', host.id, '--data', system.data], AS_SERVICE);
     const isBack = async (): Promise<boolean> =>
       (await system.status()).hosts.some(({ id, pid }) => id === host.id && pid !== host.pid);
     return system.until(`${host.id} is back`, isBack, RECOVERY_MS);
@@ -30,7 +32,7 @@ export const DAMAGES = {
   'killed gateway': async (system: System) => {
     const { port } = new URL(system.url);
     system.kill((await system.status()).gateway.pid);
-    await system.start(['gateway', '--port', port, '--enable-faults']);
+    await system.start(['gateway', '--port', port, '--enable-faults'], AS_SERVICE);
     return true;
   },
   'full disk': (system: System) => fault(system, 'disk-full', 4_000),

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenRecord } from '../../live/admin-types.ts';
 import { percentile } from '../bench/live-peers.ts';
 import { System } from '../live/e2e/system.ts';
-import { DAMAGES, HOSTS, recovered } from './damage.ts';
+import { AS_SERVICE, DAMAGES, HOSTS, recovered } from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
 import { ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
 
@@ -20,7 +20,7 @@ const LOOK_EVERY_MS = 15_000;
 /** What is still there after so many looks counts as left behind. */
 const MOST_LOOKS = 10;
 
-function start(workspace: string): Promise<System> {
+async function start(workspace: string): Promise<System> {
   probeInto(workspace);
   const options = [
     'maxSubscriptionRatio=1000',
@@ -28,7 +28,12 @@ function start(workspace: string): Promise<System> {
     `standbyWarmMin=${ASLEEP_AFTER_MS / 2 / 60_000}`,
   ].flatMap((option) => ['--set', option]);
   const users = ['--trust-users', '--workspace', workspace];
-  return System.up(['--split', '--hosts', String(HOSTS), ...users, ...options]);
+  const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+    process.once(signal, () => void system.stop().finally(() => process.exit(130)));
+  const up = ['up', '--port', '0', '--enable-faults', '--split', '--hosts', String(HOSTS)];
+  await system.start([...up, ...users, ...options], AS_SERVICE);
+  return system;
 }
 
 async function tokenOf(system: System, name: string): Promise<string> {
