@@ -260,7 +260,7 @@ export class Replicas {
 
   outputsSeen(kernel: string, upTo: number, replied: number | undefined): void {
     this.#replicas.get(kernel)?.outputsSeen(upTo);
-    if (replied !== undefined) this.#replied.set(kernel, replied);
+    if (replied !== undefined && this.#replicas.has(kernel)) this.#replied.set(kernel, replied);
   }
 
   /** For a beat: what changed since the last one, from time to time all. */

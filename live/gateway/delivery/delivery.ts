@@ -64,6 +64,8 @@ export class Delivery {
   /** kernels with outputs that agents have not been told of as seen */
   readonly #unseen = new Map<LiveKernel, { member: number; upTo: number }>();
   readonly #gaps = new WeakMap<LiveKernel, Gap>();
+  /** the `toldReplied` that all hosts of a kernel were told last */
+  readonly #shared = new WeakMap<LiveKernel, number>();
   readonly #budget: ReplayBudget;
   #flushAt = 0;
   #flushing: NodeJS.Timeout | undefined;
@@ -390,10 +392,14 @@ export class Delivery {
     this.#flushing = undefined;
     this.#flushAt = performance.now();
     for (const [kernel, { member, upTo }] of this.#unseen) {
-      const host = kernel.members.get(member)?.host;
-      if (host === undefined) continue;
-      const seen = { t: 'outputs-seen' as const, kernel: kernel.id, upTo };
-      this.#options.links.tell(host, { ...seen, replied: kernel.toldReplied });
+      const { id, toldReplied: replied } = kernel;
+      const isNew = replied > (this.#shared.get(kernel) ?? 0);
+      this.#shared.set(kernel, replied);
+      const seen = { t: 'outputs-seen' as const, kernel: id, replied };
+      // Standbys are told too: without the executor's host, a next gateway would repeat replies.
+      for (const each of kernel.members.values())
+        if (each.member === member) this.#options.links.tell(each.host, { ...seen, upTo });
+        else if (isNew) this.#options.links.tell(each.host, { ...seen, upTo: -1 });
     }
     this.#unseen.clear();
   }

@@ -380,7 +380,7 @@ export class FakeAgents implements Agents {
       const group = this.groups.get(notice.kernel);
       if (group === undefined) return true;
       for (const [member, each] of group.members)
-        if (each.host === host) group.seen.set(member, notice.upTo);
+        if (each.host === host && notice.upTo >= 0) group.seen.set(member, notice.upTo);
       group.replied = notice.replied ?? -1;
     } else if (notice.t === 'to-kernel') this.#answer(host, notice, frames);
     return true;

@@ -104,4 +104,19 @@ test('who has missed nothing that is gone is told nothing', async () => {
     assert.not(received.some(({ type }) => type === 'stream'));
 });
 
+test('every host of a kernel learns which replies have left', async () => {
+  const kernel = await create(kit);
+  const told = new Map<string, number | undefined>();
+  const tell = kit.agents.tell.bind(kit.agents);
+  kit.agents.tell = (host, notice, frames) => {
+    if (notice.t === 'outputs-seen') told.set(host, notice.replied);
+    return tell(host, notice, frames);
+  };
+  const client = new Client('s').attach(kit.brain, kernel);
+  await client.reply(client.run('print 1'));
+  const { index } = kit.agents.groups.get(kernel)!;
+  await until(() => [...told.values()].includes(index), 'a host is told');
+  assert.equal([...told.values()], [index, index, index]);
+});
+
 test.run();
