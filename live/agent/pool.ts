@@ -14,8 +14,8 @@ import { OPERATOR, userOf } from './kernel/user-place.ts';
 /** Between two looks whether packages were installed since processes were started ahead. */
 const REFRESH_MS = 2_000;
 /**
- * After so many looks the gateway is told again which processes wait here. It ends a process that
- * it gave to a replica which never took it, as when the disk was full or the request was lost.
+ * After so many looks the agent reports its prewarmed processes again. The gateway then ends those
+ * whose replica never started, as when the disk was full or the request was lost.
  */
 const LOOKS_A_REMINDER = 10;
 
@@ -71,7 +71,7 @@ export class Processes {
     return [...this.#pooled.keys()];
   }
 
-  /** Keeps a pooled process for `start`, which may fetch state for long before it takes it. */
+  /** Keeps a pooled process until the replica has started: fetching state may take long. */
   keepFor<Result>(pooled: string, start: Promise<Result>): Promise<Result> {
     this.#promised.add(pooled);
     return start.finally(() => this.#promised.delete(pooled));

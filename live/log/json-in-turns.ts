@@ -1,13 +1,12 @@
 /**
  * JSON of megabytes, read and written in pieces, with a turn of the event loop after each piece.
- * A thread would not help: copying the objects from or to the thread holds up the loop as long as
- * parsing them does.
+ * With a worker thread, the loop would still have to copy all objects in one turn.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 
-/** Characters of one piece, which takes a few milliseconds. */
+/** Characters of one piece. */
 export const PIECE_CHARS = 256 * 1024;
-/** Writing one value takes as long as writing so many characters. */
+/** A guess: writing one value costs as much as writing so many characters. */
 const CHARS_A_VALUE = 16;
 /** Each level is gone through again, so a value that lies deeper is handled in one piece. */
 const MOST_LEVELS = 6;

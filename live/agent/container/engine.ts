@@ -26,8 +26,8 @@ export class Engine {
     this.place = place;
     // Of a connection that was kept, nobody knows whether the engine is still there, or lets us in.
     const Agent = options.protocol === 'https' ? HttpsAgent : HttpAgent;
-    // For each request docker-modem inspects the agent to any depth, also with its debug log off.
-    // With the sockets of ten containers in the agent, that took half a core.
+    // For each request docker-modem formats the whole HTTP agent, even with its debug log off.
+    // With the sockets of ten containers, the formatting took half a core.
     const agent = Object.assign(new Agent({ keepAlive: false }), { [inspect.custom]: () => place });
     const own = { ...options, agent };
     this.docker = new Docker({ ...own, timeout: ANSWER_MS });

@@ -51,7 +51,7 @@ export class Replicas {
   readonly #unusable = new Map<string, NbosError>();
   /** that stopped by themselves: what they had is in the store */
   readonly #stopped = new Set<string>();
-  /** whose removal has failed: even that is a write, which a full disk refuses */
+  /** kernels whose removal has failed: deleting a log is a write, which a full disk refuses */
   readonly #unremoved = new Set<string>();
   readonly #work = new Map<string, Promise<unknown>>();
   /** comings and goings that wait for their turn, by kernel, in order */

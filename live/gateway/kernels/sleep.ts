@@ -38,7 +38,7 @@ const PATIENCE_MS = 5_000;
  */
 export class Sleep {
   readonly #options: SleepOptions;
-  /** replicas whose process was asked to end, and has not yet: since when */
+  /** replicas whose process is still ending, with the time at which the gateway asked */
   readonly #ending = new Map<Member, number>();
   readonly #timer: NodeJS.Timeout;
 

@@ -395,7 +395,7 @@ export class Replicas {
     const whole = closed ? { closed } : {};
     const { links, log, startMs } = this.#options;
     const ask = () => links.request(host, { t: 'stop-replica', kernel, member, ...whole }, startMs);
-    // A host that was lost reports its replicas later; after a short gap it reports nothing.
+    // Ask again: after a short gap in the link, no report of the host would show the leftover.
     const stopped = ask().catch((error: NbosError) =>
       error.code === 'link-timeout' ? ask() : Promise.reject(error),
     );
