@@ -3,6 +3,9 @@ import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { delimiter, join } from 'node:path';
+import { contentOf } from '../../../live/stores/checked-content.ts';
+import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { openStore } from '../../../live/stores/open-store.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 
@@ -153,6 +156,13 @@ async function accepts(port: number): Promise<boolean> {
 
 const OPENED = ['java.lang', 'java.util', 'java.nio', 'java.net', 'java.io'];
 
+/** A data node counts as live before it has reported its disks: only a write shows readiness. */
+async function takesFiles(port: number): Promise<boolean> {
+  const store = new CheckedStore(openStore(`webhdfs://127.0.0.1:${port}/ready`, {}), { tries: 1 });
+  await store.put('probe', contentOf(Buffer.from('ready'))).finally(() => store.close());
+  return true;
+}
+
 /** A name node and a data node of this machine. */
 export async function startHdfs(): Promise<Server> {
   const folder = await folderFor('hdfs');
@@ -204,12 +214,6 @@ export async function startHdfs(): Promise<Server> {
     folder,
   );
   const base = `http://127.0.0.1:${port}`;
-  const live = async (): Promise<boolean> => {
-    const query = 'qry=Hadoop:service=NameNode,name=FSNamesystemState';
-    const answer = await fetch(`${base}/jmx?${query}`, { signal: AbortSignal.timeout(2_000) });
-    const { beans } = (await answer.json()) as { beans: { NumLiveDataNodes: number }[] };
-    return beans[0]!.NumLiveDataNodes === 1;
-  };
   const server = await serve(new Daemon(java, [...words, names], folder), port, folder, () =>
     answers(`${base}/webhdfs/v1/?op=LISTSTATUS&user.name=${env.HADOOP_USER_NAME}`),
   );
@@ -218,10 +222,12 @@ export async function startHdfs(): Promise<Server> {
     await data.stop();
     await server.stop();
   };
-  await data.until(live).catch(async (error) => {
-    await stop();
-    throw error;
-  });
+  await data
+    .until(() => takesFiles(port))
+    .catch(async (error) => {
+      await stop();
+      throw error;
+    });
   return { ...server, stop };
 }
 
