@@ -25,7 +25,8 @@ interface Change {
 
 /**
  * Changes that no END brings: what timers and threads do between cells, and saves inside one. The
- * process tells each change once, so one whose STATE is lost goes along with the next END.
+ * process tells each change once, and a STATE can be lost. So each STATE and END holds
+ * all earlier changes that the log has not confirmed.
  */
 export class Changes {
   readonly #of: ChangesOf;
@@ -33,6 +34,8 @@ export class Changes {
   #n = 0;
   #at: number | undefined;
   #asking = false;
+  /** One STATE is under way at a time, also when a cell saves faster than hosts can copy. */
+  #sending = Promise.resolve();
 
   constructor(of: ChangesOf) {
     this.#of = of;
@@ -96,26 +99,35 @@ export class Changes {
     this.#propose(delta).catch((error: unknown) => this.#warn(error, 'a save was not kept'));
   }
 
-  async #propose(change: Delta): Promise<void> {
-    const { process, table, group } = this.#of;
+  #propose(delta: Delta): Promise<void> {
+    const { process, table } = this.#of;
     this.#n = Math.max(this.#n + 1, table.log.applied);
-    const n = this.#n;
-    const { generation } = process;
-    this.#unconfirmed = [...this.#unconfirmed, { n, delta: change, generation }];
+    this.#unconfirmed = [...this.#pending(), { n: this.#n, delta, generation: process.generation }];
+    const sent = this.#sending.then(() => this.#sendPending());
+    this.#sending = sent.catch(() => undefined);
+    return sent;
+  }
+
+  async #sendPending(): Promise<void> {
+    const { table, group } = this.#of;
+    const pending = this.#pending();
+    const n = pending.at(-1)?.n;
+    if (n === undefined) return;
     const { epoch } = table.log;
-    const delta = await table.keep(change, group.voterHosts);
+    const whole = pending.map((each) => each.delta).reduce(mergeDeltas);
+    const delta = await table.keep(whole, group.voterHosts);
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
   }
 
   /** Its STATE was applied. False for one of another life. */
   confirmed(n: number | undefined): boolean {
-    const before = this.#pending();
-    this.#unconfirmed = before.filter((each) => each.n !== n);
-    return this.#unconfirmed.length < before.length;
+    const at = this.#pending().findIndex((each) => each.n === n);
+    this.#unconfirmed = this.#unconfirmed.slice(at + 1);
+    return at >= 0;
   }
 
-  /** A cell's changes with those that came before and are in no entry. */
+  /** A change together with the earlier changes that the log has not confirmed. */
   complete(delta: Delta): Delta {
     return this.#pending().reduceRight((later, each) => mergeDeltas(each.delta, later), delta);
   }

@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
+import { LARGE } from './fake-python.ts';
 import { startOf, submitOf, World } from './world.ts';
 
 test('a cell runs once and its state reaches every standby', async () => {
@@ -74,6 +75,15 @@ test('a save inside a cell outlives the death of its process', async () => {
   for (const host of world.hosts) assert.is(host.python!.vars.get('x'), 1);
   await world.close();
 });
+
+for (const end of ['print', 'die'])
+  test(`a small save right after a large save loses nothing of either: ${end}`, async () => {
+    const world = await started();
+    await runCell(world, 0, `x=${LARGE};y=1;save;x=2;save;sleep 100;${end}`, 1);
+    await runCell(world, 1, 'print', 2);
+    assert.equal(Object.fromEntries(world.hosts[1]!.python!.vars), { x: 2, y: 1 });
+    await world.close();
+  });
 
 test('a yielded cell runs elsewhere, once', async () => {
   const world = await started();

@@ -24,6 +24,9 @@ export interface PythonOf {
   poison?: Set<string>;
 }
 
+/** A variable with this value has a file, which takes a while to reach the other hosts. */
+export const LARGE = 1e15;
+
 let pids = 1000;
 
 /**
@@ -140,7 +143,9 @@ export class FakePython implements KernelRuntime {
       if (this.#told.get(name) === text) continue;
       this.#told.set(name, text);
       this.versions.set(name, (this.versions.get(name) ?? 0) + 1);
-      units.push(unitOf(name, this.versions.get(name)!, text));
+      const unit = unitOf(name, this.versions.get(name)!, text);
+      const { inline: _inline, ...file } = unit.skeleton;
+      units.push(value === LARGE ? { ...unit, buffers: [file] } : unit);
     }
     for (const name of [...this.#told.keys()]) {
       if (this.vars.has(name)) continue;
