@@ -2,11 +2,18 @@ import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
-import { parseInTurns } from './json-in-turns.ts';
+import { parseInTurns, stringifyInTurns } from './json-in-turns.ts';
 
 /** An entry as the payload of the Raft log. */
 export function encodeEntry(entry: LogEntry): string {
   return JSON.stringify(entry);
+}
+
+/** As `encodeEntry`, for entries so large that other kernels must not wait for them. */
+export async function encodeLargeEntries(entries: readonly LogEntry[]): Promise<string[]> {
+  const payloads: string[] = [];
+  for (const entry of entries) payloads.push(await stringifyInTurns(entry));
+  return payloads;
 }
 
 const UTF8 = new TextDecoder();

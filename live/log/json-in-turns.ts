@@ -71,9 +71,14 @@ function depthChange(code: number): number {
   return code === CLOSE_LIST || code === CLOSE_OBJECT ? -1 : 0;
 }
 
+/** Whether the JSON of a value has more than one piece. */
+export function isLarge(value: unknown): boolean {
+  return roomAfter(value, PIECE_CHARS) < 0;
+}
+
 /** As `JSON.stringify`, for plain data that nobody changes meanwhile. */
 export async function stringifyInTurns(value: unknown, level = 0): Promise<string> {
-  if (typeof value !== 'object' || level === MOST_LEVELS || roomAfter(value, PIECE_CHARS) >= 0)
+  if (typeof value !== 'object' || level === MOST_LEVELS || !isLarge(value))
     return JSON.stringify(value);
   const isList = Array.isArray(value);
   let [text, room] = ['', PIECE_CHARS];

@@ -379,6 +379,8 @@ export type PeerMessage =
   /** Messages of several Raft groups in one frame's worth; payload bytes follow as frames. */
   | { t: 'raft'; groups: readonly { kernel: string; messages: readonly Message[] }[] }
   | { t: 'forward'; id: number; kernel: string; entries: readonly LogEntry[] }
+  /** The same with one frame for each entry, which the receiver can parse in pieces. */
+  | { t: 'forward-large'; id: number; kernel: string }
   /** `leader`: the host it knows of, '' for none */
   | { t: 'forwarded'; id: number; ok: boolean; code: string; leader: string }
   /**

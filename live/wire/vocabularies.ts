@@ -59,6 +59,7 @@ const AMONG_PEERS = {
   'peer-beat': 'at:n echo:n resting:a',
   raft: 'groups:a',
   forward: 'id:n kernel:s entries:a',
+  'forward-large': 'id:n kernel:s',
   forwarded: 'id:n ok:b code:s leader:s',
   'offer-blobs': 'id:n kernel:s hashes:a',
   'wanted-blobs': 'id:n missing:a',

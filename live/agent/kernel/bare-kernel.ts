@@ -2,8 +2,9 @@ import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { isLarge, stringifyInTurns } from '../../log/json-in-turns.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
 import { holdSockets, writeConnection } from './connection-file.ts';
 import { waitedForCoreMs } from './cpu-share.ts';
@@ -233,10 +234,11 @@ export class BareKernel {
     content: object,
     ms: number,
   ): Promise<Record<string, unknown>> {
+    const json = isLarge(content) ? await stringifyInTurns(content) : JSON.stringify(content);
     if (this.#dead !== '') throw died(this.#dead);
     const header = newHeader(type, this.session);
     const answer = this.#expect(header.msg_id, ms);
-    this.send(channel, messageOf({ header, content }));
+    this.send(channel, { ...messageOf({ header }), content: bytesOf(json) });
     const message = await answer;
     return parseObject(message.content) ?? {};
   }

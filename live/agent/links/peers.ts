@@ -1,6 +1,8 @@
 import type { Logger } from 'pino';
 import type { Message } from '../../../core/raft/index.ts';
 import type { LogEntry } from '../../log/entries.ts';
+import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
+import { isLarge } from '../../log/json-in-turns.ts';
 import type { Head } from '../../wire/codec.ts';
 import { type Claim, keyProof, refusalOf } from '../../wire/key-proof.ts';
 import type { KeyPair } from '../../wire/keys.ts';
@@ -171,15 +173,21 @@ export class PeerLinks implements Peers {
     queueMicrotask(() => this.#flush());
   }
 
-  forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  async forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
     const id = ++this.#forwarded;
+    const payloads = isLarge(entries) ? await encodeLargeEntries(entries) : [];
+    const frames = payloads.map((payload) => Buffer.from(payload));
+    const message: PeerMessage =
+      frames.length > 0
+        ? { t: 'forward-large', id, kernel }
+        : { t: 'forward', id, kernel, entries };
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#forwarding.delete(id);
         reject(unreachable(to, `silent for ${this.#options.forwardMs} ms`));
       }, this.#options.forwardMs);
       this.#forwarding.set(id, { host: to, resolve, reject, timer });
-      if (this.send(to, { t: 'forward', id, kernel, entries })) return;
+      if (this.send(to, message, frames)) return;
       this.#failForwards(to, 'there is no link');
     });
   }
@@ -292,7 +300,8 @@ export class PeerLinks implements Peers {
           this.#options.onRaft(kernel, messages, from);
         return;
       case 'forward':
-        void this.#propose(from, message.id, message.kernel, message.entries);
+      case 'forward-large':
+        void this.#propose(from, message, frames);
         return;
       case 'forwarded': {
         const forwarding = this.#forwarding.get(message.id);
@@ -312,12 +321,14 @@ export class PeerLinks implements Peers {
 
   async #propose(
     from: string,
-    id: number,
-    kernel: string,
-    entries: readonly LogEntry[],
+    message: Extract<PeerMessage, { t: 'forward' | 'forward-large' }>,
+    frames: readonly Buffer[],
   ): Promise<void> {
+    const { id, kernel } = message;
     let answer: ForwardAnswer;
     try {
+      const entries =
+        message.t === 'forward' ? message.entries : await Promise.all(frames.map(parseLargeEntry));
       answer = await this.#options.onForward(kernel, entries);
     } catch (error) {
       this.#options.log.warn({ err: error, kernel }, 'a forwarded proposal failed');

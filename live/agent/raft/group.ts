@@ -21,6 +21,7 @@ import {
   type FoundGroup,
   type GroupIdentity,
   parseSnapshot,
+  type SnapshotData,
 } from './identity.ts';
 import { isAlone, MemberChange } from './member-change.ts';
 import type { GroupMachine, GroupOptions } from './options.ts';
@@ -92,8 +93,8 @@ export class Group {
   }
 
   /** Begins: brings the machine to the snapshot; stands for election where none can be before. */
-  start(): void {
-    this.#restore(this.#storage.snapshot());
+  start(data: SnapshotData | undefined): void {
+    this.#restore(this.#storage.snapshot(), data);
     if (this.#freshTicks > 0 || isAlone(this.node, this.member)) this.node.campaign();
     this.#pump();
   }
@@ -273,10 +274,11 @@ export class Group {
     } else if (ready.hardState !== undefined && this.#commitTicks === 0)
       this.#commitTicks = this.#options.limits.commitTicks;
     const parsed = ready.committed.some(isLarge) ? await largeEntries(ready.committed) : undefined;
+    const data = ready.snapshot && (await parseSnapshot(this.kernel, ready.snapshot.data));
     if (this.#stopped) return true;
     this.#storage.write(ready);
     this.#send(ready.messages);
-    if (ready.snapshot !== undefined) this.#restore(ready.snapshot);
+    if (ready.snapshot !== undefined) this.#restore(ready.snapshot, data);
     for (const entry of ready.committed) this.#apply(entry, parsed?.get(entry));
     if (this.#stopped) return true;
     this.node.advance();
@@ -338,8 +340,7 @@ export class Group {
     this.#proposals.onApplied(entry.index, entry.term);
   }
 
-  #restore(snapshot: Snapshot): void {
-    const data = parseSnapshot(this.kernel, snapshot.data);
+  #restore(snapshot: Snapshot, data: SnapshotData | undefined): void {
     for (const { member, host } of data?.members ?? []) this.#addresses.set(member, host);
     this.#applied = snapshot.index;
     this.#entriesSinceSnapshot = 0;

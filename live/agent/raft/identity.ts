@@ -8,7 +8,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
-import { stringifyInTurns } from '../../log/json-in-turns.ts';
+import { parseInTurns, stringifyInTurns } from '../../log/json-in-turns.ts';
 import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
@@ -61,6 +61,8 @@ interface GroupPlace {
 export interface FoundGroup {
   readonly identity: GroupIdentity;
   readonly stored: StoredGroup;
+  /** the stored snapshot, parsed; undefined for a log that has none yet */
+  readonly snapshot: SnapshotData | undefined;
 }
 
 /** A new member's group, durable once it resolves. */
@@ -71,14 +73,15 @@ export async function createGroup(
 ): Promise<FoundGroup> {
   const stored = freshGroup(identity, joins);
   await store.create(kernel, stored);
-  return { identity, stored };
+  return { identity, stored, snapshot: undefined };
 }
 
 /** A group that this host has. Undefined when it has none; throws `log-corrupt`. */
 export async function loadGroup({ kernel, store }: GroupPlace): Promise<FoundGroup | undefined> {
   const stored = await store.load(kernel);
   if (stored === undefined) return undefined;
-  return { identity: parseIdentity(kernel, stored.identity), stored };
+  const snapshot = await parseSnapshot(kernel, stored.snapshot?.data ?? '');
+  return { identity: parseIdentity(kernel, stored.identity), stored, snapshot };
 }
 
 export interface SnapshotData {
@@ -92,11 +95,15 @@ export function encodeSnapshot({ members, state }: SnapshotData): Promise<string
 }
 
 /** Undefined for the empty snapshot that a group begins with. */
-export function parseSnapshot(kernel: string, data: Payload): SnapshotData | undefined {
+export async function parseSnapshot(
+  kernel: string,
+  data: Payload,
+): Promise<SnapshotData | undefined> {
   if (data.length === 0) return undefined;
-  const value = parse(textOf(data), `a snapshot of kernel ${kernel}`);
-  const { members, state } = value;
-  if (!areAll(members, isAddress)) throw corrupt(`a snapshot of kernel ${kernel}`);
+  const what = `a snapshot of kernel ${kernel}`;
+  const value = await parseInTurns(textOf(data)).catch(() => Promise.reject(corrupt(what)));
+  const { members, state } = ofKnownFormat(value, what);
+  if (!areAll(members, isAddress)) throw corrupt(what);
   return { members: members as unknown as MemberAddress[], state };
 }
 
@@ -127,6 +134,10 @@ function parse(text: string, what: string): Readonly<Record<string, unknown>> {
   } catch {
     throw corrupt(what);
   }
+  return ofKnownFormat(value, what);
+}
+
+function ofKnownFormat(value: unknown, what: string): Readonly<Record<string, unknown>> {
   if (!isObject(value)) throw corrupt(what);
   const v = value['v'];
   if (typeof v === 'number' && v > FORMAT)

@@ -1,8 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { NOBODY, type RaftNode, REFUSALS, type Refusal } from '../../../core/raft/index.ts';
 import type { LogEntry } from '../../log/entries.ts';
-import { checkEntry, encodeEntry } from '../../log/entry-codec.ts';
+import { checkEntry, encodeEntry, encodeLargeEntries } from '../../log/entry-codec.ts';
 import { isEntry } from '../../log/entry-shapes.ts';
+import { isLarge } from '../../log/json-in-turns.ts';
 import type { ForwardAnswer, Peers } from '../ports.ts';
 import type { GroupLimits } from './options.ts';
 
@@ -71,7 +72,9 @@ export class Proposals {
     const { now } = this.#of;
     if (this.#calls >= MOST_CALLS) throw this.#noQuorum('too many proposals wait');
     for (const entry of entries) checkEntry(entry);
-    const payloads = entries.map(encodeEntry);
+    const payloads = isLarge(entries)
+      ? await encodeLargeEntries(entries)
+      : entries.map(encodeEntry);
     const deadline = now() + limitMs;
     this.#calls++;
     this.#starvingSince ??= now();
@@ -133,6 +136,10 @@ export class Proposals {
   /** Proposes if this member leads, for a peer that forwards. Never rejects. */
   async proposeHere(entries: readonly LogEntry[], limitMs: number): Promise<ForwardAnswer> {
     const { node, now } = this.#of;
+    if (!entries.every(isEntry)) return { ok: false, code: 'entry-invalid', leader: '' };
+    const payloads = isLarge(entries)
+      ? await encodeLargeEntries(entries)
+      : entries.map(encodeEntry);
     const leader = this.#of.hostOf(node.leader) ?? '';
     if (this.#stopped !== undefined) return { ok: false, code: 'unknown-kernel', leader: '' };
     if (node.role !== 'leader') {
@@ -140,11 +147,9 @@ export class Proposals {
       node.wake();
       return { ok: false, code: 'not-leader', leader };
     }
-    for (const entry of entries)
-      if (!isEntry(entry)) return { ok: false, code: 'entry-invalid', leader };
     this.#calls++;
     this.#starvingSince ??= now();
-    const reason = await this.#here(entries.map(encodeEntry), now() + limitMs);
+    const reason = await this.#here(payloads, now() + limitMs);
     if (--this.#calls === 0) this.#starvingSince = undefined;
     return { ok: reason === undefined, code: reason ?? '', leader };
   }

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { configurationOf, LOG_FORMAT } from '../../../core/raft/index.ts';
 import type { AbortEntry, KernelMeta } from '../../log/entries.ts';
-import { parseEntry } from '../../log/entry-codec.ts';
+import { parseLargeEntry } from '../../log/entry-codec.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import type { KernelLogState } from '../../log/log-state.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
@@ -30,7 +30,7 @@ export async function recoverGroup(
       'Choose a replica whose host has one: `nbos kernels` lists them.',
     );
   const identity = parseIdentity(kernel, stored.identity);
-  const log = logOf(kernel, stored);
+  const log = await logOf(kernel, stored);
   abortRunning(log);
   const last = stored.entries.at(-1) ?? stored.snapshot!;
   const { term } = stored.hardState;
@@ -71,13 +71,13 @@ export async function beginAlone(
 }
 
 /** Everything that this host's log has, committed or not. */
-function logOf(kernel: string, { snapshot, entries }: StoredGroup): KernelLog {
+async function logOf(kernel: string, { snapshot, entries }: StoredGroup): Promise<KernelLog> {
   if (snapshot === undefined)
     throw new NbosError('log-corrupt', `the log of kernel ${kernel} has no beginning`);
-  const data = parseSnapshot(kernel, snapshot.data);
+  const data = await parseSnapshot(kernel, snapshot.data);
   const log = data === undefined ? new KernelLog() : KernelLog.from(data.state);
   for (const { index, kind, data: payload } of entries)
-    if (kind === 'data' && index > snapshot.index) log.apply(index, parseEntry(payload));
+    if (kind === 'data' && index > snapshot.index) log.apply(index, await parseLargeEntry(payload));
   return log;
 }
 

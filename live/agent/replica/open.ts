@@ -32,8 +32,9 @@ export async function startReplica(
   options: ReplicaOptions,
   { joins, ...identity }: FreshReplica,
 ): Promise<KernelReplica> {
-  const replica = new KernelReplica(options, await createGroup(options, identity, joins));
-  replica.start(true);
+  const found = await createGroup(options, identity, joins);
+  const replica = new KernelReplica(options, found);
+  replica.start(found, true);
   return replica;
 }
 
@@ -47,6 +48,6 @@ export async function reopenReplica(options: ReplicaOptions): Promise<KernelRepl
       'It may have moved; `nbos kernels` shows where its replicas are.',
     );
   const replica = new KernelReplica(options, found);
-  replica.start(false);
+  replica.start(found, false);
   return replica;
 }

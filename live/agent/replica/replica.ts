@@ -96,8 +96,8 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /** The process is not waited for. What is found on a host may rest. */
-  start(isNew: boolean): void {
-    this.#group.start();
+  start({ snapshot }: FoundGroup, isNew: boolean): void {
+    this.#group.start(snapshot);
     if (isNew || !(this.#meta.visits || this.#options.rests)) this.#process.start();
   }
 

@@ -2,7 +2,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { configurationOf, type Entry, type Message } from '../../../core/raft/index.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
+import { PIECE_CHARS } from '../../../live/log/json-in-turns.ts';
 import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
+import { longestJsonDuring } from '../log/longest-json.ts';
 import { eventually } from '../wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
 
@@ -104,6 +106,24 @@ test('proposals are forwarded and answered; silence and absence are told', async
   assert.is(await codeOf(first.links.forward('h9', 'k1', [ABORT])), 'peer-unreachable');
   second.answer = () => Promise.reject(new Error('broken'));
   assert.is((await first.links.forward('h2', 'k1', [ABORT])).code, 'failed');
+});
+
+test('large entries are forwarded as they are, and never parsed or written in one piece', async () => {
+  const dropped = Array.from({ length: 200_000 }, (_, at) => `unit-${at}`);
+  const delta = { units: [], dropped, unreplicated: [], pinned: [], stateBytes: 0 };
+  const entries: LogEntry[] = [{ v: 1, type: 'state', epoch: 1, delta }, ABORT];
+  let arrived: unknown;
+  second.answer = async (_kernel, forwarded) => {
+    arrived = forwarded;
+    return { ok: true, code: '', leader: 'h2' };
+  };
+  const longest = await longestJsonDuring(async () => {
+    // On a busy machine the answer may come too late.
+    await first.links.forward('h2', 'k1', entries).catch(() => undefined);
+    await eventually(() => arrived !== undefined);
+  });
+  assert.ok(longest < 2 * PIECE_CHARS, `${longest} characters`);
+  assert.equal(arrived, entries);
 });
 
 async function codeOf(failing: Promise<unknown>): Promise<string> {

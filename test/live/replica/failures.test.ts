@@ -3,7 +3,9 @@ import * as assert from 'uvu/assert';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
+import { PIECE_CHARS } from '../../../live/log/json-in-turns.ts';
 import type { MemberAddress } from '../../../live/wire/messages.ts';
+import { longestJsonDuring } from '../log/longest-json.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { Host, startOf, submitOf, TICK_MS, World } from './world.ts';
 
@@ -195,6 +197,22 @@ test('a member that was away for long comes back by a snapshot', async () => {
   await world.run(1_000);
   assert.is(world.hosts[0]!.python!.vars.get('x'), 21);
   await sound(world);
+  await world.close();
+});
+
+test('entries and snapshots of a large state never hold up the loop in one piece', async () => {
+  const world = await started({ limits: SMALL });
+  const [first, second, third] = world.hosts;
+  third!.kill();
+  for (let name = 0; name < 6_000; name++) first!.python!.vars.set(`v${name}`, name);
+  const longest = await longestJsonDuring(async () => {
+    for (let cell = 0; cell < 80; cell++) await runCell(world, cell, 'x+=1', 1);
+    second!.kill();
+    // One reads the snapshot from its disk, the other gets it from the leader.
+    await Promise.all([second!.restart(), third!.restart(), world.run(10_000)]);
+  });
+  assert.ok(longest < 2 * PIECE_CHARS, `${longest} characters`);
+  for (const host of world.hosts) assert.is(host.python!.vars.size, 6_001);
   await world.close();
 });
 

@@ -91,7 +91,7 @@ export class FakeStore {
       group.entries = group.entries.filter(({ index }) => index > update.compactTo!);
     while (this.#commit < group.hardState.commit) {
       const entry = this.#ever.get(++this.#commit);
-      if (entry?.kind === 'data') this.#world.committed.set(entry.index, parseEntry(entry.data));
+      if (entry?.kind === 'data') this.#world.committed.set(entry.index, entry.data);
     }
   }
 

@@ -216,11 +216,11 @@ test('what a host keeps beside a log is read back, and damage is refused', async
   const identity = { member: 1, meta: META, members };
   const text = encodeIdentity(identity);
   assert.equal(parseIdentity('k', text), identity);
-  assert.equal(parseSnapshot('k', await encodeSnapshot({ members, state: { a: 1 } })), {
+  assert.equal(await parseSnapshot('k', await encodeSnapshot({ members, state: { a: 1 } })), {
     members,
     state: { a: 1 },
   });
-  assert.is(parseSnapshot('k', ''), undefined);
+  assert.is(await parseSnapshot('k', ''), undefined);
   assert.equal(addressOf(encodeChange(members[0])), members[0]);
   assert.is(addressOf(encodeChange(undefined)), undefined);
   const codeOf = (damaged: string): string => {

@@ -1,3 +1,4 @@
+import type { Payload } from '../../../core/raft/index.ts';
 import type { KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
@@ -5,6 +6,7 @@ import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../live/agent/replica/options.ts';
 import type { Saver } from '../../../live/agent/saving/saver.ts';
 import type { KernelMeta, LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
+import { parseEntry } from '../../../live/log/entry-codec.ts';
 import type { MemberHistory } from '../../../live/log/history-check.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
 import { FakeBlobs, FakeOutputs, FakePeers, FakeStore } from './fake-parts.ts';
@@ -36,7 +38,7 @@ export class World {
   now = 0;
   readonly hosts: Host[] = [];
   readonly witness: string[] = [];
-  readonly committed = new Map<number, LogEntry>();
+  readonly committed = new Map<number, Payload>();
   readonly told: { host: string; notice: AgentNotice }[] = [];
   /** links that carry nothing, as "from>to" */
   readonly cut = new Set<string>();
@@ -116,7 +118,10 @@ export class World {
 
   /** What disks hold now, and what was committed ever, also on disks that were emptied since. */
   histories(): MemberHistory[] {
-    const entries = [...this.committed].map(([index, entry]) => ({ index, entry }));
+    const entries = [...this.committed].map(([index, data]) => ({
+      index,
+      entry: parseEntry(data),
+    }));
     const all = { member: 0, entries };
     const each = this.hosts.flatMap((host) =>
       host.member === 0 ? [] : [host.store.history(host.member)],
