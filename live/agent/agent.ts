@@ -253,7 +253,7 @@ class RunningAgent implements Agent {
       workspace,
       ...{ replicas, processes, following, log },
       faults: this.#faults,
-      answer: (answer) => this.#link?.answer(answer),
+      answer: (answer, request) => this.#link?.answer(answer, request),
       setHosts: (known) => this.#learnHosts(known),
       setFull: (full) => {
         this.#isFullByFault = full;

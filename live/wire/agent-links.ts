@@ -82,18 +82,17 @@ export class AgentLinks {
         const host = hosts.get(connection);
         if (host === undefined) return;
         options.onHeard?.(host);
+        for (const notice of noticesOf(head))
+          try {
+            options.onNotice(host, notice, frames);
+          } catch (error) {
+            // The notices behind this one may be about other kernels.
+            options.log.error(
+              { err: error, host, notice: notice.t },
+              'a notice could not be handled',
+            );
+          }
         if (head.t === 'answer') requests.settle(host, head as Answer);
-        else
-          for (const notice of noticesOf(head))
-            try {
-              options.onNotice(host, notice, frames);
-            } catch (error) {
-              // The notices behind this one may be about other kernels.
-              options.log.error(
-                { err: error, host, notice: notice.t },
-                'a notice could not be handled',
-              );
-            }
       },
       onGone: (connection) => {
         const host = hosts.get(connection);
@@ -129,7 +128,8 @@ export class AgentLinks {
    * with what the agent refused it for, `link-timeout` or `link-lost`.
    */
   request(host: string, request: GatewayRequest, timeoutMs = REQUEST_TIMEOUT_MS): Promise<unknown> {
-    return this.#requests.ask(host, request, (head) => this.#send(host, head), timeoutMs);
+    const asked = { ...request, takesNotices: true } as const;
+    return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
   }
 
   /** False when there is no link to the host; it is not kept for later. */
@@ -161,8 +161,9 @@ export class AgentLinks {
 
 /** What is no notice, or says hello out of turn, is passed over. */
 function noticesOf(head: Head): AgentNotice[] {
-  if (head.t !== 'many') return [head as unknown as AgentNotice];
+  if (head.t !== 'many' && head.t !== 'answer') return [head as unknown as AgentNotice];
   const { notices } = head as unknown as ManyNotices;
+  if (!Array.isArray(notices)) return [];
   return notices.filter(
     (each) => !['many', 'hello', 'answer'].includes(agentWords.check(each)?.t ?? 'many'),
   );

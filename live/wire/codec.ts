@@ -5,6 +5,8 @@ import type { JupyterMessage } from '../jupyter/message.ts';
 export interface Head {
   t: string;
   rq?: number;
+  /** The answer to this request may carry notices. Older gateways would overlook them. */
+  takesNotices?: true;
 }
 
 /**

@@ -211,7 +211,10 @@ export type AgentNotice =
   | { t: 'process-died'; kernel: string; member: number; exit: string }
   | { t: 'pooled-ready'; pooled: string }
   | { t: 'pooled-failed'; pooled: string; message: string }
-  /** An entry was applied. Every member says it; the first one counts. */
+  /**
+   * An entry was applied; see Teller for who says so. SUBMIT and START usually travel in the answer
+   * to their proposal, so a cell costs one message of this kind: its END.
+   */
   | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntry }
   /**
    * The target could not take it: no GPU, or told to. Nothing of it ran. Told by every member once

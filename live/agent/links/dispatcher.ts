@@ -17,7 +17,7 @@ export interface DispatcherOf {
   faults: LinkFaults;
   following: Following;
   log: Logger;
-  answer(answer: Answer): void;
+  answer(answer: Answer, request: Head): void;
   setHosts(known: HostsKnown): void;
   /** folder that kernels work in; undefined where it is not known */
   workspace: string | undefined;
@@ -101,12 +101,12 @@ export class Dispatcher {
         : undefined;
       if (handle === undefined)
         throw new NbosError('request-invalid', `agents do not answer '${request.t}'`);
-      answer(answerOk(rq, await handle(request as never)));
+      answer(answerOk(rq, await handle(request as never)), request);
     } catch (error) {
       // A refusal is an answer; anything else is a fault of ours and worth a line.
       if (!(error instanceof NbosError))
         log.error({ err: error, kind: request.t }, 'request failed');
-      answer(answerError(rq, asNbosError(error)));
+      answer(answerError(rq, asNbosError(error)), request);
     }
   }
 

@@ -90,7 +90,9 @@ export class GatewayLink {
   /** Never waits; see Tell. What has no frames leaves with all else of this turn. */
   tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     if (frames.length === 0) {
-      if (this.#turn.push(notice) === 1) queueMicrotask(() => this.#endTurn());
+      // A tick that a microtask asks for comes after all microtasks, and so after any answer.
+      if (this.#turn.push(notice) === 1)
+        queueMicrotask(() => process.nextTick(() => this.#endTurn()));
       return;
     }
     this.#endTurn();
@@ -112,10 +114,15 @@ export class GatewayLink {
     else faults.pass(() => void this.#client.send(notice, frames));
   }
 
-  /** An answer is worth nothing once its link is gone. */
-  answer(answer: Head): void {
-    this.#endTurn();
+  /** Takes the notices of this turn along. An answer is worth nothing once its link is gone. */
+  answer(answer: Head, request: Head): void {
     const { faults } = this.#options;
+    if (request.takesNotices && faults.none && this.#turn.length > 0) {
+      const both = { ...answer, notices: this.#turn };
+      if (this.#client.send(both)) this.#turn = [];
+      return;
+    }
+    this.#endTurn();
     if (faults.none) this.#client.send(answer);
     else faults.pass(() => void this.#client.send(answer));
   }

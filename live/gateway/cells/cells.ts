@@ -243,7 +243,7 @@ export class Cells {
     this.step(kernel, cell, { kind: 'dismissed', execution: slot, refusal, hasLog });
   }
 
-  /** Every member tells what it applies. True for the first to tell: the others change nothing. */
+  /** A member has applied an entry. False when the gateway knew the entry already. */
   applied(
     kernel: LiveKernel,
     { index, entry, member }: Extract<AgentNotice, { t: 'applied' }>,

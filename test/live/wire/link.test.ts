@@ -5,6 +5,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dealer } from 'zeromq';
+import { LinkFaults } from '../../../live/agent/links/faults.ts';
+import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import type { Head } from '../../../live/wire/codec.ts';
 import {
@@ -341,6 +343,40 @@ test('a notice that fails does not take those behind it; an answer is a sign of 
     await eventually(() => seen.join() === 'heard,notice,notice,heard');
   } finally {
     client.close();
+    links.close();
+  }
+});
+
+bothWays('an answer takes the notices of its turn along, but not to an older gateway', async () => {
+  const seen: string[] = [];
+  let isOlder = false;
+  const links = await AgentLinks.listen({
+    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder) },
+    ...{ log, nearby, onHello: () => undefined, onLost: () => undefined },
+    onHeard: () => seen.push('message'),
+    onNotice: () => seen.push('notice'),
+  });
+  const respond = async (request: Head): Promise<void> => {
+    for (const pooled of ['a', 'b']) link.tell({ t: 'pooled-ready', pooled });
+    await Promise.resolve();
+    link.answer(answerOk(request.rq!), isOlder ? { t: request.t } : request);
+  };
+  const link = new GatewayLink({
+    gateway: { endpoint: links.endpoint, key: gatewayKeys.publicKey },
+    ...{ keys: agentKeys, log, nearby, heldNotices: 10, heldBytes: 10 },
+    faults: new LinkFaults(() => undefined),
+    hello: () => hello('h1'),
+    onMessage: (request) => void respond(request),
+  });
+  try {
+    await eventually(() => links.connected('h1') && link.up);
+    await links.request('h1', { t: 'report' });
+    assert.equal(seen.splice(0), ['message', 'notice', 'notice']);
+    isOlder = true;
+    await links.request('h1', { t: 'report' });
+    assert.equal(seen, ['message', 'notice', 'notice', 'message']);
+  } finally {
+    link.close();
     links.close();
   }
 });
