@@ -12,7 +12,7 @@ import { helperProgram, injection } from './injection.ts';
 import type { KernelLimits } from './limits.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
-import type { StartedFrom } from './started-from.ts';
+import { StartedFrom } from './started-from.ts';
 
 /** `argv` has {connection_file} in it. */
 export interface BareOptions extends Launch {
@@ -32,15 +32,14 @@ export interface Parent {
   readonly session: string;
 }
 
-/** Who uses a bare kernel; replaced when a pooled one is taken. */
-export interface BareHandlers {
+/** Who hears a bare kernel: the pool at first, or the runtime of a user's kernel. */
+export interface KernelOwner {
   message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void;
   /** iopub messages whose parent is a request of ours */
   ownOutput(message: JupyterMessage): void;
   exit(exit: string): void;
 }
 
-const NOBODY: BareHandlers = { message: () => {}, ownOutput: () => {}, exit: () => {} };
 /** Between two looks whether a kernel that starts listens. */
 const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
@@ -72,11 +71,9 @@ export class BareKernel {
   readonly directory: string;
   /** names our own requests among those of clients */
   readonly session = randomUUID();
-  /** why the helper is not in, '' when it is or is not wanted */
-  helperError = '';
-  handlers: BareHandlers = NOBODY;
-  /** of one that was started ahead */
-  startedFrom: StartedFrom | undefined;
+  #owner: KernelOwner;
+  #helperError = '';
+  #startedFrom: StartedFrom | undefined;
   readonly #options: BareOptions;
   readonly #waiting = new Map<string, Waiting>();
   #process: StartedProcess | undefined;
@@ -88,7 +85,8 @@ export class BareKernel {
   #dead = '';
   #ending = false;
 
-  constructor(options: BareOptions) {
+  constructor(options: BareOptions, owner: KernelOwner) {
+    this.#owner = owner;
     this.#options = options;
     this.directory = options.directory;
   }
@@ -102,6 +100,21 @@ export class BareKernel {
     return this.#dead;
   }
 
+  /** Why the helper is not in, '' when it is or is not wanted. */
+  get helperError(): string {
+    return this.#helperError;
+  }
+
+  /** Whether a pooled process misses packages whose installation ended `quietMs` ago. */
+  async isOutdated(quietMs?: number): Promise<boolean> {
+    return (await this.#startedFrom?.hasChanged(quietMs)) === true;
+  }
+
+  /** A pooled process becomes a user's kernel: the pool hears nothing of it any more. */
+  handOver(owner: KernelOwner): void {
+    this.#owner = owner;
+  }
+
   get process(): StartedProcess | undefined {
     return this.#process;
   }
@@ -111,6 +124,7 @@ export class BareKernel {
    */
   async launch(): Promise<void> {
     const { place, argv, env, cwd, reached, directory, niced, pooled, limits } = this.#options;
+    const startedAt = Date.now();
     try {
       const connection = await writeConnection(directory);
       this.#process = await place.start({
@@ -127,6 +141,10 @@ export class BareKernel {
       await this.#nudge(until);
       await this.#process.answers();
       if (this.#options.python) await this.#inject(this.#process);
+      if (pooled && this.#options.python && this.#helperError === '') {
+        const { path = [] } = await this.ask('shell', 'nbos_path_request', {}, limits.answerMs);
+        this.#startedFrom = new StartedFrom(path as string[], startedAt);
+      }
     } catch (error) {
       await this.kill();
       throw failed(error, argv[0]!, place.advice);
@@ -221,7 +239,7 @@ export class BareKernel {
     const reply = await this.ask('shell', 'execute_request', content, limits.answerMs);
     await rm(file, { force: true });
     if (reply['status'] === 'ok') return;
-    this.helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
+    this.#helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
     log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');
   }
 
@@ -283,9 +301,9 @@ export class BareKernel {
     }
     const parent = this.#parentOf(message.parent);
     if (parent.session === this.session && channel !== 'stdin') {
-      if (channel === 'iopub') this.handlers.ownOutput(message);
+      if (channel === 'iopub') this.#owner.ownOutput(message);
       else this.#forget(parent.msgId)?.resolve(message);
-    } else this.handlers.message(channel, message, parent);
+    } else this.#owner.message(channel, message, parent);
     if (this.#iopubSeen) queueMicrotask(() => this.#wake());
   }
 
@@ -310,7 +328,7 @@ export class BareKernel {
     this.#client?.close();
     for (const id of [...this.#waiting.keys()]) this.#forget(id)?.reject(died(exit));
     this.#wake();
-    this.handlers.exit(exit);
+    this.#owner.exit(exit);
   }
 
   /** SIGKILL for all of it, and its folder away. */

@@ -6,7 +6,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
-import { BareKernel, died, type Parent } from './bare-kernel.ts';
+import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
 import { requestOf } from './cell-request.ts';
 import type { KernelChannel } from './client.ts';
@@ -74,6 +74,12 @@ export class ProcessRuntime implements KernelRuntime {
   #lastHeader: Uint8Array | undefined;
   #saves: Promise<void> = Promise.resolve();
   #pings: NodeJS.Timeout | undefined;
+  #setUpError = '';
+  readonly #owner: KernelOwner = {
+    message: (channel, message, parent) => this.#message(channel, message, parent),
+    ownOutput: (message) => this.#ownOutput(message),
+    exit: (exit) => this.#exited(exit),
+  };
 
   /** `taken`: a pooled kernel, started with the same argv and hash seed. */
   constructor(options: RuntimeOptions, host: RuntimeHost, turns: StartTurns, taken?: BareKernel) {
@@ -94,7 +100,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   /** Why the helper is not in, '' when it is. */
   get helperError(): string {
-    return this.#kernel?.helperError ?? '';
+    return this.#kernel?.helperError || this.#setUpError;
   }
 
   async start(): Promise<void> {
@@ -112,11 +118,6 @@ export class ProcessRuntime implements KernelRuntime {
     const kernel = (await this.#takePooled()) ?? (await this.#fresh());
     if (this.#stopping) throw died('it was stopped while it started');
     this.#kernel = kernel;
-    kernel.handlers = {
-      message: (channel, message, parent) => this.#message(channel, message, parent),
-      ownOutput: (message) => this.#ownOutput(message),
-      exit: (exit) => this.#exited(exit),
-    };
     if (kernel.pid === 0) await kernel.launch();
     else if (!niced) this.prioritize();
     if (meta.language === 'python' && kernel.helperError === '') await this.#setUp(kernel);
@@ -132,15 +133,17 @@ export class ProcessRuntime implements KernelRuntime {
 
   async #takePooled(): Promise<BareKernel | undefined> {
     const taken = this.#taken;
-    const isOutdated = await taken?.startedFrom?.hasChanged();
+    const isOutdated = await taken?.isOutdated();
     this.#taken = undefined;
     if (isOutdated) await taken?.kill();
-    return taken?.dead === '' && !isOutdated ? taken : undefined;
+    if (taken?.dead !== '' || isOutdated) return undefined;
+    taken.handOver(this.#owner);
+    return taken;
   }
 
   async #fresh(): Promise<BareKernel> {
     const { meta, directory, niced } = this.#options;
-    return new BareKernel({
+    const options = {
       place: this.#host.place,
       ...(await this.#host.place.launch(meta)),
       directory,
@@ -149,7 +152,8 @@ export class ProcessRuntime implements KernelRuntime {
       python: meta.language === 'python',
       limits: this.#limits,
       log: this.#host.log,
-    });
+    };
+    return new BareKernel(options, this.#owner);
   }
 
   async #setUp(kernel: BareKernel): Promise<void> {
@@ -168,13 +172,10 @@ export class ProcessRuntime implements KernelRuntime {
       excluded: [],
     };
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
-    if (answer['status'] === 'ok') this.#helper = true;
-    else kernel.helperError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
-    if (kernel.helperError !== '')
-      this.#host.log.warn(
-        { kernel: meta.kernel, error: kernel.helperError },
-        'helper set-up failed',
-      );
+    this.#helper = answer['status'] === 'ok';
+    if (this.#helper) return;
+    this.#setUpError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
+    this.#host.log.warn({ kernel: meta.kernel, error: this.#setUpError }, 'helper set-up failed');
   }
 
   async run(cell: CellRun): Promise<CellResult> {

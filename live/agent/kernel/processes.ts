@@ -1,11 +1,10 @@
-import { BareKernel } from './bare-kernel.ts';
+import { BareKernel, type BareOptions } from './bare-kernel.ts';
 import type { LaunchHost } from './launch.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
 import { StartTurns } from './start-turns.ts';
-import { StartedFrom } from './started-from.ts';
 import { userOf } from './user-place.ts';
 
 /** An installation that has changed nothing for so long has ended. */
@@ -30,7 +29,7 @@ export class KernelFactory implements RuntimeFactory {
   async startPooled(options: PooledOptions): Promise<PooledKernel> {
     const { place, limits, log } = this.#host;
     const { argv, hashSeed, directory, niced, language, user } = options;
-    const kernel = new BareKernel({
+    const pooled = new PooledProcess(options, {
       place,
       ...(await place.launch({ ...user, argv, language, hashSeed, env: {}, cwd: '' })),
       directory,
@@ -40,19 +39,8 @@ export class KernelFactory implements RuntimeFactory {
       limits: { ...KERNEL_LIMITS, ...limits },
       log,
     });
-    const at = Date.now();
-    await kernel.launch();
-    if (kernel.helperError === '' && language === 'python') {
-      const { answerMs } = { ...KERNEL_LIMITS, ...limits };
-      const asked = kernel.ask('shell', 'nbos_path_request', {}, answerMs);
-      const answer = await asked.catch(async (error: unknown) => {
-        await kernel.kill();
-        throw error;
-      });
-      kernel.startedFrom = new StartedFrom((answer['path'] ?? []) as string[], at);
-    }
-    if (place.pausesPooled) kernel.process?.pause();
-    return new PooledProcess(options, kernel);
+    await pooled.launch(place.pausesPooled);
+    return pooled;
   }
 
   endLeftovers(root: string): Promise<readonly number[]> {
@@ -71,12 +59,19 @@ class PooledProcess implements PooledKernel {
   readonly pooled: string;
   readonly #options: PooledOptions;
   #kernel: BareKernel | undefined;
+  #isLaunched = false;
 
-  constructor(options: PooledOptions, kernel: BareKernel) {
+  constructor(options: PooledOptions, bare: BareOptions) {
     this.pooled = options.pooled;
     this.#options = options;
-    this.#kernel = kernel;
-    kernel.handlers = { ...kernel.handlers, exit: (exit) => this.#ended(exit) };
+    const ignored = { message: () => {}, ownOutput: () => {} };
+    this.#kernel = new BareKernel(bare, { ...ignored, exit: (exit) => this.#ended(exit) });
+  }
+
+  async launch(pauses: boolean): Promise<void> {
+    await this.#kernel?.launch();
+    this.#isLaunched = true;
+    if (pauses) this.#kernel?.process?.pause();
   }
 
   get pid(): number {
@@ -84,8 +79,10 @@ class PooledProcess implements PooledKernel {
   }
 
   #ended(exit: string): void {
-    if (this.#kernel !== undefined) this.#options.onDeath?.(exit);
-    void this.#kernel?.kill();
+    // A launch that fails rejects, and cleans up by itself.
+    if (!this.#isLaunched || this.#kernel === undefined) return;
+    this.#options.onDeath?.(exit);
+    void this.#kernel.kill();
   }
 
   /** Its command, and what a process cannot change after its start, are those of the kernel. */
@@ -100,7 +97,7 @@ class PooledProcess implements PooledKernel {
   }
 
   async isOutdated(): Promise<boolean> {
-    return (await this.#kernel?.startedFrom?.hasChanged(INSTALLED_MS)) === true;
+    return (await this.#kernel?.isOutdated(INSTALLED_MS)) === true;
   }
 
   take(): BareKernel | undefined {
