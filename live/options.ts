@@ -6,6 +6,7 @@ import { REPLICA_OPTIONS } from './agent/replica/options.ts';
 import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
+import { INBOX_OPTIONS } from './jupyter/inbox.ts';
 
 /** Every limit of a live system as an option; names are unique among all options. */
 export const LIVE_OPTIONS = {
@@ -16,6 +17,7 @@ export const LIVE_OPTIONS = {
   ...REPLICA_OPTIONS,
   ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
+  ...INBOX_OPTIONS,
 };
 
 /** Values given for some of them, by name. */

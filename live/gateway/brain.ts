@@ -257,7 +257,7 @@ export class Brain {
     const { kernelQueue: queueLimit, kernelQueueBytes: queueBytes } = limits;
     const intake = new Intake({ ...parts, cells, queueLimit, queueBytes, isDraining });
     const router = new Router({
-      ...{ ...parts, cells, intake, withoutProcess: new WithoutProcess(delivery) },
+      ...{ ...parts, cells, intake, limits, withoutProcess: new WithoutProcess(delivery) },
       onNeeded: (kernel) => this.sleep.need(kernel),
       onShutdown: async (kernel, restart) => {
         if (restart) await this.kernels.restart(kernel.id);

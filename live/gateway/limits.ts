@@ -1,3 +1,4 @@
+import { INBOX_LIMITS } from '../jupyter/inbox.ts';
 import { BEAT, defaultsOf, MOST_MOVE_MS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
 import { PATIENCE, type Patience } from '../log/patience.ts';
 
@@ -81,7 +82,10 @@ const CELLS = {
 } as const;
 
 /** Limits of the gateway, with their defaults. */
-export const GATEWAY_LIMITS = defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY });
+export const GATEWAY_LIMITS = {
+  ...defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY }),
+  ...INBOX_LIMITS,
+};
 export type GatewayLimits = typeof GATEWAY_LIMITS;
 export const GATEWAY_OPTIONS = {
   ...optionsOf('sleep', SLEEP),

@@ -14,6 +14,12 @@ export interface JupyterMessage {
   readonly buffers: readonly Uint8Array[];
 }
 
+/** Bytes of all parts. */
+export function sizeOf({ header, parent, metadata, content, buffers }: JupyterMessage): number {
+  const parts = header.length + parent.length + metadata.length + content.length;
+  return buffers.reduce((sum, buffer) => sum + buffer.length, parts);
+}
+
 /** The fields of a header that we read; others pass through. */
 export interface MessageHeader {
   msg_id: string;

@@ -3,6 +3,7 @@ import { rm } from 'node:fs/promises';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
+import { isFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { isLarge, stringifyInTurns } from '../../log/json-in-turns.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
@@ -268,6 +269,11 @@ export class BareKernel {
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
     this.#client?.send(channel, message);
+  }
+
+  /** Whether a client's message may join those that the kernel has not read. */
+  hasRoom(channel: 'shell' | 'control' | 'stdin'): boolean {
+    return !isFull(this.#client?.unsent(channel) ?? [], this.#options.limits);
   }
 
   #expect(id: string, ms: number): Promise<JupyterMessage> {

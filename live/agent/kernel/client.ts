@@ -14,6 +14,8 @@ type SendChannel = Exclude<KernelChannel, 'iopub'>;
 /** Four sockets a kernel, and hundreds of kernels on a host: the library's default is too few. */
 const MAX_SOCKETS = 16_384;
 const RECONNECT_MS = 20;
+/** Messages that a socket holds for a kernel that does not read. The rest waits in an outbox. */
+const IN_SOCKET = 16;
 
 let shared: Context | undefined;
 
@@ -34,7 +36,11 @@ export class KernelClient {
   readonly #onMessage: OnMessage;
   readonly #sockets: Record<SendChannel, Dealer>;
   readonly #iopub: Subscriber;
-  readonly #outboxes: Record<SendChannel, Uint8Array[][]> = { shell: [], control: [], stdin: [] };
+  readonly #outboxes: Record<SendChannel, { message: JupyterMessage }[]> = {
+    shell: [],
+    control: [],
+    stdin: [],
+  };
   readonly #sending = { shell: false, control: false, stdin: false };
   readonly #proven = new Set<KernelChannel>();
   #closed = false;
@@ -69,8 +75,13 @@ export class KernelClient {
   /** Signs and sends; messages of a channel leave in the order of the calls. */
   send(channel: SendChannel, message: JupyterMessage): void {
     if (this.#closed) return;
-    this.#outboxes[channel].push(zmqFrames(message, this.#connection.key));
+    this.#outboxes[channel].push({ message });
     if (!this.#sending[channel]) void this.#flush(channel);
+  }
+
+  /** Messages that the kernel has had no room for yet. */
+  unsent(channel: SendChannel): readonly { message: JupyterMessage }[] {
+    return this.#outboxes[channel];
   }
 
   async #flush(channel: SendChannel): Promise<void> {
@@ -78,7 +89,7 @@ export class KernelClient {
     const outbox = this.#outboxes[channel];
     try {
       while (outbox.length > 0) {
-        const frames = outbox.shift()!;
+        const frames = zmqFrames(outbox.shift()!.message, this.#connection.key);
         await this.#sockets[channel].send(frames as Buffer[]);
       }
     } catch {
@@ -133,7 +144,7 @@ function dealer(endpoint: string, identity: string): Dealer {
     context: context(),
     routingId: identity,
     linger: 0,
-    sendHighWaterMark: 0,
+    sendHighWaterMark: IN_SOCKET,
     receiveHighWaterMark: 0,
     reconnectInterval: RECONNECT_MS,
   });

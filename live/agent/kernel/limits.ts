@@ -1,3 +1,4 @@
+import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 
 const PROCESS = {
@@ -22,8 +23,8 @@ const PROCESS = {
   ],
 } as const;
 
-/** Every wait for a kernel's process, with its default. */
-export const KERNEL_LIMITS = defaultsOf(PROCESS);
+/** Limits of a kernel's process, with their defaults. */
+export const KERNEL_LIMITS = { ...defaultsOf(PROCESS), ...INBOX_LIMITS };
 export type KernelLimits = typeof KERNEL_LIMITS;
 
 const OUTPUTS = {

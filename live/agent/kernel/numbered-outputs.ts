@@ -2,7 +2,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
+import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import { OUTPUT_LIMITS, type OutputLimits } from './limits.ts';
 import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file.ts';
 
@@ -236,12 +236,6 @@ function newSegment(output: NumberedOutput, bytes: number): Segment {
   const { seq, cell } = output;
   const range = { first: seq, last: seq, bytes, cell };
   return { ...range, outputs: [output], writing: false, lost: false };
-}
-
-function sizeOf(message: JupyterMessage): number {
-  const { header, parent, metadata, content, buffers } = message;
-  const parts = header.length + parent.length + metadata.length + content.length;
-  return buffers.reduce((sum, buffer) => sum + buffer.length, parts);
 }
 
 function noteOn(message: JupyterMessage, bytes: number): JupyterMessage {

@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
+import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
@@ -284,7 +285,10 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
-    this.#kernel?.send(channel, message);
+    const { events, meta } = this.#options;
+    if (this.#kernel?.hasRoom(channel) === false)
+      events.message(...refusalOf(channel, message, meta.kernel));
+    else this.#kernel?.send(channel, message);
   }
 
   #message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void {

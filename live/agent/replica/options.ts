@@ -1,3 +1,4 @@
+import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { defaultsOf, optionsOf } from '../../limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
@@ -19,13 +20,12 @@ const KERNEL = {
   tableBytes: [4_194_304, '… and so do further ones when all variables together have more'],
   mostTableBytes: [33_554_432, 'a cell fails that makes the list of variables and files larger'],
   replyBytes: [262_144, 'a longer reply is cut to how the cell ended'],
-  maxQueued: [256, 'messages for a process that is not up yet'],
   devicesMs: [2_000, 'a cell whose GPUs are not free by then runs elsewhere'],
   // A process that ends says itself whether its cell had begun, and user code may lie.
   maxYields: [2, 'a cell that was given back so often counts as begun'],
 } as const;
 
-const DEFAULTS = defaultsOf(KERNEL);
+const DEFAULTS = { ...defaultsOf(KERNEL), ...INBOX_LIMITS };
 export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
 export const REPLICA_OPTIONS = optionsOf('kernel', KERNEL);

@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { DEATH_LOGGED } from '../../doctor/exit-diagnosis.ts';
+import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { filesOf } from '../../log/delta.ts';
@@ -77,7 +78,7 @@ export class KernelProcess {
   /** when changes are taken over, 0 for never */
   #syncAt = 0;
   #waiting: { resolve(): void; reject(error: NbosError): void }[] = [];
-  #queued: [ClientChannel, JupyterMessage][] = [];
+  #queued: { channel: ClientChannel; message: JupyterMessage }[] = [];
 
   constructor(of: ProcessOf) {
     this.#of = of;
@@ -143,7 +144,7 @@ export class KernelProcess {
     life.isUp = true;
     const queued = this.#queued;
     this.#queued = [];
-    for (const [channel, message] of queued) life.runtime.send(channel, message);
+    for (const { channel, message } of queued) life.runtime.send(channel, message);
     this.#sync();
   }
 
@@ -334,8 +335,10 @@ export class KernelProcess {
 
   send(channel: ClientChannel, message: JupyterMessage): void {
     if (this.#up !== undefined) this.#up.send(channel, message);
-    else if (this.#mode !== 'resting' && this.#queued.length < this.#of.limits.maxQueued)
-      this.#queued.push([channel, message]);
+    else if (isFull(this.#queued, this.#of.limits)) {
+      const [on, refusal] = refusalOf(channel, message, this.#of.kernel);
+      this.#of.tell({ type: 'message', channel: on, message: refusal });
+    } else if (this.#mode !== 'resting') this.#queued.push({ channel, message });
   }
 
   get #up(): KernelRuntime | undefined {

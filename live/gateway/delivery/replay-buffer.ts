@@ -1,4 +1,4 @@
-import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import { type PackedMessage, pack, unpack } from './packed-message.ts';
 
 /** Something that clients were given. */
@@ -46,7 +46,7 @@ export class ReplayBuffer {
 
   add({ channel, message, cell, known, to }: Omit<ReplayEntry, 'index' | 'at'>): ReplayEntry {
     // With `...entry` each would get a hidden class of its own, which takes more than the entry.
-    const [index, at, bytes] = [this.#next++, performance.now(), sizeOf(message)];
+    const [index, at, bytes] = [this.#next++, performance.now(), ENTRY_BYTES + sizeOf(message)];
     this.#entries.push({ index, channel, packed: pack(message), bytes, cell, known, to, at });
     this.#bytes += bytes;
     return { index, channel, message, cell, known, to, at };
@@ -124,10 +124,4 @@ export class ReplayBuffer {
 
 function unpacked({ packed, ...entry }: Kept): ReplayEntry {
   return { ...entry, message: unpack(packed) };
-}
-
-function sizeOf({ header, parent, metadata, content, buffers }: JupyterMessage): number {
-  let bytes = ENTRY_BYTES + header.length + parent.length + metadata.length + content.length;
-  for (const buffer of buffers) bytes += buffer.length;
-  return bytes;
 }

@@ -3,6 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { type InboxLimits, isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -22,6 +23,7 @@ export interface RouterOptions {
   cells: Cells;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
+  limits: InboxLimits;
   log: Logger;
   /** a message waits for the kernel's process, and there may be none */
   onNeeded: (kernel: LiveKernel) => void;
@@ -29,7 +31,6 @@ export interface RouterOptions {
   onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
 }
 
-const HELD_MOST = 1000;
 const ASKED_MOST = 4096;
 /** What a page asks by itself when it is opened: nobody works with the kernel yet. */
 const PASSIVE: ReadonlySet<string> = new Set([
@@ -61,7 +62,7 @@ export class Router {
       kernel.front() === undefined && (kernel.visits || (kernel.isAsleep && PASSIVE.has(type)));
     if (channel === 'stdin') {
       kernel.pendingInput = undefined;
-      if (!isAlone) this.#forward(kernel, channel, message);
+      if (!isAlone) this.#forward(kernel, link, channel, message);
     } else if (channel === 'shell' && type === 'execute_request') {
       this.#options.intake.submit(kernel, link, message);
       this.#options.onNeeded(kernel);
@@ -127,17 +128,18 @@ export class Router {
   ): void {
     kernel.asked.set(id, { link, channel });
     if (kernel.asked.size > ASKED_MOST) kernel.asked.delete(kernel.asked.keys().next().value!);
-    this.#forward(kernel, channel, message);
+    this.#forward(kernel, link, channel, message);
   }
 
-  #forward(kernel: LiveKernel, channel: ToKernel, message: JupyterMessage): void {
+  #forward(kernel: LiveKernel, link: ClientLink, channel: ToKernel, message: JupyterMessage): void {
     const member = kernel.front();
     if (member !== undefined) {
       this.#send(kernel, member, channel, message);
       return;
     }
-    kernel.held.push({ channel, message });
-    if (kernel.held.length > HELD_MOST) kernel.held.shift();
+    if (isFull(kernel.held, this.#options.limits))
+      link.client.send(...refusalOf(channel, message, kernel.id));
+    else kernel.held.push({ channel, message });
     this.#options.onNeeded(kernel);
   }
 

@@ -44,6 +44,21 @@ test('a kernel that nobody uses has no process, and its next cell brings it back
   assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
 });
 
+test('messages wait for a kernel that wakes up to a limit, beyond which senders are told', async () => {
+  kit = startKit({ limits: { ...SOON, maxQueuedBytes: 10_000 } });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await asleep(id);
+  const [, second, third] = [1, 2, 3].map(() =>
+    client.ask('comm_msg', { data: 'x'.repeat(6_000) }),
+  );
+  const request = client.ask('complete_request', { code: 'x', cursor_pos: 1 });
+  assert.is(kit.brain.table.get(id)!.held.length, 2);
+  assert.is(client.text(second!), '');
+  assert.match(client.text(third!), /not delivered/);
+  assert.is((await client.reply(request, 'complete_reply'))['ename'], 'KernelBusy');
+});
+
 test('kernels that fall asleep together end a few processes of a host at a time', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 60, standbyWarmMin: 0, sleepsAtOnce: 1 } });
   const ids = [await create(kit), await create(kit), await create(kit)];

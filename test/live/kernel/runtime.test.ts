@@ -44,6 +44,25 @@ kernelTest(
   },
 );
 
+kernelTest(
+  'a kernel that does not read gets a bounded queue, and all of it later',
+  async (kernel) => {
+    const content = { code: 'x = 1', filler: 'x'.repeat(2 ** 20) };
+    const replies = () => kernel.messages.filter(({ type }) => type === 'is_complete_reply');
+    kernel.runtime.pause();
+    for (let sent = 0; sent < 100; sent++) {
+      const header = newHeader('is_complete_request', 'client');
+      kernel.runtime.send('shell', messageOf({ header, content }));
+      await new Promise(setImmediate);
+    }
+    const refused = replies().filter((reply) => reply.content['ename'] === 'KernelBusy').length;
+    assert.ok(refused > 0 && refused <= 100 - 64, `${refused} were refused`);
+    kernel.runtime.resume();
+    await kernel.until(() => replies().length === 100);
+    assert.is(contentOf((await kernel.run('1')).reply)['status'], 'ok');
+  },
+);
+
 kernelTest('an error is a reply as any other, and the next cell runs at once', async (kernel) => {
   const failed = await kernel.run('1 / 0');
   assert.equal(contentOf(failed.reply)['ename'], 'ZeroDivisionError');

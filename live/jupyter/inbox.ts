@@ -1,0 +1,41 @@
+import { defaultsOf, optionsOf } from '../limits.ts';
+import { readField } from './fields.ts';
+import { messageOf, newHeader, streamNote } from './headers.ts';
+import { type Channel, type JupyterMessage, sizeOf } from './message.ts';
+
+const INBOX = {
+  maxQueued: [1_000, "clients' messages, cells apart, that may wait for a kernel's process"],
+  maxQueuedBytes: [64 * 2 ** 20, '… and how much they may take; further messages are refused'],
+} as const;
+
+/** The same limits hold wherever messages wait: in the gateway, and on the kernel's host. */
+export const INBOX_LIMITS = defaultsOf(INBOX);
+export type InboxLimits = typeof INBOX_LIMITS;
+export const INBOX_OPTIONS = optionsOf('kernel', INBOX);
+
+/** Whether no further message may join those that wait for a process. */
+export function isFull(
+  waiting: readonly { message: JupyterMessage }[],
+  { maxQueued, maxQueuedBytes }: InboxLimits,
+): boolean {
+  if (waiting.length >= maxQueued) return true;
+  return waiting.reduce((bytes, { message }) => bytes + sizeOf(message), 0) >= maxQueuedBytes;
+}
+
+const WHY =
+  'too many messages wait for this kernel (maxQueued, maxQueuedBytes), so this message was not ' +
+  'delivered. Try again when the kernel is idle.';
+
+/** What the sender of a message gets when there is no room: an error reply, or else a note. */
+export function refusalOf(
+  channel: Channel,
+  { header: parent }: JupyterMessage,
+  session: string,
+): [Channel, JupyterMessage] {
+  const type = readField(parent, 'msg_type') ?? '';
+  if (!type.endsWith('_request'))
+    return ['iopub', streamNote(`NotebookOS: ${WHY}\n`, parent, session)];
+  const header = newHeader(type.replace(/request$/, 'reply'), session);
+  const content = { status: 'error', ename: 'KernelBusy', evalue: WHY, traceback: [] };
+  return [channel, messageOf({ header, parent, content })];
+}
