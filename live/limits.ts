@@ -18,6 +18,8 @@ export const NO_TIMER: Bounds = { max: MOST };
 /** Hosts take a second of silence for a broken network. */
 export const BEAT: Bounds = { max: 500 };
 
+/** The default of `hostAnswerMs`. */
+export const HOST_ANSWER_MS = 10_000;
 /** A move is answered within so long. Node's `fetch` waits five minutes for an answer. */
 export const MOST_MOVE_MS = 290_000;
 /** What a slow disk and a slow network manage. Time limits grow with the size at this rate. */

@@ -1,4 +1,5 @@
 import { NbosError } from '../core/errors.ts';
+import { ENGINE_OPTIONS } from './agent/container/limits.ts';
 import { KERNEL_OPTIONS } from './agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from './agent/limits.ts';
 import { GROUP_OPTIONS } from './agent/raft/options.ts';
@@ -14,6 +15,7 @@ export const LIVE_OPTIONS = {
   ...HTTP_OPTIONS,
   ...WORKLOAD_OPTIONS,
   ...AGENT_OPTIONS,
+  ...ENGINE_OPTIONS,
   ...REPLICA_OPTIONS,
   ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
@@ -30,6 +32,7 @@ const AT_LEAST = [
   ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
   ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
   ['patienceMostMs', 1, 'patienceLeastMs', 'no time lies between them'],
+  ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
 ] as const;
 
 /** Returns the limits if they fit each other and the defaults. @throws NbosError config-bad-value */

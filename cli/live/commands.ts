@@ -275,7 +275,7 @@ function addChanging(program: Program): void {
     const options = {
       label,
       admin: flag('may see and change what belongs to others'),
-      days: count('days', 1, 'how long it is valid (default 90, at most 366)'),
+      days: count('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
     addCommand(group, 'list', 'whose tokens there are', {}, change('listTokens'));

@@ -106,14 +106,13 @@ class RunningAgent implements Agent {
     const memory = await recallHost(folder);
     const peers = await this.#listen(memory.peer);
     this.#peers = peers;
-    const { blobCopyMs, blobFetchMs, blobStallMs, saveAfterMs, savesAtOnce, orphanMs } =
-      this.#limits;
+    const { saveAfterMs, savesAtOnce, orphanMs } = this.#limits;
     const blobs = new PeerBlobs(
       host,
       join(folder, 'blobs'),
       (to, message, frames) => peers.send(to, message, frames),
       log,
-      { replicateMs: blobCopyMs, ensureMs: blobFetchMs, stallMs: blobStallMs },
+      this.#limits,
       options.store,
     );
     this.#blobs = blobs;
@@ -129,7 +128,7 @@ class RunningAgent implements Agent {
       ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },
     });
     this.#replicas = replicas;
-    this.#restarts = new Restarts(replicas, folder, log);
+    this.#restarts = new Restarts(replicas, folder, log, now, this.#limits);
     this.#known = { hosts: memory.hosts, revoked: memory.revoked ?? [] };
     peers.setHosts(memory.hosts);
     this.#options.onHosts?.(this.#known, 'memory');

@@ -40,6 +40,18 @@ const HOST = {
     'a host must have fetched a large variable within so long, plus 1 s per 10 MB',
   ],
   blobStallMs: [5_000, 'a transfer between hosts that stands still for so long is tried again'],
+  blobKeepMs: [
+    60_000,
+    'a copy that no entry of the log names yet is kept so long after its cell',
+    { min: 10_000 },
+  ],
+  // Fewer than a link carries at once: thousands of files of one kernel leave room for others.
+  blobsAtOnce: [8, 'files of one kernel that are sent to a host, or fetched, at the same time'],
+  blobRefusals: [3, 'times that a host may refuse a copy before it is left out'],
+  storeReadsAtOnce: [4, 'files of one kernel that are read from the store at the same time'],
+  reopenMs: [5_000, 'a log that a full disk has stopped is opened again; doubled after each try'],
+  mostReopenMs: [300_000, '… but no longer than this'],
+  reopenRoomBytes: [32 * 2 ** 20, '… once the disk has so much room'],
   saveAfterMs: [
     500,
     'changed variables wait so long for more changes before they go to the store',

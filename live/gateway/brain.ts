@@ -100,6 +100,7 @@ export class Brain {
   readonly delivery: Delivery;
   readonly waiting: WaitNotices;
   readonly config: Config;
+  readonly limits: GatewayLimits;
   draining = false;
   moveEveryCell = false;
   readonly #cells: Cells;
@@ -116,7 +117,7 @@ export class Brain {
 
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs } = options;
-    this.config = config;
+    [this.config, this.limits] = [config, limits];
     const table = new KernelTable((id) => this.#witness.removed(id));
     this.table = table;
     const loop = new CoreLoop({
@@ -228,13 +229,13 @@ export class Brain {
   /** How hosts come and go. */
   #forHosts({ provisioner, log, limits }: BrainOptions): Provisioning {
     const { loop, hosts, table, drains } = this;
-    const { recoveryMs, provisionMs, releaseMs, backoffMs } = limits;
+    const { recoveryMs, provisionMs, releaseMs, backoffMs, mostBackoffMs } = limits;
     return new Provisioning({
       ...{ loop, hosts, table, drains, log, provisioner },
       most: this.config.hosts,
       recovered: () => this.recovery.done,
       // Agents need a moment to find the gateway, and others to be waited for after the first.
-      ...{ recoveryMs: 2 * recoveryMs, provisionMs, releaseMs, backoffMs },
+      ...{ recoveryMs: 2 * recoveryMs, provisionMs, releaseMs, backoffMs, mostBackoffMs },
     });
   }
 

@@ -170,7 +170,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const known = new Set(options.hosts);
   const links = await AgentLinks.listen({
     endpoint: `tcp://${options.linkHost ?? '127.0.0.1'}:${options.linkPort}`,
-    ...{ keys, allowed, log, nearby: options.nearby },
+    ...{ keys, allowed, log, nearby: options.nearby, answerMs: brain.limits.hostAnswerMs },
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||
       brain.hosts.rivalOf(hello) ||

@@ -1,5 +1,13 @@
 import { INBOX_LIMITS } from '../jupyter/inbox.ts';
-import { BEAT, defaultsOf, MOST_MOVE_MS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
+import {
+  BEAT,
+  defaultsOf,
+  HOST_ANSWER_MS,
+  MOST_MOVE_MS,
+  NO_TIMER,
+  OR_ZERO,
+  optionsOf,
+} from '../limits.ts';
 import { PATIENCE, type Patience } from '../log/patience.ts';
 
 const MIB = 1024 * 1024;
@@ -39,6 +47,11 @@ const GATEWAY = {
     { type: 'number', min: 0, max: 1 },
   ],
   patienceMostMs: [PATIENCE.mostMs, '… but no longer than this'],
+  unsteadyMs: [60_000, 'a host that is lost again within so long must wait for new work'],
+  unsteadyWaitMs: [2_000, '… for so long, doubled with each further loss', OR_ZERO],
+  unsteadyMostMs: [16_000, '… but no longer than this'],
+  hostAnswerMs: [HOST_ANSWER_MS, 'a host must answer a small request within so long'],
+  diskWarnDays: [7, '`nbos status` warns of a disk that will be full within so long'],
   recoveryMs: [2_500, 'a gateway that starts waits so long for hosts after the first'],
   majorityMs: [10_000, 'it waits so long for most hosts of a kernel, then shows it as it is'],
   startMs: [60_000, 'a kernel must have started within so long'],
@@ -69,6 +82,7 @@ const GATEWAY = {
   provisionCommandMs: [120_000, 'the program of --provision-command must end within so long'],
   releaseMs: [60_000, 'a host that is given back must be rid of its replicas within so long'],
   backoffMs: [1_000, 'wait before hosts are asked for after a failure; doubled each time'],
+  mostBackoffMs: [60_000, '… but no longer than this'],
 } as const;
 
 const CELLS = {
@@ -79,6 +93,12 @@ const CELLS = {
   ],
   idleGpuMs: [0, 'a cell whose GPUs have done nothing for so long is interrupted', NO_TIMER],
   maxOutputMb: [0, 'a cell that has put out so much is interrupted'],
+  cellWarnShare: [
+    0.9,
+    'a person is warned at this share of such a limit',
+    { type: 'number', min: 0, max: 1 },
+  ],
+  interruptAgainMs: [10_000, 'a cell that goes on regardless is interrupted again after so long'],
 } as const;
 
 /** Limits of the gateway, with their defaults. */

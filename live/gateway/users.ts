@@ -5,6 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { TokenRecord } from '../admin-types.ts';
 import { writeWhole } from '../write-whole.ts';
 import { exposed } from './exposed.ts';
+import { HTTP_LIMITS } from './http/limits.ts';
 import type { User } from './kernels/service.ts';
 import { SHARED_FOLDER } from './user-folders.ts';
 
@@ -17,9 +18,6 @@ const MOST_USERS = 10_000;
 /** Tokens of this length cannot be found out by trying, however fast. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
-/** How long the token of a user is valid. The first admin's has no end: the operator keeps it. */
-export const TOKEN_DAYS = { usual: 90, most: 366 };
-const COOKIE_MS = 7 * DAY_MS;
 /** Labels of the records of users for whom another service vouches, see `vouched`. */
 const VOUCHERS: readonly string[] = ['jupyterhub', 'openid'];
 const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})$/;
@@ -98,10 +96,10 @@ export class Users {
     return { ...pass, endsAt: Math.min(pass.endsAt, Number(endsAt)), isGuessable: false };
   }
 
-  /** What a browser keeps in place of a token. It ends with that token, or after a week. */
-  cookieFor({ user, label, endsAt }: Pass): string {
+  /** What a browser keeps in place of a token. It ends with that token, or after `cookieMs`. */
+  cookieFor({ user, label, endsAt }: Pass, cookieMs = HTTP_LIMITS.cookieMs): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
-    const until = Math.min(endsAt, Date.now() + COOKIE_MS);
+    const until = Math.min(endsAt, Date.now() + cookieMs);
     return `${user.id}~${until}~${cookieCode(stored, until).toString('hex')}`;
   }
 
@@ -138,7 +136,7 @@ export class Users {
   async add(
     name: string,
     admin: boolean,
-    days = TOKEN_DAYS.usual,
+    days = HTTP_LIMITS.tokenDays,
     label = '',
   ): Promise<TokenRecord & { token: string }> {
     checkName(name);
@@ -260,7 +258,7 @@ export async function openUsers(
   const names = new Set(others.map(({ user }) => user).filter((user) => user !== FIRST_USER));
   if (names.size > 0 && !maySeveral) throw exposed([...names]);
   const endless = others.filter(({ endsAt }) => endsAt === undefined);
-  for (const each of endless) each.endsAt = endAfter(TOKEN_DAYS.usual);
+  for (const each of endless) each.endsAt = endAfter(HTTP_LIMITS.tokenDays);
   if (known?.hash !== first.hash || endless.length > 0) {
     stored.tokens = [known?.hash === first.hash ? known : first, ...others];
     await write(file, fileText(stored));

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { HOST_ANSWER_MS } from '../limits.ts';
 import type { Head } from './codec.ts';
 import type { KeyPair } from './keys.ts';
 import { type LinkCounts, LinkServer } from './link-server.ts';
@@ -20,6 +21,8 @@ export interface AgentLinksOptions {
   keys: KeyPair;
   allowed: Gatekeeper;
   log: Logger;
+  /** for the answer to a request that names no time of its own */
+  answerMs?: number;
   nearby?: Nearby | undefined;
   /** Why an agent may not be the host that it says it is; '' when it may. */
   refusal?: (hello: AgentHello) => string;
@@ -33,15 +36,20 @@ export interface AgentLinksOptions {
   onLost(host: string): void;
 }
 
-const REQUEST_TIMEOUT_MS = 10_000;
-
 /** The gateway's links to all agents, by host. */
 export class AgentLinks {
   readonly #server: LinkServer;
+  readonly #answerMs: number;
   readonly #requests: Requests;
   readonly #connections: Map<string, string>;
 
-  private constructor(server: LinkServer, requests: Requests, connections: Map<string, string>) {
+  private constructor(
+    server: LinkServer,
+    requests: Requests,
+    connections: Map<string, string>,
+    answerMs = HOST_ANSWER_MS,
+  ) {
+    this.#answerMs = answerMs;
     this.#server = server;
     this.#requests = requests;
     this.#connections = connections;
@@ -103,7 +111,7 @@ export class AgentLinks {
         options.onLost(host);
       },
     });
-    return new AgentLinks(server, requests, connections);
+    return new AgentLinks(server, requests, connections, options.answerMs);
   }
 
   get endpoint(): string {
@@ -127,7 +135,7 @@ export class AgentLinks {
    * Resolves with the answer's value: KernelReport[] of `report`, nothing of the others. Rejects
    * with what the agent refused it for, `link-timeout` or `link-lost`.
    */
-  request(host: string, request: GatewayRequest, timeoutMs = REQUEST_TIMEOUT_MS): Promise<unknown> {
+  request(host: string, request: GatewayRequest, timeoutMs = this.#answerMs): Promise<unknown> {
     const asked = { ...request, takesNotices: true } as const;
     return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
   }

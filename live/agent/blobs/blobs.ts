@@ -4,7 +4,7 @@ import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import type { Blob } from '../../log/entries.ts';
 import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
-import { AGENT_LIMITS } from '../limits.ts';
+import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Blobs } from '../ports.ts';
 import { fewAtOnce } from './few-at-once.ts';
 import { BlobFiles, HASH } from './files.ts';
@@ -14,32 +14,13 @@ import { BlobOffers } from './offers.ts';
 import { BlobReceiver } from './receiver.ts';
 import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
 
-export interface BlobLimits {
-  /** ms for a quorum of hosts to have all blobs, beyond what their bytes take */
-  replicateMs: number;
-  /** ms to find a blob on other hosts, beyond what its bytes take */
-  ensureMs: number;
-  /** ms without an answer or a chunk after which it is tried anew, or elsewhere */
-  stallMs: number;
+export interface BlobLimits extends AgentLimits {
   /** hosts of one machine link each other's files in instead of sending them */
   link: boolean;
 }
 
-export const BLOB_LIMITS: BlobLimits = {
-  replicateMs: AGENT_LIMITS.blobCopyMs,
-  ensureMs: AGENT_LIMITS.blobFetchMs,
-  stallMs: AGENT_LIMITS.blobStallMs,
-  link: true,
-};
-
 const RETRY_MS = 200;
 const FAR_MS = 60_000;
-/** Times that a host may say no before it is left out. */
-const MOST_REFUSALS = 3;
-/** Fewer than a link carries at once: thousands of files of one kernel leave room for others. */
-const MOST_SENT_AT_ONCE = 8;
-const MOST_FETCHED_AT_ONCE = 8;
-const MOST_STORED_AT_ONCE = 4;
 const MOST_OFFERED_AT_ONCE = 2_000;
 /**
  * A host of this machine links and checks each offered file before it answers. An offer that it
@@ -87,12 +68,12 @@ export class PeerBlobs implements Blobs {
   ) {
     this.#store = store;
     this.#host = host;
-    this.#files = new BlobFiles(root);
     this.#carry = carry;
     this.#offers = new BlobOffers(carry);
     this.#log = log;
-    this.#limits = { ...BLOB_LIMITS, ...limits };
-    this.#sender = new BlobSender(this.#files, carry, log, this.#limits.stallMs);
+    this.#limits = { ...AGENT_LIMITS, link: true, ...limits };
+    this.#files = new BlobFiles(root, this.#limits.blobKeepMs);
+    this.#sender = new BlobSender(this.#files, carry, log, this.#limits.blobStallMs);
     this.#receiver = new BlobReceiver(this.#files, carry, log, (kernel, hash, stored) => {
       const fetch = this.#fetches.get(`${kernel}/${hash}`);
       if (fetch === undefined) return;
@@ -124,7 +105,7 @@ export class PeerBlobs implements Blobs {
     await this.#files.settle(kernel, files);
     const others = hosts.filter((host) => host !== this.#host);
     const bytes = files.reduce((sum, each) => sum + each.bytes, 0);
-    const until = performance.now() + this.#limits.replicateMs + bytes / SLOW_BYTES_PER_MS;
+    const until = performance.now() + this.#limits.blobCopyMs + bytes / SLOW_BYTES_PER_MS;
     await new Promise<void>((resolve, reject) => {
       const holders = new Map(files.map(({ hash }) => [hash, 1]));
       let open = quorum > 1 ? files.length : 0;
@@ -151,7 +132,9 @@ export class PeerBlobs implements Blobs {
     for (const blob of filesOf(blobs))
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) !== blob.bytes) missing.push(blob);
     const others = hosts.filter((host) => host !== this.#host);
-    await fewAtOnce(missing, MOST_FETCHED_AT_ONCE, (blob) => this.#ensureOne(kernel, blob, others));
+    await fewAtOnce(missing, this.#limits.blobsAtOnce, (blob) =>
+      this.#ensureOne(kernel, blob, others),
+    );
   }
 
   /**
@@ -160,7 +143,7 @@ export class PeerBlobs implements Blobs {
    */
   async fetchStored(kernel: string, blobs: readonly Blob[]): Promise<void> {
     const store = this.#store;
-    await fewAtOnce(filesOf(blobs), MOST_STORED_AT_ONCE, async (blob) => {
+    await fewAtOnce(filesOf(blobs), this.#limits.storeReadsAtOnce, async (blob) => {
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) === blob.bytes) return;
       if (store === undefined || !(await fetchBlob(this.#files, store, kernel, blob)))
         throw corrupt(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
@@ -228,7 +211,7 @@ export class PeerBlobs implements Blobs {
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
         let isAway = false;
-        await fewAtOnce(open, MOST_SENT_AT_ONCE, async ({ hash, bytes }) => {
+        await fewAtOnce(open, this.#limits.blobsAtOnce, async ({ hash, bytes }) => {
           if (isAway) return;
           try {
             await this.#sender.push(host, kernel, hash, bytes);
@@ -244,7 +227,8 @@ export class PeerBlobs implements Blobs {
         last = error as NbosError;
       }
       if (open.length > 0) {
-        if (last?.code !== 'peer-unreachable' && ++refusals === MOST_REFUSALS) return last;
+        if (last?.code !== 'peer-unreachable' && ++refusals === this.#limits.blobRefusals)
+          return last;
         if (performance.now() + RETRY_MS > until) return last;
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
@@ -280,7 +264,7 @@ export class PeerBlobs implements Blobs {
     for (let at = 0; at < files.length; at += most) {
       const some = files.slice(at, at + most);
       const bytes = some.reduce((sum, each) => sum + each.bytes, 0);
-      const waitMs = this.#limits.stallMs + (near ? bytes / SLOW_BYTES_PER_MS : 0);
+      const waitMs = this.#limits.blobStallMs + (near ? bytes / SLOW_BYTES_PER_MS : 0);
       const hashes = some.map(({ hash }) => hash);
       const folder = links ? { folder: this.#files.directory(kernel) } : {};
       const lacks = await this.#offers.ask(host, { kernel, hashes, ...folder }, waitMs);
@@ -353,7 +337,7 @@ export class PeerBlobs implements Blobs {
     { hash, bytes }: { hash: string; bytes: number },
     hosts: readonly string[],
   ): Promise<void> {
-    const until = performance.now() + this.#limits.ensureMs + bytes / SLOW_BYTES_PER_MS;
+    const until = performance.now() + this.#limits.blobFetchMs + bytes / SLOW_BYTES_PER_MS;
     while (!this.#closed && (hosts.length > 0 || this.#store !== undefined)) {
       for (const host of hosts) {
         if ((await this.#files.size(kernel, hash)) === bytes) return;
@@ -375,8 +359,8 @@ export class PeerBlobs implements Blobs {
     const key = `${kernel}/${hash}`;
     return new Promise((resolve) => {
       const watch = setInterval(() => {
-        if (performance.now() - fetch.lastAt > this.#limits.stallMs) fetch.settle('elsewhere');
-      }, this.#limits.stallMs / 4);
+        if (performance.now() - fetch.lastAt > this.#limits.blobStallMs) fetch.settle('elsewhere');
+      }, this.#limits.blobStallMs / 4);
       const fetch: Fetch = {
         from: host,
         lastAt: performance.now(),

@@ -33,8 +33,6 @@ export interface Part {
   write(piece: Uint8Array): Promise<void>;
 }
 
-/** A fresh blob waits so long for the entry that needs it, and for as long as its cell runs. */
-const FRESH_MS = 60_000;
 /** A blob in use that is offered again: it may go out of use and come back at once. */
 const AGAIN_MS = 5_000;
 
@@ -44,12 +42,15 @@ const KERNEL = /^[A-Za-z0-9_-]{1,64}$/;
 /** Blob files of a host: ROOT/KERNEL/HASH, whole and synced once they have that name. */
 export class BlobFiles {
   readonly #root: string;
+  readonly #freshMs: number;
   readonly #kernels = new Map<string, Map<string, Known>>();
   readonly #removing = new Map<string, Promise<void>>();
   #parts = 0;
   #full = false;
 
-  constructor(root: string) {
+  /** A fresh blob waits `freshMs` for the entry that needs it, and for as long as its cell runs. */
+  constructor(root: string, freshMs: number) {
+    this.#freshMs = freshMs;
     this.#root = root;
   }
 
@@ -150,7 +151,7 @@ export class BlobFiles {
       await this.discard(part);
       throw error instanceof NbosError ? error : diskError((error as Error).message, part.path);
     }
-    const known = { bytes, durable: true, kept: false, until: performance.now() + FRESH_MS };
+    const known = { bytes, durable: true, kept: false, until: performance.now() + this.#freshMs };
     this.#of(kernel).set(hash, known);
   }
 
@@ -178,7 +179,7 @@ export class BlobFiles {
       await rm(path, { force: true });
     }
     await syncFolder(this.directory(kernel));
-    const until = performance.now() + FRESH_MS;
+    const until = performance.now() + this.#freshMs;
     for (const { hash, bytes } of parts)
       this.#of(kernel).set(hash, { bytes, durable: true, kept: false, until });
   }
@@ -230,7 +231,7 @@ export class BlobFiles {
   async #removeOld(path: string): Promise<void> {
     const found = await stat(path).catch(() => undefined);
     // A new link to an old file has the old mtime.
-    if (found !== undefined && Date.now() - found.ctimeMs > FRESH_MS)
+    if (found !== undefined && Date.now() - found.ctimeMs > this.#freshMs)
       await rm(path, { force: true });
   }
 
@@ -241,14 +242,14 @@ export class BlobFiles {
     const found = await stat(this.path(kernel, hash)).catch(() => undefined);
     if (found === undefined) return undefined;
     const age = Date.now() - found.mtimeMs;
-    const until = performance.now() + FRESH_MS - age;
+    const until = performance.now() + this.#freshMs - age;
     const seen = { bytes: found.size, durable: false, kept: false, until };
     this.#of(kernel).set(hash, seen);
     return seen;
   }
 
   #touch(known: Known): void {
-    const until = performance.now() + (known.kept ? AGAIN_MS : FRESH_MS);
+    const until = performance.now() + (known.kept ? AGAIN_MS : this.#freshMs);
     known.until = Math.max(known.until, until);
   }
 

@@ -3,7 +3,6 @@ import { diagnoseExit, LAST_WORDS } from '../../doctor/exit-diagnosis.ts';
 import { type Engine, statusOf } from './engine.ts';
 
 export const REMOVED = 'its container was removed from outside';
-const ASK_MS = 5_000;
 const TAIL_LINES = 5;
 const TAIL_CHARACTERS = 1000;
 /** What ipykernel says at each start where no parent waits for it: these lines tell nothing. */
@@ -23,13 +22,17 @@ export async function exitOf(
   const what = 'the end of a container';
   let outOfMemory = false;
   try {
-    const found = await engine.ask(what, () => container.inspect(), { ms: ASK_MS });
+    const found = await engine.ask(what, () => container.inspect(), {
+      ms: engine.limits.engineQuickMs,
+    });
     if (found.State.Status === 'removing') return REMOVED;
     outOfMemory = found.State.OOMKilled && code === 137;
   } catch (error) {
     if (statusOf(error) === 404) return REMOVED;
   }
-  const words = await engine.ask(what, () => lastLines(container), { ms: ASK_MS }).catch(() => '');
+  const words = await engine
+    .ask(what, () => lastLines(container), { ms: engine.limits.engineQuickMs })
+    .catch(() => '');
   const { cause } = diagnoseExit({ code, outOfMemory, words });
   const how = outOfMemory ? `${cause} (${memoryMb} MB)` : cause;
   return words === '' ? how : how + LAST_WORDS + words;

@@ -17,10 +17,10 @@ export interface OutputLimits {
   readonly retryMs: number;
 }
 
-const OUTPUT_LIMITS: OutputLimits = {
-  ...{ lines: 60, bytes: 1_048_576, characters: 500 },
-  ...{ windowMs: 60_000, retryMs: 5_000 },
-};
+function limitsOf({ limits }: Engine): OutputLimits {
+  const { containerLogLines: lines, containerLogBytes: bytes } = limits;
+  return { lines, bytes, characters: limits.containerLineLength, windowMs: 60_000, retryMs: 5_000 };
+}
 
 export interface OutputParts {
   readonly engine: Engine;
@@ -44,7 +44,7 @@ export class ContainerOutput {
   #lines = 0;
   #bytes = 0;
 
-  constructor(parts: OutputParts, limits = OUTPUT_LIMITS) {
+  constructor(parts: OutputParts, limits = limitsOf(parts.engine)) {
     this.#parts = parts;
     this.#limits = limits;
     void this.#follow();

@@ -10,13 +10,7 @@ import { type Engine, statusOf } from './engine.ts';
 import { removed, removeLater } from './removal.ts';
 import { type StateShare, takeBack } from './state-share.ts';
 
-/** A signal, a pause: what an engine does in milliseconds. */
-const QUICK_MS = 5_000;
-/** An engine restarts within this time; what it ran may live on. */
-const ENGINE_GONE_MS = 15_000;
 const RETRY_MS = 500;
-/** A container that was told to end and does not, ms. */
-const END_MS = 20_000;
 
 export interface ContainerParts {
   engine: Engine;
@@ -95,7 +89,8 @@ export class ContainerProcess implements StartedProcess {
   async kill(): Promise<void> {
     this.#killedBy ||= 'ended by NotebookOS';
     if (this.#running) await this.#remove();
-    if (this.#running && !(await isOverWithin(this.#gone, END_MS))) {
+    const { engine } = this.#parts;
+    if (this.#running && !(await isOverWithin(this.#gone, engine.limits.containerEndMs))) {
       this.#parts.log.warn({ container: this.#parts.id }, 'a container does not end');
       this.#end('it does not end, and its engine does not say why');
     }
@@ -202,7 +197,9 @@ export class ContainerProcess implements StartedProcess {
   ): Promise<T | undefined> {
     const { engine, id, log } = this.#parts;
     try {
-      return await engine.ask(what, () => call(this.#container), { ms: QUICK_MS });
+      return await engine.ask(what, () => call(this.#container), {
+        ms: engine.limits.engineQuickMs,
+      });
     } catch (error) {
       if (this.#running && this.#killedBy === '')
         log.warn({ container: id, what, error: (error as Error).message }, 'not done');
@@ -213,10 +210,12 @@ export class ContainerProcess implements StartedProcess {
   async #remove(): Promise<void> {
     const { engine, id, log } = this.#parts;
     // An engine that hangs must not keep it alive.
-    const late = setTimeout(() => void this.#killDirectly(), QUICK_MS);
+    const late = setTimeout(() => void this.#killDirectly(), engine.limits.engineQuickMs);
     try {
       await this.#settling;
-      await engine.ask('removal of a container', () => removed(this.#container), { ms: END_MS });
+      await engine.ask('removal of a container', () => removed(this.#container), {
+        ms: engine.limits.containerEndMs,
+      });
     } catch (error) {
       log.warn({ container: id, error: (error as Error).message }, 'a container was not removed');
       await this.#killDirectly();
@@ -257,7 +256,7 @@ export class ContainerProcess implements StartedProcess {
         if (await this.#lives()) silentSince = performance.now();
         else if ((await this.#startedAt) !== '')
           return this.#end(`it ended with its container engine (${engine.place})`);
-        if (performance.now() - silentSince > ENGINE_GONE_MS)
+        if (performance.now() - silentSince > engine.limits.engineGoneMs)
           return this.#end(`its container engine (${engine.place}) does not answer`);
       }
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));

@@ -20,6 +20,7 @@ import {
 } from './container-request.ts';
 import { type Engine, engineAt, statusOf } from './engine.ts';
 import { imageOf } from './image.ts';
+import type { EngineLimits } from './limits.ts';
 import { LABELS } from './names.ts';
 import { removed, removeLater } from './removal.ts';
 import { limitsOn } from './standard-limits.ts';
@@ -44,8 +45,8 @@ export interface ContainerHost extends SharedWorkspace {
   /** none, or a network of the engine */
   network: string;
   limits: ContainerLimits;
-  /** waits for kernels that are not the usual ones */
-  waits?: Partial<KernelLimits>;
+  /** limits of kernels and of the engine that are not the usual ones */
+  waits?: Partial<KernelLimits & EngineLimits>;
   /** most bytes of state of a kernel, 0 for no limit */
   quotaBytes: number;
   gpus: GpuAccess | undefined;
@@ -65,7 +66,7 @@ export interface ContainerHost extends SharedWorkspace {
  * `usage`.
  */
 export async function containerFactory(host: ContainerHost): Promise<KernelFactory> {
-  const engine = engineAt(host.engine, process.env);
+  const engine = engineAt(host.engine, process.env, host.waits);
   const info = await engine.ask('its description', (docker) => docker.info());
   const image = await imageOf(engine, host.image, host.log, host.note);
   const owner = ownerOf(host.user);

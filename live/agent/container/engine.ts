@@ -7,9 +7,8 @@ import { inspect } from 'node:util';
 import Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import { within } from '../../within.ts';
+import { ENGINE_LIMITS, type EngineLimits } from './limits.ts';
 
-/** An answer that takes longer than this does not come, ms. */
-const ANSWER_MS = 30_000;
 const DEFAULT_SOCKET = 'unix:///var/run/docker.sock';
 
 type Variables = Readonly<Record<string, string | undefined>>;
@@ -18,11 +17,13 @@ type Variables = Readonly<Record<string, string | undefined>>;
 export class Engine {
   /** for messages */
   readonly place: string;
+  readonly limits: EngineLimits;
   readonly docker: Docker;
   /** for what takes longer: a build, and the request that waits as long as a container runs */
   readonly patient: Docker;
 
-  constructor(place: string, options: Docker.DockerOptions) {
+  constructor(place: string, options: Docker.DockerOptions, limits: Partial<EngineLimits> = {}) {
+    this.limits = { ...ENGINE_LIMITS, ...limits };
     this.place = place;
     // Of a connection that was kept, nobody knows whether the engine is still there, or lets us in.
     const Agent = options.protocol === 'https' ? HttpsAgent : HttpAgent;
@@ -30,7 +31,7 @@ export class Engine {
     // With the sockets of ten containers, the formatting took half a core.
     const agent = Object.assign(new Agent({ keepAlive: false }), { [inspect.custom]: () => place });
     const own = { ...options, agent };
-    this.docker = new Docker({ ...own, timeout: ANSWER_MS });
+    this.docker = new Docker({ ...own, timeout: this.limits.engineMs });
     this.patient = new Docker(own);
   }
 
@@ -41,10 +42,10 @@ export class Engine {
   async ask<T>(
     what: string,
     call: (docker: Docker) => Promise<T>,
-    { ms = ANSWER_MS, image = '' } = {},
+    { ms = this.limits.engineMs, image = '' } = {},
   ): Promise<T> {
     try {
-      return await within(call(ms > ANSWER_MS ? this.patient : this.docker), ms, () =>
+      return await within(call(ms > this.limits.engineMs ? this.patient : this.docker), ms, () =>
         Object.assign(new Error(`no answer within ${ms} ms`), { code: 'ETIMEDOUT' }),
       );
     } catch (error) {
@@ -80,10 +81,10 @@ export class Engine {
  * The engine at `unix:///PATH` or `tcp://HOST:PORT`; '' is that of DOCKER_HOST, else the usual
  * socket. Nothing is asked of it yet. Throws `usage` for another address.
  */
-export function engineAt(address: string, env: Variables): Engine {
+export function engineAt(address: string, env: Variables, limits?: Partial<EngineLimits>): Engine {
   const place = address || env['DOCKER_HOST'] || DEFAULT_SOCKET;
   const socket = /^unix:\/\/(\/.+)$/.exec(place)?.[1];
-  if (socket !== undefined) return new Engine(place, { socketPath: socket });
+  if (socket !== undefined) return new Engine(place, { socketPath: socket }, limits);
   const url = /^(tcp|https?):\/\/[^/]+\/?$/.test(place) ? new URL(place) : undefined;
   if (url === undefined || url.port === '')
     throw new NbosError(
@@ -93,7 +94,11 @@ export function engineAt(address: string, env: Variables): Engine {
     );
   const secrets = env['DOCKER_TLS_VERIFY'] ? certificates(env['DOCKER_CERT_PATH'] ?? '') : {};
   const protocol = url.protocol === 'https:' || 'ca' in secrets ? 'https' : 'http';
-  return new Engine(place, { host: url.hostname, port: Number(url.port), protocol, ...secrets });
+  return new Engine(
+    place,
+    { host: url.hostname, port: Number(url.port), protocol, ...secrets },
+    limits,
+  );
 }
 
 function certificates(folder: string): { ca: string; cert: string; key: string } {

@@ -3,8 +3,6 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Log } from '../kernel/place.ts';
 import { type Engine, imageMissing } from './engine.ts';
 
-/** A registry that sends nothing for so long does not come back, ms. */
-const STALL_MS = 60_000;
 const PROGRESS_EVERY_MS = 5_000;
 /** The part before the first slash names a registry: quay.io/…, localhost:5000/…. */
 const OF_REGISTRY = /^([^/]*[.:][^/]*|localhost)\//;
@@ -54,17 +52,18 @@ async function pull(
 ): Promise<void> {
   log.info({ image }, 'pulling the image of kernels');
   note(`pulling ${image}`);
+  const { pullStallMs } = engine.limits;
   const what = `pull of ${image}`;
   const layers = new Map<string, { current: number; total: number }>();
   let saidAt = 0;
   let stalled: NodeJS.Timeout | undefined;
   let stream: NodeJS.ReadableStream | undefined;
   try {
-    const coming = await engine.ask(what, (docker) => docker.pull(image), { ms: STALL_MS });
+    const coming = await engine.ask(what, (docker) => docker.pull(image), { ms: pullStallMs });
     stream = coming;
     await new Promise<void>((resolve, reject) => {
-      const stall = (): void => reject(new Error(`nothing came for ${STALL_MS} ms`));
-      stalled = setTimeout(stall, STALL_MS);
+      const stall = (): void => reject(new Error(`nothing came for ${pullStallMs} ms`));
+      stalled = setTimeout(stall, pullStallMs);
       let broken = '';
       const ended = (error: Error | null): void => {
         if (error !== null || broken !== '') reject(error ?? new Error(broken));

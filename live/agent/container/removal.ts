@@ -3,8 +3,6 @@ import type { Log } from '../kernel/place.ts';
 import { type Engine, statusOf } from './engine.ts';
 
 const EVERY_MS = 5_000;
-/** An engine that hangs for longer is left to the next agent of its host, ms. */
-const GIVE_UP_MS = 30 * 60_000;
 
 /** Ends a container, whatever it does, and removes it; nothing when there is none. */
 export async function removed(container: Docker.Container): Promise<void> {
@@ -48,7 +46,8 @@ export function removeLater(
       );
     const tookMs = performance.now() - from;
     if (isGone && tookMs >= mayComeMs) return;
-    if (tookMs > GIVE_UP_MS) log.warn({ container: name }, 'a container is left');
+    if (tookMs > engine.limits.containerRemoveMs)
+      log.warn({ container: name }, 'a container is left');
     else setTimeout(() => void attempt(), everyMs).unref();
   };
   void attempt();

@@ -46,7 +46,6 @@ const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
 const NUDGE_GROWTH = 1.3;
 const MAX_NUDGE_MS = 500;
-const MAX_CORE_WAIT_MS = 600_000;
 /** Output that was on its way when the process died comes within so long. */
 const QUIET_MS = 20;
 const MAX_DRAIN_MS = 250;
@@ -130,7 +129,7 @@ export class BareKernel {
       const connection = await writeConnection(directory);
       this.#process = await place.start({
         argv: argv.map((part) => part.replaceAll('{connection_file}', connection.file)),
-        ...{ env, cwd, reached, directory, niced, pooled },
+        ...{ env, cwd, reached, directory, niced, pooled, logBytes: limits.processLogBytes },
         onExit: (exit) => void this.#exited(exit),
       });
       if (this.#ending) throw died('it was stopped while it started');
@@ -181,7 +180,7 @@ export class BareKernel {
         sent.push(header.msg_id);
         const answer = this.#expect(
           header.msg_id,
-          this.#options.limits.processStartMs + MAX_CORE_WAIT_MS,
+          this.#options.limits.processStartMs + this.#options.limits.coreWaitMs,
         );
         answer.then(() => (answered = true)).catch(() => undefined);
         this.send('shell', messageOf({ header }));
@@ -195,7 +194,10 @@ export class BareKernel {
   /** Waits for a core do not count: a new process would be as slow, and begin from nothing. */
   async #isLate(until: number): Promise<boolean> {
     const lateMs = performance.now() - until;
-    return lateMs > 0 && lateMs > Math.min(MAX_CORE_WAIT_MS, await waitedForCoreMs(this.pid));
+    return (
+      lateMs > 0 &&
+      lateMs > Math.min(this.#options.limits.coreWaitMs, await waitedForCoreMs(this.pid))
+    );
   }
 
   async #silent(): Promise<NbosError> {
@@ -251,7 +253,7 @@ export class BareKernel {
     channel: 'shell' | 'control',
     type: string,
     content: object,
-    ms: number,
+    ms = this.#options.limits.answerMs,
   ): Promise<Record<string, unknown>> {
     const json = isLarge(content) ? await stringifyInTurns(content) : JSON.stringify(content);
     if (this.#dead !== '') throw died(this.#dead);

@@ -11,6 +11,17 @@ const PROCESS = {
   shutdownMs: [5_000, 'it must end within so long when it is asked to'],
   interruptMs: [1_000, 'it must answer an interrupt within so long, or gets a signal'],
   idleMs: [10_000, 'a cell that has replied must be idle within so long, and the other way round'],
+  coreWaitMs: [
+    600_000,
+    'the most that waits for a core add to processStartMs',
+    { min: 0, max: 86_400_000 },
+  ],
+  recordBytes: [
+    16 * 2 ** 20,
+    'a longer list of changes is refused; large values are in files apart from it',
+    { min: 8 * 2 ** 20, max: 2 ** 28 },
+  ],
+  processLogBytes: [16 * 2 ** 20, 'the file of what a process writes past Jupyter is then emptied'],
   standbysAtOnce: [0, 'standbys that a host starts at the same time; 0: one for each core'],
   standbyTurnMs: [
     30_000,

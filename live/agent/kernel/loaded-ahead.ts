@@ -4,7 +4,6 @@ import type { StateExchange } from './state-exchange.ts';
 
 const FIRST_MS = 150;
 const MOST_MS = 5_000;
-const ANSWER_MS = 30_000;
 
 /**
  * Asks a process while it runs a cell what that has loaded: libraries load parts of themselves only
@@ -18,7 +17,7 @@ export function tellLoaded(
   let [waitMs, isOver] = [FIRST_MS, false];
   let timer: NodeJS.Timeout;
   const ask = async (): Promise<void> => {
-    const answer = await kernel.ask('control', 'nbos_loaded_request', {}, ANSWER_MS);
+    const answer = await kernel.ask('control', 'nbos_loaded_request', {});
     const record = await exchange.record(answer['record']);
     if (record?.delta && !isOver) events.saved(record.delta);
   };

@@ -11,8 +11,6 @@ import { compiledCache } from './injection.ts';
 import type { ProcessOptions, StartedProcess, StateFolders } from './place.ts';
 import { ownFolders } from './state-folders.ts';
 
-/** What a kernel writes past Jupyter; cut when it grows beyond this. */
-const MAX_LOG_BYTES = 16 * 1024 * 1024;
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
 
@@ -132,7 +130,7 @@ export class KernelProcess implements StartedProcess {
   async attend(): Promise<void> {
     const file = join(this.#options.directory, 'kernel.log');
     const size = (await stat(file).catch(() => undefined))?.size ?? 0;
-    if (size > MAX_LOG_BYTES) await truncate(file, 0);
+    if (size > this.#options.logBytes) await truncate(file, 0);
   }
 
   async give(name: string, text: string): Promise<string> {

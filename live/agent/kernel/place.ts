@@ -13,6 +13,8 @@ export interface ProcessOptions extends Launch {
   niced: boolean;
   /** started before it is known whose kernel it becomes */
   pooled: boolean;
+  /** most that is kept in a file of what the process writes past Jupyter */
+  logBytes: number;
   /** called once, with one line for the user on how it ended */
   onExit: (exit: string) => void;
 }

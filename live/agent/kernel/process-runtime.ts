@@ -160,7 +160,7 @@ export class ProcessRuntime implements KernelRuntime {
   async #setUp(kernel: BareKernel): Promise<void> {
     const { meta, blobs, orphanMs } = this.#options;
     const folders = await kernel.process!.folders(blobs);
-    this.#exchange = new StateExchange(folders, blobs);
+    this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
     const content = {
       key: meta.stateKey,
       directory: folders.home,
@@ -207,7 +207,7 @@ export class ProcessRuntime implements KernelRuntime {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       kernel.send('shell', requestOf(cell, header, asked));
       await ended;
-      const { reply, text } = splitReply(running.reply!);
+      const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       const runMs = performance.now() - startedAt;
       return { reply, runMs, ...picked };

@@ -9,10 +9,9 @@ import type { Blob, Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
 import { parseInTurns } from '../../log/json-in-turns.ts';
 import { isDuration } from '../../log/value-checks.ts';
+import { KERNEL_LIMITS } from './limits.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
-/** The helper puts more than a few megabytes into files of their own. */
-const MOST_BYTES = 16 * 1024 * 1024;
 /** A file up to this size is read at once: waiting for a thread would take longer. */
 const AT_ONCE_BYTES = 128 * 1024;
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
@@ -36,9 +35,10 @@ export interface PickedRecord {
 export async function pickRecord(
   folders: BlobFolders,
   name: string,
+  mostBytes = KERNEL_LIMITS.recordBytes,
 ): Promise<PickedRecord | undefined> {
   const file = join(folders.spool, `${name}.json`);
-  const text = await contentOf(file);
+  const text = await contentOf(file, mostBytes);
   if (text === undefined) return undefined;
   const record = await takeRecord(folders, text, file);
   rmSync(file, { force: true });
@@ -64,11 +64,14 @@ export async function takeRecord(
 const IN_REPLY = Buffer.from('"nbos_record":');
 
 /** The reply as the kernel alone would have sent it, and the record that came in it, if any. */
-export function splitReply(reply: JupyterMessage): { reply: JupyterMessage; text?: string } {
+export function splitReply(
+  reply: JupyterMessage,
+  mostBytes: number,
+): { reply: JupyterMessage; text?: string } {
   const { content } = reply;
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
   // Nothing that takes long is done on the loop: whoever sends so much goes without its record.
-  if (bytes.length > MOST_BYTES || !bytes.includes(IN_REPLY)) return { reply };
+  if (bytes.length > mostBytes || !bytes.includes(IN_REPLY)) return { reply };
   const fields = parseObject(content);
   const text = fields?.['nbos_record'];
   if (fields === undefined || typeof text !== 'string') return { reply };
@@ -79,7 +82,7 @@ export function splitReply(reply: JupyterMessage): { reply: JupyterMessage; text
 const readLater = promisify(read);
 
 /** Nothing but a plain file is read: whoever runs in the process may put anything there. */
-async function contentOf(file: string): Promise<string | undefined> {
+async function contentOf(file: string, mostBytes: number): Promise<string | undefined> {
   let handle: number;
   try {
     handle = openSync(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
@@ -89,7 +92,8 @@ async function contentOf(file: string): Promise<string | undefined> {
   try {
     const found = fstatSync(handle);
     if (!found.isFile()) throw damaged(file, 'it is no file');
-    checkSize(found.size, file);
+    if (found.size > mostBytes)
+      throw damaged(file, `it has ${found.size} bytes, at most ${mostBytes} are taken`);
     // It may grow meanwhile: no more is read than was there.
     const bytes = Buffer.allocUnsafe(found.size);
     const isSmall = found.size <= AT_ONCE_BYTES;
@@ -102,13 +106,7 @@ async function contentOf(file: string): Promise<string | undefined> {
   }
 }
 
-function checkSize(size: number, file: string): void {
-  if (size > MOST_BYTES)
-    throw damaged(file, `it has ${size} bytes, at most ${MOST_BYTES} are taken`);
-}
-
 async function parseRecord(text: string, file: string): Promise<PickedRecord> {
-  checkSize(text.length, file);
   if (hasTooManyValues(Buffer.from(text))) throw damaged(file, 'it has too many values');
   let record: Partial<PickedRecord> & { v?: number };
   try {

@@ -8,10 +8,12 @@ import { withoutMuchInline } from './state-files.ts';
 export class StateExchange {
   readonly folders: StateFolders;
   readonly #blobs: string;
+  readonly #recordBytes: number;
   /** A record was lost: the process thinks that its agent has what it does not have. */
   #isBehind = false;
 
-  constructor(folders: StateFolders, blobs: string) {
+  constructor(folders: StateFolders, blobs: string, recordBytes: number) {
+    this.#recordBytes = recordBytes;
     this.folders = folders;
     this.#blobs = blobs;
   }
@@ -33,7 +35,9 @@ export class StateExchange {
   /** A record by its name; undefined when there is none, or the name is none. */
   async record(name: unknown): Promise<PickedRecord | undefined> {
     if (typeof name !== 'string' || !isRecordName(name)) return undefined;
-    return this.#taken(pickRecord({ ...this.folders, blobs: this.#blobs }, name));
+    return this.#taken(
+      pickRecord({ ...this.folders, blobs: this.#blobs }, name, this.#recordBytes),
+    );
   }
 
   /** The record of a cell that has ended: in the text that came with its reply, or by its name. */

@@ -17,6 +17,7 @@ const LOG = {
   electionTicks: [10, 'ticks (tickMs) without a leader until an election begins', { min: 4 }],
   snapshotEntries: [256, 'a log is compacted after so many entries'],
   snapshotBytes: [16_777_216, '… or after so many bytes of entries'],
+  mostEntryBytes: [16_777_216, 'a larger entry is refused', { min: 2 ** 22, max: 2 ** 26 }],
   keptEntries: [64, 'entries that compaction keeps for replicas that lag a little'],
   commitTicks: [4, 'ticks until a commit index is written when nothing else is to be written'],
 } as const;
@@ -33,7 +34,7 @@ export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
     heartbeatTicks: 2,
     lazyCommit: true,
     restAfterTicks: 2 * limits.electionTicks,
-    maxEntryBytes: 16_777_216,
+    maxEntryBytes: limits.mostEntryBytes,
     maxMessageBytes: 4_194_304,
     maxApplyBytes: 1_048_576,
   };

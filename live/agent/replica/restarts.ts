@@ -1,12 +1,7 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
+import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Replicas } from './replicas.ts';
-
-/** The first try comes so long after a replica has stopped; each one that fails doubles it, ms. */
-const FIRST_MS = 5_000;
-const LONGEST_MS = 300_000;
-/** A log that opens anew writes a little; a kernel writes more. */
-const ROOM_BYTES = 32 * 1024 * 1024;
 
 type Stopped = Pick<Replicas, 'stopped' | 'restartStopped'>;
 
@@ -16,13 +11,22 @@ export class Restarts {
   readonly #folder: string;
   readonly #log: Logger;
   readonly #now: () => number;
-  #waitMs = FIRST_MS;
+  readonly #limits: AgentLimits;
+  #waitMs: number;
   /** undefined while none has stopped */
   #dueAt: number | undefined;
   #triedAt = Number.NEGATIVE_INFINITY;
   #trying: Promise<void> | undefined;
 
-  constructor(replicas: Stopped, folder: string, log: Logger, now = () => performance.now()) {
+  constructor(
+    replicas: Stopped,
+    folder: string,
+    log: Logger,
+    now: () => number,
+    limits = AGENT_LIMITS,
+  ) {
+    this.#limits = limits;
+    this.#waitMs = limits.reopenMs;
     this.#replicas = replicas;
     this.#folder = folder;
     this.#log = log;
@@ -38,7 +42,7 @@ export class Restarts {
     const now = this.#now();
     if (this.#replicas.stopped === 0) {
       this.#dueAt = undefined;
-      if (now - this.#triedAt > LONGEST_MS) this.#waitMs = FIRST_MS;
+      if (now - this.#triedAt > this.#limits.mostReopenMs) this.#waitMs = this.#limits.reopenMs;
       return;
     }
     this.#dueAt ??= now + this.#waitMs;
@@ -54,14 +58,14 @@ export class Restarts {
   async #try(): Promise<void> {
     const now = this.#now();
     const { bavail, bsize, files, ffree } = await statfs(this.#folder);
-    if (bavail * bsize < ROOM_BYTES || (files > 0 && ffree === 0)) {
-      this.#dueAt = now + FIRST_MS;
+    if (bavail * bsize < this.#limits.reopenRoomBytes || (files > 0 && ffree === 0)) {
+      this.#dueAt = now + this.#limits.reopenMs;
       return;
     }
     const { stopped } = this.#replicas;
     this.#triedAt = now;
     this.#dueAt = undefined;
-    this.#waitMs = Math.min(LONGEST_MS, this.#waitMs * 2);
+    this.#waitMs = Math.min(this.#limits.mostReopenMs, this.#waitMs * 2);
     await this.#replicas.restartStopped();
     const again = this.#replicas.stopped;
     this.#log.warn({ stopped, again }, 'there is room: replicas that had stopped were opened anew');

@@ -18,10 +18,6 @@ export interface CellLimitsOptions {
 }
 
 const LOOK_MS = 500;
-/** A person is warned when so much of a limit is used up. */
-const WARN_SHARE = 0.9;
-/** A cell that goes on after an interrupt is interrupted again. */
-const AGAIN_MS = 10_000;
 const BYTES_PER_MB = 1e6;
 
 interface Watched {
@@ -102,7 +98,7 @@ export class CellLimits {
     ];
     for (const limit of all) {
       const most = limits[limit.name];
-      if (most === 0 || limit.used < most * WARN_SHARE) continue;
+      if (most === 0 || limit.used < most * limits.cellWarnShare) continue;
       if (limit.used >= most) this.#interrupt(kernel, cell, limit.rule(most));
       else if (!watched.warned.has(limit.name) && isInteractive(cell.submit))
         this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(most)} here`);
@@ -114,7 +110,7 @@ export class CellLimits {
     const watched = this.#of(cell);
     const now = performance.now();
     const isFirst = watched.interruptedAt === 0;
-    if (!isFirst && now - watched.interruptedAt < AGAIN_MS) return;
+    if (!isFirst && now - watched.interruptedAt < this.#options.limits.interruptAgainMs) return;
     watched.interruptedAt = now;
     const kept = 'Its variables are kept as they are';
     if (isFirst) this.#say(kernel, cell, `is interrupted: cells may not ${rule} here. ${kept}`);

@@ -116,7 +116,7 @@ async function get(parts: Parts, context: ApiContext): Promise<Response> {
   const as = type ?? typeOf(entry);
   if (content === '0') return context.json(modelOf(entry, as));
   if (entry.directory) {
-    const entries = await workspace.list(entry.path);
+    const entries = await workspace.list(entry.path, limits.folderEntries);
     const content = entries.map((each) => modelOf(each));
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
@@ -170,24 +170,25 @@ async function make(parts: Parts, context: ApiContext): Promise<Response> {
     const { modifiedAt } = await workspace.entry(saved);
     return context.json({ id: 'saved', last_modified: stamp(modifiedAt) }, 201);
   }
-  const { type, ext, copy_from } = await readJson(context, NEW, parts.limits.bodyBytes);
+  const { bodyBytes, folderEntries } = parts.limits;
+  const { type, ext, copy_from } = await readJson(context, NEW, bodyBytes);
   if (!(await workspace.entry(folder)).directory)
     throw new Refusal(400, `${folder} is not a directory`);
   if (copy_from) {
     const { name, ext: extension } = posix.parse(copy_from);
-    const path = await workspace.unusedName(folder, `${name}-Copy`, extension);
+    const path = await workspace.unusedName(folder, `${name}-Copy`, extension, folderEntries);
     await workspace.copy(copy_from, path);
     return created(context, true, await workspace.entry(path));
   }
   if (type === 'directory') {
-    const path = await workspace.unusedName(folder, 'Untitled Folder', '');
+    const path = await workspace.unusedName(folder, 'Untitled Folder', '', folderEntries);
     await workspace.makeFolder(path);
     return created(context, true, await workspace.entry(path));
   }
   const notebook = type === 'notebook' || ext === '.ipynb';
   const path = notebook
-    ? await workspace.unusedName(folder, 'Untitled', '.ipynb')
-    : await workspace.unusedName(folder, 'untitled', ext ?? '.txt');
+    ? await workspace.unusedName(folder, 'Untitled', '.ipynb', folderEntries)
+    : await workspace.unusedName(folder, 'untitled', ext ?? '.txt', folderEntries);
   const text = notebook ? `${JSON.stringify(EMPTY_NOTEBOOK, null, 1)}\n` : '';
   await workspace.write(path, Buffer.from(text));
   return created(context, true, await workspace.entry(path));

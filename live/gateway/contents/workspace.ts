@@ -8,10 +8,6 @@ import { Refusal } from '../http/responses.ts';
 import { identityOf, missing, type Place, partsOf, type View, Walk } from './walk.ts';
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK } = constants;
-/** that are shown of a folder, the first by name */
-const MOST_ENTRIES = 20_000;
-/** that are looked at to find those */
-const MOST_NAMES = 200_000;
 const READ_BYTES = 1024 * 1024;
 
 export interface Entry {
@@ -50,15 +46,18 @@ export class Workspace {
     return this.#walk.to(parts, true, async ({ found }) => entryOf(parts, found));
   }
 
-  /** Entries by name; what is neither file nor folder, or lies outside, is left out. */
-  async list(path: string): Promise<Entry[]> {
+  /**
+   * Entries by name; what is neither file nor folder, or lies outside, is left out.
+   * @throws Refusal 404, and 413 for more than `most` entries
+   */
+  async list(path: string, most: number): Promise<Entry[]> {
     const parts = partsOf(path);
     return this.#inFolder(parts, async (folder, isTop) => {
-      const names = await namesIn(folder);
+      const names = await namesIn(folder, path, most);
       const isShown = (name: string): boolean =>
         !name.startsWith('.') && (!isTop || this.#walk.mayReach([name]));
       const entries: Entry[] = [];
-      for (const name of names.filter(isShown).sort().slice(0, MOST_ENTRIES)) {
+      for (const name of names.filter(isShown).sort()) {
         const entry = await this.#entryIn(folder, [...parts, name]).catch(() => undefined);
         if (entry !== undefined) entries.push(entry);
       }
@@ -144,9 +143,9 @@ export class Workspace {
   }
 
   /** A path in `folder` that does not exist: stem, stem1, stem2… with the extension. */
-  async unusedName(folder: string, stem: string, extension: string): Promise<string> {
+  async unusedName(folder: string, stem: string, extension: string, most: number): Promise<string> {
     const parts = partsOf(folder);
-    const taken = new Set(await this.#inFolder(parts, namesIn));
+    const taken = new Set(await this.#inFolder(parts, (held) => namesIn(held, folder, most)));
     for (let number = 0; ; number++) {
       const name = `${stem}${number === 0 ? '' : number}${extension}`;
       if (!taken.has(name)) return [...parts, name].join('/');
@@ -209,10 +208,14 @@ export class Workspace {
 }
 
 /** A kernel can make more of them than the gateway has memory for. */
-async function namesIn(folder: OpenFolder): Promise<string[]> {
+async function namesIn(folder: OpenFolder, path: string, most: number): Promise<string[]> {
   const names: string[] = [];
   for await (const { name } of await opendir(folder.here, { bufferSize: 1_000 }))
-    if (names.push(name) >= MOST_NAMES) break;
+    if (names.push(name) > most)
+      throw new Refusal(
+        413,
+        `${path || '/'} has more than ${most} entries: move some into other folders, or raise folderEntries`,
+      );
   return names;
 }
 

@@ -1,16 +1,13 @@
 import type { Logger } from 'pino';
 import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 import { DiskForecast } from './disk-forecast.ts';
 import type { OutOfUse } from './unfit-gpus.ts';
 
-/** A host that is lost again within so long gets work later and later, ms. */
-const CALM_MS = 60_000;
-const FIRST_WAIT_MS = 2_000;
-const MOST_WAIT_MS = 16_000;
-
-export interface HostsOptions {
+export interface HostsOptions
+  extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
   loop: CoreLoop;
   links: Agents;
   log: Logger;
@@ -299,7 +296,8 @@ export class Hosts {
    * while, longer each time, or a load that has made it late would make all of them late.
    */
   #isSteady({ lostAt, losses }: LiveHost): boolean {
-    const waitMs = losses < 2 ? 0 : Math.min(MOST_WAIT_MS, FIRST_WAIT_MS * 2 ** (losses - 2));
+    const { unsteadyWaitMs, unsteadyMostMs } = this.#options;
+    const waitMs = losses < 2 ? 0 : Math.min(unsteadyMostMs, unsteadyWaitMs * 2 ** (losses - 2));
     return this.#options.monotone() - lostAt >= waitMs;
   }
 
@@ -336,7 +334,7 @@ export class Hosts {
     host.linked = false;
     host.stale = true;
     host.isSuspect = false;
-    host.losses = now - host.lostAt < CALM_MS ? host.losses + 1 : 1;
+    host.losses = now - host.lostAt < this.#options.unsteadyMs ? host.losses + 1 : 1;
     host.lostAt = now;
     host.isLost = true;
     host.note = 'no beats: the host, its agent or the network is down';

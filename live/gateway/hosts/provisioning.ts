@@ -26,10 +26,10 @@ export interface ProvisioningOptions {
   releaseMs: number;
   /** ms before the first attempt after one that failed; the next ones wait twice as long each */
   backoffMs: number;
+  mostBackoffMs: number;
 }
 
 const LOOK_MS = 50;
-const MOST_BACKOFF_MS = 60_000;
 
 /** Has hosts come when core asks for them and go when it gives them back. */
 export class Provisioning {
@@ -96,7 +96,7 @@ export class Provisioning {
     if (!hosts.isWanted(number)) return;
     if (this.#failures > 0)
       await sleep(
-        Math.min(MOST_BACKOFF_MS, backoffMs * 2 ** (this.#failures - 1)),
+        Math.min(this.#options.mostBackoffMs, backoffMs * 2 ** (this.#failures - 1)),
         undefined,
         closing,
       );

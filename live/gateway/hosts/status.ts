@@ -22,7 +22,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
     ...(booked === undefined ? {} : gpusOf(booked)),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
-    note: [noteOf(brain, host, state, replicas), unfitNote(host), diskNote(host)]
+    note: [noteOf(brain, host, state, replicas), unfitNote(host), diskNote(brain, host)]
       .filter(Boolean)
       .join('; '),
     ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
@@ -39,12 +39,10 @@ function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial
   };
 }
 
-const WARN_DAYS = 7;
-
 /** Said days before the disk is full, as far as can be told from how it fills. */
-function diskNote({ disk }: LiveHost): string {
+function diskNote({ limits }: Brain, { disk }: LiveHost): string {
   const days = disk.daysLeft();
-  if (days > WARN_DAYS) return '';
+  if (days > limits.diskWarnDays) return '';
   const left = days < 1 ? `${Math.ceil(days * 24)} hours` : `${Math.ceil(days)} days`;
   return `its disk will be full in about ${left}, as it fills now`;
 }

@@ -6,7 +6,7 @@ import { within } from '../../within.ts';
 import type { AdminService } from '../admin-service.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { foldersOf, makeFolders, type WorkspaceSettings } from '../user-folders.ts';
-import { TOKEN_DAYS, type Users } from '../users.ts';
+import type { Users } from '../users.ts';
 import { readJson } from './bodies.ts';
 import { tooLate } from './client-gone.ts';
 import { ownKernel } from './kernel-routes.ts';
@@ -47,7 +47,6 @@ const TOKEN = z.strictObject({
   name: z.string(),
   label: z.string().max(64).default(''),
   admin: z.boolean().default(false),
-  days: z.number().int().min(1).max(TOKEN_DAYS.most).exactOptional(),
 });
 const JOURNAL_CHUNK = 65_536;
 
@@ -220,6 +219,9 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
 }
 
 function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[] {
+  const wish = TOKEN.extend({
+    days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
+  });
   return [
     {
       method: 'GET',
@@ -232,7 +234,7 @@ function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[
       path: '/nbos/tokens',
       admin: true,
       handle: async (context) => {
-        const { name, admin, days, label } = await readJson(context, TOKEN, limits.bodyBytes);
+        const { name, admin, days, label } = await readJson(context, wish, limits.bodyBytes);
         const record = await users.add(name, admin, days, label);
         const folders = foldersOf({ id: name, admin }, workspace.isShared);
         if (folders === undefined) return context.json(record, 201);

@@ -69,11 +69,11 @@ export class Admission {
 
   /** What browsers are given in place of the token that stood in their address. */
   cookie(request: IncomingMessage, pass: Pass): string {
-    const { users, behindProxy } = this.#options;
+    const { users, behindProxy, limits } = this.#options;
     const isTls =
       'encrypted' in request.socket ||
       (behindProxy && request.headers['x-forwarded-proto'] === 'https');
-    const value = `${cookieName(request)}=${users.cookieFor(pass)}`;
+    const value = `${cookieName(request)}=${users.cookieFor(pass, limits.cookieMs)}`;
     return `${value}; Path=/; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
   }
 

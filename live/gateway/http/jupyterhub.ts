@@ -7,7 +7,6 @@ import { forbidden, Refusal, unavailable } from './responses.ts';
 
 /** Shorter ones could be found out by trying, so the hub is not asked about them. */
 const TOKEN = /^[\x21-\x7e]{24,256}$/;
-const MOST_ANSWERS = 10_000;
 const RECORD_DAYS = 1;
 const OWNER = z.object({
   kind: z.string(),
@@ -75,7 +74,7 @@ export class JupyterHub {
     this.#answers.delete(key);
     this.#answers.set(key, asked);
     const [oldest = ''] = this.#answers.keys();
-    if (this.#answers.size > MOST_ANSWERS) this.#answers.delete(oldest);
+    if (this.#answers.size > this.#limits.hubAnswers) this.#answers.delete(oldest);
     const found = await asked.answer;
     // It may answer the next time.
     if (found instanceof Refusal && found.status === 503) asked.until = 0;

@@ -24,8 +24,6 @@ import { isLoopback } from './secret-path.ts';
 import { Streams } from './stream.ts';
 
 const READY_POLL_MS = 25;
-const KEEP_ALIVE_MS = 30_000;
-const HEADER_BYTES = 32_768;
 
 export interface HttpOptions {
   service: KernelService;
@@ -149,8 +147,8 @@ function newServer(
     headersTimeout: limits.headersMs,
     requestTimeout: limits.requestMs,
     connectionsCheckingInterval: Math.min(5_000, limits.headersMs),
-    keepAliveTimeout: KEEP_ALIVE_MS,
-    maxHeaderSize: HEADER_BYTES,
+    keepAliveTimeout: limits.keepAliveMs,
+    maxHeaderSize: limits.headerBytes,
     noDelay: true,
   };
   const server: Server =

@@ -49,7 +49,7 @@ export function doorPage(
 
 export function accountPage(
   context: ApiContext,
-  url: string,
+  { url, mostDays }: { url: string; mostDays: number },
   { trouble = '' }: { trouble?: string } = {},
 ): Response | Promise<Response> {
   const content = html`<p>You are signed in as ${context.get('user').id}.</p>
@@ -60,7 +60,9 @@ export function accountPage(
       <p><label>What is the token for? <input name="label" required maxlength="64" /></label></p>
       <p>
         <label>
-          It ends after <input name="days" type="number" value="30" min="1" max="90" /> days
+          It ends after
+          <input name="days" type="number" value="${Math.min(30, mostDays)}" min="1" max="${mostDays}" />
+          days
         </label>
       </p>
       <p><button>Make a token</button></p>

@@ -17,11 +17,10 @@ import { type Attempt, type OpenIdSettings, Provider } from './provider.ts';
 
 const LABEL = 'openid';
 const DAY_MS = 86_400_000;
-const ATTEMPT_S = 600;
 const ATTEMPT = /^([\w-]{20,128})\.([\w-]{20,128})\.([\w-]{20,128})$/;
 const WISH = z.object({
   label: z.string().trim().min(1).max(64),
-  days: z.coerce.number().int().min(1).max(90),
+  days: z.coerce.number().int().min(1),
 });
 
 interface SignInParts {
@@ -50,13 +49,12 @@ export class SignIn {
 
   /** The routes of those who have signed in. */
   routes(): Route[] {
-    const { url } = this.#parts.settings;
     const path = '/nbos/account';
     return [
       {
         method: 'GET',
         path,
-        handle: (context) => this.#forOwner(context) && accountPage(context, url),
+        handle: (context) => this.#forOwner(context) && accountPage(context, this.#account),
       },
       { method: 'POST', path, handle: (context) => this.#makeToken(context) },
     ];
@@ -117,15 +115,20 @@ export class SignIn {
     }
   }
 
+  get #account() {
+    return { url: this.#parts.settings.url, mostDays: this.#parts.limits.tokenDays };
+  }
+
   async #makeToken(context: ApiContext): Promise<Response> {
     const { users, limits, settings } = this.#parts;
     const { id } = context.get('user');
     this.#forOwner(context);
     const wish = WISH.safeParse(await context.req.parseBody());
-    if (!wish.success) throw new Refusal(400, 'A token needs a name and 1 to 90 days');
+    if (!wish.success || wish.data.days > limits.tokenDays)
+      throw new Refusal(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
     const own = users.list().filter(({ name }) => name === id).length;
     if (own > limits.ownTokens)
-      return accountPage(context, settings.url, {
+      return accountPage(context, this.#account, {
         trouble: `You have ${limits.ownTokens} tokens already. An administrator can remove some.`,
       });
     try {
@@ -133,7 +136,7 @@ export class SignIn {
       return tokenPage(context, settings.url, made);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
-      return accountPage(context, settings.url, { trouble: `${error.message}.` });
+      return accountPage(context, this.#account, { trouble: `${error.message}.` });
     }
   }
 
@@ -152,7 +155,7 @@ export class SignIn {
       httpOnly: true,
       sameSite: 'Lax',
       secure: this.#parts.settings.url.startsWith('https:'),
-      maxAge: attempt === undefined ? 0 : ATTEMPT_S,
+      maxAge: attempt === undefined ? 0 : Math.ceil(this.#parts.limits.signInAttemptMs / 1000),
     });
   }
 

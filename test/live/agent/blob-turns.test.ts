@@ -19,7 +19,7 @@ test("a kernel's file is sent while the many files of its neighbour are under wa
     setImmediate(() => blobs.take(host, { t: 'wanted-blobs', id, missing, far: true }, []));
     return true;
   };
-  const limits = { link: false, stallMs: 600_000 };
+  const limits = { link: false, blobStallMs: 600_000 };
   const blobs = new PeerBlobs('h1', root, carry, pino({ level: 'silent' }), limits);
   const replicate = async (kernel: string, length: number): Promise<void> => {
     await blobs.prepare(kernel);

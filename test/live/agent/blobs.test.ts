@@ -23,7 +23,7 @@ const SUITES = [false, true].map((link) => {
   const each = suite(link ? 'linked' : 'sent');
   each.before(async () => {
     linked = { link };
-    cluster = await linkedHosts(3, { ...linked, stallMs: 1_500 });
+    cluster = await linkedHosts(3, { ...linked, blobStallMs: 1_500 });
     [first, second, third] = cluster.hosts as [LinkedHost, LinkedHost, LinkedHost];
     for (const { blobs } of cluster.hosts) await blobs.prepare(KERNEL);
   });
@@ -45,7 +45,12 @@ async function spooled(at: LinkedHost, content: Buffer): Promise<Blob> {
 
 /** Hosts of their own that soon give up: for what is refused only after a time. */
 async function impatient(body: (hosts: LinkedHost[]) => Promise<void>): Promise<void> {
-  const own = await linkedHosts(3, { ...linked, replicateMs: 800, ensureMs: 800, stallMs: 300 });
+  const own = await linkedHosts(3, {
+    ...linked,
+    blobCopyMs: 800,
+    blobFetchMs: 800,
+    blobStallMs: 300,
+  });
   try {
     for (const { blobs } of own.hosts) await blobs.prepare(KERNEL);
     await body(own.hosts);

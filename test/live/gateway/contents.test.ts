@@ -7,7 +7,7 @@ import { type Served, served } from './http-server.ts';
 
 let http: Served;
 test.before.each(async () => {
-  http = await served({ limits: { contentsBytes: 100_000 } });
+  http = await served({ limits: { contentsBytes: 100_000, folderEntries: 50 } });
 });
 test.after.each(() => http.stop());
 
@@ -36,6 +36,17 @@ test('folders are listed without hidden files', async () => {
   const bare = await (await get('?content=0')).json();
   assert.is(bare.content, null);
   assert.is((await get('sub/')).status, 200);
+});
+
+test('a folder with too many entries is refused, not shown in part', async () => {
+  await mkdir(at('many'));
+  for (let name = 0; name < 50; name++) await writeFile(at(`many/${name}`), '');
+  assert.is((await (await get('many')).json()).content.length, 50);
+  await writeFile(at('many/last'), '');
+  const refused = await get('many');
+  assert.is(refused.status, 413);
+  assert.match((await refused.json()).message, /more than 50 entries.*folderEntries/);
+  assert.is((await get('many/last')).status, 200);
 });
 
 test('files are read as notebook, text or base64', async () => {

@@ -1,15 +1,31 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../../core/config/options.ts';
+import { engineAt } from '../../../live/agent/container/engine.ts';
+import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
 import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
+import { GROUP_OPTIONS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
 import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
+import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
+import { INBOX_OPTIONS } from '../../../live/jupyter/inbox.ts';
 import { consistentLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
+import { served } from './http-server.ts';
 
-const PARTS = [GATEWAY_OPTIONS, HTTP_OPTIONS, AGENT_OPTIONS, REPLICA_OPTIONS, KERNEL_OPTIONS];
+const PARTS = [
+  GATEWAY_OPTIONS,
+  HTTP_OPTIONS,
+  AGENT_OPTIONS,
+  REPLICA_OPTIONS,
+  KERNEL_OPTIONS,
+  ENGINE_OPTIONS,
+  GROUP_OPTIONS,
+  INBOX_OPTIONS,
+  WORKLOAD_OPTIONS,
+];
 
 test('no two options have one name', () => {
   const names = [OPTIONS, ...PARTS].flatMap((part) => Object.keys(part));
@@ -61,6 +77,25 @@ test('a wrong one is refused, with the name that was probably meant', () => {
 test('limits that contradict each other are refused', () => {
   assert.throws(() => consistentLimits({ suspectMs: 200 }), /does not fit hostBeatMs=250/);
   assert.not.throws(() => consistentLimits({ suspectMs: 200, hostBeatMs: 50 }));
+});
+
+test('tokens and headers follow their options', async () => {
+  const http = await served({ limits: { tokenDays: 2, mostTokenDays: 3, headerBytes: 4_096 } });
+  const add = (json: object) => http.ask('/nbos/tokens', { method: 'POST', json });
+  try {
+    const { endsAt } = await (await add({ name: 'ann' })).json();
+    assert.is(Math.round((new Date(endsAt).getTime() - Date.now()) / 86_400_000), 2);
+    assert.is((await add({ name: 'bob', days: 4 })).status, 400);
+    assert.is((await http.ask('/api', { headers: { long: 'x'.repeat(5_000) } })).status, 431);
+  } finally {
+    await http.stop();
+  }
+});
+
+test('a container engine is waited for as long as its option says', async () => {
+  const engine = engineAt('unix:///nowhere', {}, { engineMs: 7 });
+  const error = await engine.ask('nothing', () => new Promise(() => {})).catch(String);
+  assert.match(String(error), /no answer within 7 ms/);
 });
 
 test.run();

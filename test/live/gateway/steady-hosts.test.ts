@@ -3,6 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { CoreLoop } from '../../../live/gateway/core-loop.ts';
 import { Hosts } from '../../../live/gateway/hosts/hosts.ts';
+import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import type { AgentHello } from '../../../live/wire/messages.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -23,7 +24,7 @@ test('a host that comes and goes gets work later each time it was lost', async (
     links: { tell: none, request: async () => [] } as unknown as Agents,
     log: pino({ level: 'silent' }),
     expected: ['h1'],
-    ...{ suspectMs: 100, beatMs: 5, monotone: () => nowMs },
+    ...{ ...GATEWAY_LIMITS, suspectMs: 100, beatMs: 5, monotone: () => nowMs },
     revoked: () => [],
     events: {
       ...{ reported: none, positions: none, idle: none, accepts: () => true, awaits: () => false },
