@@ -117,8 +117,11 @@ export interface Replica {
   outputsSeen(upTo: number): void;
   /** Of a kernel that visits: it goes on from here. Starts its process, where there is none. */
   wake(): void;
-  /** Ends the process and starts none by itself; resolves once it has ended. */
-  rest(): Promise<void>;
+  /**
+   * Ends the process and starts none by itself; resolves once it has ended. Without `force`,
+   * rejects and keeps the process when its last changes cannot be brought into the log.
+   */
+  rest(force?: boolean): Promise<void>;
   /** Resolves once all that its log holds now is in the store, and the log says so. */
   save(): Promise<void>;
   report(): KernelReport;

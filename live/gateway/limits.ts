@@ -29,6 +29,7 @@ const SLEEP = {
     'a kernel that was shut down is kept so long for its notebook; 0: not',
     OR_ZERO,
   ],
+  sleepAgainMs: [60_000, 'a kernel whose last changes could not be saved stays awake for so long'],
   sleepsAtOnce: [4, 'idle processes of one host that are ended at the same time'],
   standbyWarmMin: [
     15,

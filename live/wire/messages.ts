@@ -41,8 +41,8 @@ export type GatewayRequest =
       /** pooled process to take, or '' */
       pooled: string;
     }
-  /** Ends the process of a kernel that visits; its log rests. Answered once it has ended. */
-  | { t: 'rest-replica'; kernel: string; member: number }
+  /** Ends the process and keeps the log; see `Replica.rest`. */
+  | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
   /**
    * Answered once all that its log holds now is in the store, and the log says so. Rejects as the
    * store says, and when there is none.

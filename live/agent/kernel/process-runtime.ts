@@ -281,7 +281,16 @@ export class ProcessRuntime implements KernelRuntime {
     const kernel = this.#usable('collect state');
     if (!this.#helper) return null;
     const answer = await kernel.ask('shell', 'nbos_collect_request', {}, this.#limits.loadMs);
-    return (await this.#exchange?.record(answer['record']))?.delta ?? null;
+    const record = await this.#exchange?.record(answer['record']);
+    if (record?.delta) return record.delta;
+    const lost = this.#exchange?.isBehind ? 'an earlier record was lost' : '';
+    const problem =
+      answer['status'] === 'ok' ? record?.error || lost : `${answer['ename']}: ${answer['evalue']}`;
+    if (problem === '') return null;
+    throw new NbosError(
+      'kernel-failed',
+      `kernel process ${this.pid}: changes not read: ${problem}`,
+    );
   }
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {

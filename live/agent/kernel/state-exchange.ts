@@ -18,6 +18,10 @@ export class StateExchange {
     this.#blobs = blobs;
   }
 
+  get isBehind(): boolean {
+    return this.#isBehind;
+  }
+
   /** What the helper is told of a cell. */
   askedOf({ count, devices }: CellRun, record: string): object {
     const again = this.#isBehind ? { all: true } : {};

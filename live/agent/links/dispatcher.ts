@@ -43,7 +43,7 @@ export class Dispatcher {
       this.#of.processes.keepFor(request.pooled, this.#of.replicas.start(request)),
     'stop-replica': ({ kernel, member, closed }) =>
       this.#of.replicas.stop(kernel, member, closed === true),
-    'rest-replica': ({ kernel, member }) => this.#of.replicas.rest(kernel, member),
+    'rest-replica': ({ kernel, member, force }) => this.#of.replicas.rest(kernel, member, force),
     'save-replica': ({ kernel, member }) => this.#of.replicas.get(kernel, member).save(),
     propose: ({ kernel, entries }) => this.#of.replicas.get(kernel).propose(entries),
     'change-members': ({ kernel, add, remove }) =>

@@ -1,4 +1,4 @@
-import { mergeDeltas } from '../../log/delta.ts';
+import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -23,6 +23,11 @@ interface Change {
   readonly generation: number;
 }
 
+/** The pause after a failure doubles so often. */
+const MOST_DOUBLINGS = 6;
+/** Half of the least `blobKeepMs`. */
+const SLOW_COPY_MS = 5_000;
+
 /**
  * Changes that no END brings: what timers and threads do between cells, and saves inside one. The
  * process tells each change once, and a STATE can be lost. So each STATE and END holds
@@ -32,6 +37,7 @@ export class Changes {
   readonly #of: ChangesOf;
   #unconfirmed: readonly Change[] = [];
   #n = 0;
+  #failures = 0;
   #at: number | undefined;
   #asking = false;
   /** One STATE is under way at a time, also when a cell saves faster than hosts can copy. */
@@ -53,6 +59,11 @@ export class Changes {
     return this.#pending().length > 0;
   }
 
+  /** Hashes of the files of those changes. */
+  files(): string[] {
+    return filesOf(this.#pending().flatMap(({ delta }) => delta.units)).map(({ hash }) => hash);
+  }
+
   /** `n` of the latest STATE, for an END that makes up for it. */
   get n(): number {
     return this.#n;
@@ -71,27 +82,33 @@ export class Changes {
     if (!isIdle || process.state !== 'ready') return;
     this.#at = undefined;
     this.#asking = true;
-    this.#ask()
-      .catch((error: unknown) => this.#warn(error, 'changes between cells were not read'))
+    this.collect()
+      .then(() => {
+        this.#failures = 0;
+      })
+      .catch((error: unknown) => {
+        this.#failures = Math.min(MOST_DOUBLINGS, this.#failures + 1);
+        this.#warn(error, 'changes between cells are not in the log yet');
+      })
       .finally(() => {
         this.#asking = false;
-        if (table.log.pinned.length > 0) this.#at ??= now() + limits.collectEveryMs;
+        if (table.log.pinned.length > 0 || this.#failures > 0 || this.isAhead)
+          this.#at ??= now() + limits.collectEveryMs * 2 ** this.#failures;
       });
   }
 
-  /** What changed since the last cell is in the log when this resolves, or cannot be had. */
-  async collectLast(): Promise<void> {
-    if (this.#of.process.state !== 'ready') return;
-    await this.#ask().catch((error: unknown) =>
-      this.#warn(error, 'the last changes were not read'),
-    );
+  /** A widget's message is on its way to the process, where a callback may change variables. */
+  expectChange(): void {
+    this.#at ??= this.#of.now() + this.#of.limits.collectAfterMs;
   }
 
-  async #ask(): Promise<void> {
+  /** Resolves when the log has all that changed since the last cell, and rejects otherwise. */
+  async collect(): Promise<void> {
     const { process } = this.#of;
-    const { generation } = process;
+    const { generation, state } = process;
+    if (state !== 'ready') return;
     const delta = await process.use((runtime) => runtime.collect());
-    if (delta !== null && generation === process.generation) await this.#propose(delta);
+    if (generation === process.generation) await (delta ? this.#propose(delta) : this.#send());
   }
 
   /** A save that the user asked for inside a cell. */
@@ -103,19 +120,27 @@ export class Changes {
     const { process, table } = this.#of;
     this.#n = Math.max(this.#n + 1, table.log.applied);
     this.#unconfirmed = [...this.#pending(), { n: this.#n, delta, generation: process.generation }];
+    return this.#send();
+  }
+
+  #send(): Promise<void> {
     const sent = this.#sending.then(() => this.#sendPending());
     this.#sending = sent.catch(() => undefined);
     return sent;
   }
 
   async #sendPending(): Promise<void> {
-    const { table, group } = this.#of;
+    const { table, group, now } = this.#of;
     const pending = this.#pending();
     const n = pending.at(-1)?.n;
     if (n === undefined) return;
     const { epoch } = table.log;
     const whole = pending.map((each) => each.delta).reduce(mergeDeltas);
+    const from = now();
     const delta = await table.keep(whole, group.voterHosts);
+    // Between cells, other hosts keep a file that no entry names for `blobKeepMs` only.
+    if (!table.log.running && now() - from > SLOW_COPY_MS)
+      await table.keep(whole, group.voterHosts);
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
   }

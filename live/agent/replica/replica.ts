@@ -1,6 +1,7 @@
-import type { NbosError } from '../../../core/errors.ts';
+import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
 import { inBackground } from '../../background.ts';
+import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
@@ -90,7 +91,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#outputs = new OutputGate({ kernel, member: group.member, outputs, tell });
     this.#changes = new Changes(of);
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
-    const saving = new ReplicaSaving({ ...of, saver });
+    const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
     this.#saving = saving;
     this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, outputs, tell });
   }
@@ -198,6 +199,7 @@ export class KernelReplica implements Replica, GroupMachine {
       this.#group.transferTo(executor);
       return;
     }
+    if (former !== this.member) this.#reporter.tellAnew();
     this.#options.outputs.advanceTo(firstOutput);
     // A START from before this host opened the log may have run in its former life.
     if (index <= this.#group.lastAtOpen) return;
@@ -338,6 +340,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   toKernel(channel: ClientChannel, message: JupyterMessage): void {
     this.#addressed = true;
+    if (readField(message.header, 'msg_type') === 'comm_msg') this.#changes.expectChange();
     const send = (): void => this.#process.send(channel, message);
     // A standby must have the variables before it answers in the place of the executor.
     if (this.#isExecutor || this.#process.state !== 'behind') send();
@@ -362,11 +365,24 @@ export class KernelReplica implements Replica, GroupMachine {
     if (state === 'resting' || state === 'dead') this.#process.start();
   }
 
-  async rest(): Promise<void> {
+  async rest(force = false): Promise<void> {
     const keeps = this.#isExecutor && !this.#meta.visits;
-    if (keeps && this.#cell === undefined) await this.#changes.collectLast();
+    if (keeps && this.#cell === undefined)
+      await this.#collectLast().catch((error: unknown) => {
+        if (!force) throw error;
+        this.#options.log.warn({ kernel: this.kernel, err: error }, 'a process ends regardless');
+      });
     await this.#process.rest();
     if (this.#process.state === 'resting') this.#options.devices.unbind();
+  }
+
+  /** Rejects when the process holds something that the log does not have. */
+  async #collectLast(): Promise<void> {
+    const wasPinned = this.#log.pinned.length > 0;
+    await this.#changes.collect();
+    const [pin] = this.#log.pinned;
+    if (!wasPinned && pin !== undefined)
+      throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${pin}`);
   }
 
   save(): Promise<void> {

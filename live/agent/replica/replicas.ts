@@ -129,12 +129,17 @@ export class Replicas {
   }
 
   /** Ends its process, the log stays. Nothing happens when another member is here by now. */
-  rest(kernel: string, member: number): Promise<void> {
+  rest(kernel: string, member: number, force = false): Promise<void> {
     return this.#inTurn(kernel, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica?.member !== member) return;
       await this.#resting.add(kernel);
-      await replica.rest();
+      await replica.rest(force).catch(async (error: unknown) => {
+        await this.#resting.remove(kernel);
+        // The next beat tells the gateway that the process is still ready.
+        this.#told.delete(kernel);
+        throw error;
+      });
     });
   }
 

@@ -58,6 +58,11 @@ export class Reporter {
     };
   }
 
+  /** Another replica has spoken for the kernel: the gateway no longer has what this one told. */
+  tellAnew(): void {
+    this.#told = '';
+  }
+
   /** Tells what became of the kernel's state, when this replica speaks for it and that is new. */
   tellState(savedMs: number): void {
     const { group, table, tell } = this.#of;

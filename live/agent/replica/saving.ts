@@ -6,12 +6,14 @@ import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Savable } from '../saving/saved-kernel.ts';
 import type { Saver } from '../saving/saver.ts';
+import type { Changes } from './changes.ts';
 import type { KernelTable } from './state-table.ts';
 
 export interface SavingOf {
   readonly kernel: string;
   readonly table: KernelTable;
   readonly group: Group;
+  readonly changes: Changes;
   readonly saver: Saver | undefined;
   readonly log: Logger;
 }
@@ -53,9 +55,9 @@ export class ReplicaSaving implements Savable {
     if (!this.#hasOldFiles || this.#isRemoving) return;
     this.#hasOldFiles = false;
     this.#isRemoving = true;
-    const { table, saver, kernel } = this.#of;
+    const { table, saver, kernel, changes } = this.#of;
     table
-      .removeOldFiles(saver?.pinned(kernel) ?? [])
+      .removeOldFiles([...(saver?.pinned(kernel) ?? []), ...changes.files()])
       .catch((error: unknown) => this.#warn(error, 'old state was not removed'))
       .finally(() => {
         this.#isRemoving = false;

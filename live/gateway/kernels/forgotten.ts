@@ -71,11 +71,15 @@ export class Forgotten {
     const members = [...kernel.members.values()];
     // A host that is away would come back with a log that is of no use any more.
     if (!members.every(({ host, joined }) => joined && hosts.isHeard(host))) return;
+    if (kernel.isFallingAsleep) return;
     if (kernel.annotating > 0 || performance.now() < (this.#later.get(kernel) ?? 0)) return;
     this.#later.set(kernel, performance.now() + AGAIN_MS);
     const leader = members.find(({ position }) => position?.role === 'leader') ?? members[0]!;
+    const usedAt = kernel.lastActivityMs;
     try {
       await savedFirst.save(kernel, leader);
+      // The kernel may have worked, and fallen asleep again, during a slow save.
+      if (kernel.lastActivityMs !== usedAt) return void this.#later.delete(kernel);
       const { isAsleep, closing, restoring, annotating } = kernel;
       if (isAsleep && !closing && !restoring && annotating === 0) this.#leave(kernel);
     } catch (error) {

@@ -220,6 +220,11 @@ export class LiveKernel implements Line {
     return (this.isForgotten || isCold) && !this.isNeeded;
   }
 
+  /** The last changes of the executor's process may still be on their way into the log. */
+  get isFallingAsleep(): boolean {
+    return this.members.get(this.executor)?.isEnding === true;
+  }
+
   /** What would be lost with its processes, as far as they have told; '' for nothing. */
   get holds(): string {
     const [pinned] = this.pinned;

@@ -40,6 +40,10 @@ export class Sleep {
   readonly #options: SleepOptions;
   /** replicas whose process is still ending, with the time at which the gateway asked */
   readonly #ending = new Map<Member, number>();
+  /** kernels whose user accepts that sleep loses something */
+  readonly #forced = new WeakSet<LiveKernel>();
+  /** when a kernel that could not fall asleep is asked again */
+  readonly #againAt = new WeakMap<LiveKernel, number>();
   readonly #timer: NodeJS.Timeout;
 
   constructor(options: SleepOptions) {
@@ -66,12 +70,15 @@ export class Sleep {
         'Ask for it with force (nbos sleep --force) if that may be lost.',
       );
     kernel.isSentToSleep = true;
+    this.#againAt.delete(kernel);
+    if (force) this.#forced.add(kernel);
     this.#look();
   }
 
   /** Starts a process of a sleeping kernel, because a cell or a message waits for it. */
   need(kernel: LiveKernel): void {
     kernel.isSentToSleep = false;
+    this.#forced.delete(kernel);
     kernel.lastActivityMs = Date.now();
     if (kernel.visits || kernel.front() !== undefined) return;
     if (kernel.isForgotten) {
@@ -81,7 +88,7 @@ export class Sleep {
     }
     const cold = this.#cold(kernel);
     // Some process is starting already: wait for that.
-    if (cold.length === 0 || cold.length < this.#reachable(kernel).length) return;
+    if (cold.length === 0 || !this.#reachable(kernel).every(({ isCold }) => isCold)) return;
     kernel.hasSlept = true;
     for (const member of this.#withRoom(kernel, cold)) this.#wake(kernel, member);
   }
@@ -91,8 +98,11 @@ export class Sleep {
     return kernel.reachable((host) => hosts.isHeard(host));
   }
 
+  /** Replicas that may be woken. A cell on a standby would void the executor's last changes. */
   #cold(kernel: LiveKernel): Member[] {
-    return this.#reachable(kernel).filter(({ isCold }) => isCold);
+    const all = this.#reachable(kernel);
+    const ending = all.filter(({ member }) => kernel.isFallingAsleep && member === kernel.executor);
+    return (ending.length > 0 ? ending : all).filter(({ isCold }) => isCold);
   }
 
   /**
@@ -119,6 +129,7 @@ export class Sleep {
       }
       if (kernel.links.size > 0) kernel.lastOpenMs = now;
       if (cannotSleep(kernel)) continue;
+      for (const member of kernel.members.values()) member.isCold ||= hasEndedLate(member);
       if (kernel.isKept) this.putAway(kernel);
       else if (kernel.isNeeded) this.#hurry(kernel);
       else this.#settle(kernel, now);
@@ -174,6 +185,7 @@ export class Sleep {
    */
   #restAll(kernel: LiveKernel, except?: Member): void {
     const { loop, limits } = this.#options;
+    if (!kernel.isKept && performance.now() < (this.#againAt.get(kernel) ?? 0)) return;
     const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
     const warm = this.#reachable(kernel).filter(
       (member) => member !== except && member.ready && !member.isCold && !member.leaving,
@@ -190,16 +202,20 @@ export class Sleep {
 
   /** Ends the process of one replica. Core then counts its log, but lets no cell run there. */
   #rest(kernel: LiveKernel, member: Member): void {
-    const { links, replicas, log, startMs } = this.#options;
+    const { links, replicas, log, startMs, limits } = this.#options;
     this.#ending.set(member, performance.now());
     Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);
-    const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member };
+    const force = kernel.isKept || kernel.holds !== '' || this.#forced.has(kernel);
+    const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member, force };
     links
       .request(member.host, request, startMs)
       .catch((error) => {
         log.warn({ err: error, kernel: kernel.id }, 'a process was not ended');
         member.isCold = false;
+        if (error.code === 'link-lost') return;
+        kernel.isSentToSleep &&= force;
+        this.#againAt.set(kernel, performance.now() + limits.sleepAgainMs);
       })
       .finally(() => {
         member.isEnding = false;
@@ -226,6 +242,11 @@ export class Sleep {
     loop.post({ kind: 'container-lost', container });
     return name;
   }
+}
+
+/** Whether a process has come to rest after the gateway had stopped waiting for that. */
+function hasEndedLate({ position, ready, wokenAt }: Member): boolean {
+  return position?.process === 'resting' && !ready && wokenAt < performance.now() - PATIENCE_MS;
 }
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */

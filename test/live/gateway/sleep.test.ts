@@ -1,5 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
 import {
   Client,
@@ -379,6 +380,52 @@ test('a notebook that was opened lately stays on its hosts, though it ran no cel
   for (const each of [kernel, other]) each.lastActivityMs = 0;
   await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
   assert.not.ok(kernel.isForgotten);
+});
+
+/** A kernel on its way to sleep. The host of its executor answers as the test says. */
+async function fallingAsleep(answer: (rest: () => Promise<unknown>) => Promise<unknown>) {
+  kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  const kernel = kit.brain.table.get(id)!;
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
+  const request = kit.agents.request.bind(kit.agents);
+  kit.agents.request = (host, asked) =>
+    asked.t === 'rest-replica' && asked.member === kernel.executor
+      ? answer(() => request(host, asked))
+      : request(host, asked);
+  kit.brain.sleep.send(kernel, false);
+  return kernel;
+}
+
+test('until the last changes are in the log, no standby wakes and the store waits', async () => {
+  const kernel = await fallingAsleep(() => new Promise(() => {}));
+  await kit.brain.forgotten.forget(kernel);
+  assert.not.ok(kernel.isForgotten);
+  // No host has room, so all replicas would be woken.
+  kernel.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
+  kit.brain.sleep.need(kernel);
+  const woken = [...kernel.members.values()].filter(({ isCold }) => !isCold);
+  assert.equal(
+    woken.map(({ member }) => member),
+    [kernel.executor],
+  );
+});
+
+test('a process that ends after the gateway has stopped waiting counts as asleep', async () => {
+  const kernel = await fallingAsleep((rest) => {
+    void rest();
+    return Promise.reject(new NbosError('link-timeout', 'no answer'));
+  });
+  await until(() => !kernel.isFallingAsleep, 'the gateway has stopped waiting');
+  await asleep(kernel.id);
+});
+
+test('a kernel whose last changes cannot be saved stays awake', async () => {
+  const kernel = await fallingAsleep(() => Promise.reject(new NbosError('disk-full', 'full')));
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run again');
+  assert.not.ok(kernel.isSentToSleep);
 });
 
 test.run();

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Blobs } from '../../../live/agent/ports.ts';
 import { Saver } from '../../../live/agent/saving/saver.ts';
-import type { JupyterMessage } from '../../../live/jupyter/message.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
@@ -114,7 +114,7 @@ test('a member at rest takes cells, drops them, is reset and renamed without a p
   assert.is(report.meta.path, 'b.ipynb');
   assert.equal(report.open, []);
   assert.is(report.resetAt, report.applied);
-  host.replica!.toKernel('shell', {} as JupyterMessage);
+  host.replica!.toKernel('shell', messageOf({ header: newHeader('comm_msg', 's') }));
   await within(world, host.replica!.interrupt());
   await world.run(10_000);
   assert.is(state(host), 'resting');

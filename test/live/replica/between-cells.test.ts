@@ -1,0 +1,79 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { KernelReplica } from '../../../live/agent/replica/replica.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { notices, runCell, started } from './driver.ts';
+import { LARGE, unitOf } from './fake-python.ts';
+import type { World } from './world.ts';
+
+let world: World;
+test.before.each(async () => {
+  world = await started();
+  await runCell(world, 0, 'x=1', 1);
+});
+test.after.each(() => world.close());
+
+const executor = () => world.hosts[0]!;
+const values = () => world.hosts.map(({ python }) => python!.vars.get('x'));
+
+/** The code of the refusal, '' for none. */
+async function rest(force: boolean): Promise<string> {
+  const refusal = executor()
+    .replica!.rest(force)
+    .then(
+      () => '',
+      ({ code }) => code,
+    );
+  await world.run(30_000);
+  return refusal;
+}
+
+test('a change that found no majority is sent again', async () => {
+  world.partition('h1');
+  executor().python!.vars.set('x', LARGE);
+  await world.run(20_000);
+  world.heal();
+  await world.run(60_000);
+  assert.equal(values(), [LARGE, LARGE, LARGE]);
+});
+
+test('the only process with a change ends for sleep only by force', async () => {
+  world.partition('h1');
+  executor().python!.vars.set('x', LARGE);
+  await world.run(3_000);
+  assert.is(await rest(false), 'peer-unreachable');
+  assert.is(executor().replica!.position().process, 'ready');
+  assert.is(await rest(true), '');
+  assert.is(executor().replica!.position().process, 'resting');
+});
+
+test("a widget's callback changes a variable long after the last cell", async () => {
+  await world.run(60_000);
+  executor().replica!.toKernel('shell', messageOf({ header: newHeader('comm_msg', 's') }));
+  executor().python!.vars.set('x', 2);
+  await world.run(3_000);
+  assert.equal(values(), [2, 2, 2]);
+});
+
+test('files of a change stay while the change is on its way', async () => {
+  const { python, blobs, replica } = executor();
+  const { hash } = unitOf('x', 1, String(LARGE)).skeleton;
+  world.partition('h1');
+  python!.vars.set('x', LARGE);
+  await world.run(3_000);
+  blobs.add(hash).add('of nobody');
+  // Compaction has old files removed.
+  (replica as KernelReplica).snapshot();
+  await world.run(1_000);
+  assert.equal([...blobs], [hash]);
+});
+
+test('the gateway hears of a pin that a replica has had before', async () => {
+  await runCell(world, 1, 'thread', 1);
+  await runCell(world, 2, 'print', 2);
+  await runCell(world, 3, 'thread', 1);
+  await world.run(1_000);
+  assert.equal(notices(world, 'kernel-state').at(-1)![1].pinned, ['a thread']);
+});
+
+test.run();
