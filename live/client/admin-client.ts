@@ -87,7 +87,8 @@ export class AdminClient {
   }
 
   async sleep(kernel: string, body: SleepRequest): Promise<void> {
-    await this.send(`/nbos/kernels/${kernel}/sleep`, { method: 'POST', body });
+    const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
+    await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
   }
 
   recover(kernel: string, body: RecoverRequest): Promise<RecoverAnswer> {

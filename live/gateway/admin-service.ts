@@ -28,7 +28,7 @@ export interface AdminService {
   /** Resolves when the replica has moved. NbosError `migrate-refused`: why it cannot. */
   migrate(kernel: string, request: MigrateRequest): Promise<MigrateAnswer>;
   /** The kernel's processes end until it is needed. NbosError `change-refused`: why not. */
-  sleep(kernel: string, request: SleepRequest): void;
+  sleep(kernel: string, request: SleepRequest): Promise<void>;
   /** The host is emptied from now on. NbosError `request-invalid` for an unknown host. */
   drainHost(host: string): HostStatus;
   /** An operator's drain is over, and an idle host is asked for. NbosError as above. */

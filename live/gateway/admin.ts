@@ -186,8 +186,10 @@ export class Admin implements AdminService {
     return this.#moved(kernel, from, index);
   }
 
-  sleep(id: string, { force = false }: SleepRequest): void {
-    this.#options.brain.sleep.send(this.#known(id), force);
+  async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
+    const [{ sleep }, kernel] = [this.#options.brain, this.#known(id)];
+    sleep.send(kernel, force);
+    await sleep.ended(kernel);
   }
 
   #knownHost(id: string): LiveHost {

@@ -35,6 +35,12 @@ export function mergeDeltas(first: Delta, second: Delta): Delta {
   return { units: [...units.values()], dropped: [...dropped], unreplicated, pinned, stateBytes };
 }
 
+/** The first thing that would be lost with a kernel's process, for people; '' for nothing. */
+export function heldBy({ pinned, unreplicated }: Pick<Delta, 'pinned' | 'unreplicated'>): string {
+  const held = unreplicated.find(({ isGone }) => !isGone);
+  return pinned[0] ?? (held === undefined ? '' : `${held.name}: ${held.reason}`);
+}
+
 /** Blobs that lie in files rather than in the entry. */
 export function filesOf(units: readonly Unit[]): Blob[] {
   const blobs = new Map<string, Blob>();

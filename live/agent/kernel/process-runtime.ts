@@ -280,17 +280,13 @@ export class ProcessRuntime implements KernelRuntime {
   async collect(): Promise<Delta | null> {
     const kernel = this.#usable('collect state');
     if (!this.#helper) return null;
-    const answer = await kernel.ask('shell', 'nbos_collect_request', {}, this.#limits.loadMs);
-    const record = await this.#exchange?.record(answer['record']);
-    if (record?.delta) return record.delta;
-    const lost = this.#exchange?.isBehind ? 'an earlier record was lost' : '';
-    const problem =
-      answer['status'] === 'ok' ? record?.error || lost : `${answer['ename']}: ${answer['evalue']}`;
-    if (problem === '') return null;
-    throw new NbosError(
-      'kernel-failed',
-      `kernel process ${this.pid}: changes not read: ${problem}`,
-    );
+    const record = await this.#exchange?.collected(async (asked) => {
+      const answer = await kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs);
+      if (answer['status'] === 'ok') return answer['record'];
+      const why = `${answer['ename']}: ${answer['evalue']}`;
+      throw new NbosError('kernel-failed', `kernel process ${this.pid}: changes not read: ${why}`);
+    });
+    return record?.delta ?? null;
   }
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {

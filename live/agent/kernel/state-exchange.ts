@@ -18,15 +18,21 @@ export class StateExchange {
     this.#blobs = blobs;
   }
 
-  get isBehind(): boolean {
-    return this.#isBehind;
+  /** The record that the helper makes when it is asked between cells; undefined for none. */
+  async collected(ask: (content: object) => Promise<unknown>): Promise<PickedRecord | undefined> {
+    return this.record(await this.#taken(ask(this.#again())));
+  }
+
+  /** After a lost record, the next record must hold all variables. */
+  #again(): { all?: true } {
+    const again = this.#isBehind;
+    this.#isBehind = false;
+    return again ? { all: true } : {};
   }
 
   /** What the helper is told of a cell. */
   askedOf({ count, devices }: CellRun, record: string): object {
-    const again = this.#isBehind ? { all: true } : {};
-    this.#isBehind = false;
-    return { record, count, devices, ...again };
+    return { record, count, devices, ...this.#again() };
   }
 
   /** The update as it is sent; all it refers to can be read then. */

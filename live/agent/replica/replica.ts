@@ -3,7 +3,7 @@ import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.
 import { inBackground } from '../../background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { filesOf } from '../../log/delta.ts';
+import { filesOf, heldBy } from '../../log/delta.ts';
 import type { AbortEntry, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { framesOf } from '../../wire/codec.ts';
@@ -367,22 +367,27 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async rest(force = false): Promise<void> {
     const keeps = this.#isExecutor && !this.#meta.visits;
-    if (keeps && this.#cell === undefined)
+    if (keeps && this.#cell === undefined) {
+      const { nextAttempt } = this.#log;
       await this.#collectLast().catch((error: unknown) => {
         if (!force) throw error;
         this.#options.log.warn({ kernel: this.kernel, err: error }, 'a process ends regardless');
       });
+      // The gateway has stopped waiting, and uses the process again.
+      if (this.#log.nextAttempt !== nextAttempt)
+        throw new NbosError('change-refused', 'a cell has started meanwhile');
+    }
     await this.#process.rest();
     if (this.#process.state === 'resting') this.#options.devices.unbind();
   }
 
   /** Rejects when the process holds something that the log does not have. */
   async #collectLast(): Promise<void> {
-    const wasPinned = this.#log.pinned.length > 0;
+    const before = heldBy(this.#log);
     await this.#changes.collect();
-    const [pin] = this.#log.pinned;
-    if (!wasPinned && pin !== undefined)
-      throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${pin}`);
+    const held = heldBy(this.#log);
+    if (before === '' && held !== '')
+      throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${held}`);
   }
 
   save(): Promise<void> {

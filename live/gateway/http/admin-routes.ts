@@ -170,7 +170,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       path: '/nbos/kernels/:id/sleep',
       handle: async (context) => {
         const kernel = own(context);
-        admin.sleep(kernel, await readJson(context, SLEEP, limits.bodyBytes));
+        await admin.sleep(kernel, await readJson(context, SLEEP, limits.bodyBytes));
         return context.body(null, 204);
       },
     },

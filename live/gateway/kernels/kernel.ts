@@ -1,5 +1,6 @@
 import type { StartContainer } from '../../../core/effects.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { heldBy } from '../../log/delta.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
 import type { KernelPosition, KernelReport } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from '../cells/cell.ts';
@@ -227,9 +228,7 @@ export class LiveKernel implements Line {
 
   /** What would be lost with its processes, as far as they have told; '' for nothing. */
   get holds(): string {
-    const [pinned] = this.pinned;
-    const name = this.unreplicated.find(({ isGone }) => !isGone);
-    return pinned ?? (name === undefined ? '' : `${name.name}: ${name.reason}`);
+    return heldBy(this);
   }
 
   /** Clients have all replies that have left: moves `toldReplied` on. */

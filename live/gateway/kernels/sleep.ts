@@ -39,7 +39,7 @@ const PATIENCE_MS = 5_000;
 export class Sleep {
   readonly #options: SleepOptions;
   /** replicas whose process is still ending, with the time at which the gateway asked */
-  readonly #ending = new Map<Member, number>();
+  readonly #ending = new Map<Member, { since: number; answer: Promise<unknown> }>();
   /** kernels whose user accepts that sleep loses something */
   readonly #forced = new WeakSet<LiveKernel>();
   /** when a kernel that could not fall asleep is asked again */
@@ -73,6 +73,12 @@ export class Sleep {
     this.#againAt.delete(kernel);
     if (force) this.#forced.add(kernel);
     this.#look();
+  }
+
+  /** Resolves when the executor's process is not ending any more. Rejects with its host's refusal. */
+  async ended(kernel: LiveKernel): Promise<void> {
+    const executor = kernel.members.get(kernel.executor);
+    if (executor !== undefined) await this.#ending.get(executor)?.answer;
   }
 
   /** Starts a process of a sleeping kernel, because a cell or a message waits for it. */
@@ -109,9 +115,11 @@ export class Sleep {
    * Prefers a replica whose host has GPUs free now, and the last executor among those. Returns all
    * replicas when no host has GPUs free.
    */
-  #withRoom({ executor, meta }: LiveKernel, cold: readonly Member[]): readonly Member[] {
+  #withRoom({ executor, meta, cells }: LiveKernel, cold: readonly Member[]): readonly Member[] {
     const { hosts, loop } = this.#options;
     const hasRoom = ({ host }: Member): boolean => {
+      // A message needs no GPU, and only the executor brings its effects into the log.
+      if (cells.size === 0) return true;
       const booked = loop.core.state.hosts[hosts.get(host)?.number ?? -1];
       return booked !== undefined && booked.idle.gpuMillis >= meta.need.gpuMillis;
     };
@@ -195,7 +203,7 @@ export class Sleep {
     const hasRoom = ({ host }: Member): boolean =>
       kernel.isKept ||
       kernel.isSentToSleep ||
-      [...this.#ending].filter(([each, since]) => each.host === host && since > late).length <
+      [...this.#ending].filter(([each, { since }]) => each.host === host && since > late).length <
         limits.sleepsAtOnce;
     if (!isMoving && warm.every(hasRoom)) for (const member of warm) this.#rest(kernel, member);
   }
@@ -203,13 +211,13 @@ export class Sleep {
   /** Ends the process of one replica. Core then counts its log, but lets no cell run there. */
   #rest(kernel: LiveKernel, member: Member): void {
     const { links, replicas, log, startMs, limits } = this.#options;
-    this.#ending.set(member, performance.now());
     Object.assign(member, { isCold: true, isEnding: true, ready: false });
     replicas.recovering(kernel, member);
     const force = kernel.isKept || kernel.holds !== '' || this.#forced.has(kernel);
     const request = { t: 'rest-replica' as const, kernel: kernel.id, member: member.member, force };
-    links
-      .request(member.host, request, startMs)
+    const answer = links.request(member.host, request, startMs);
+    this.#ending.set(member, { since: performance.now(), answer });
+    answer
       .catch((error) => {
         log.warn({ err: error, kernel: kernel.id }, 'a process was not ended');
         member.isCold = false;

@@ -79,6 +79,8 @@ def versions_of(*packages):
 
 
 def handle_collect(content):
+    if content.get('all'):
+        forget_captured()
     return {'record': collect_record()}
 
 

@@ -126,7 +126,7 @@ def collect_record():
     """
     if HELPER.verified and not HELPER.foreign and HELPER.unsent is None and not activity():
         return None
-    pinned = HELPER.pinned
+    told = HELPER.pinned, HELPER.unreplicated
     with HELPER.lock, no_interrupts():
         started = time.perf_counter()
         try:
@@ -134,7 +134,8 @@ def collect_record():
         except Exception:
             forget_captured()
             raise
-        if not delta['units'] and not delta['dropped'] and delta['pinned'] == pinned:
+        holds_the_same = (delta['pinned'], delta['unreplicated']) == told
+        if holds_the_same and not delta['units'] and not delta['dropped']:
             return None
         name = 'collect-%x' % time.time_ns()
         took = (time.perf_counter() - started) * 1000

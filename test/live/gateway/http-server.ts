@@ -148,7 +148,7 @@ export class FakeAdmin implements AdminService {
     throw new NbosError('migrate-refused', 'there are as many hosts as replicas', 'Add a host.');
   }
 
-  sleep(kernel: string): void {
+  async sleep(kernel: string): Promise<void> {
     this.sent.push(kernel);
   }
 

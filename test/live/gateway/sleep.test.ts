@@ -130,6 +130,14 @@ test('what cannot be brought back keeps a kernel awake, and its status names tha
   await asleep(id);
 });
 
+test('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0, hibernatePinnedAfterMin: 0.005 } });
+  const id = await create(kit);
+  kit.brain.table.get(id)!.pinned = ['a thread'];
+  await asleep(id);
+  assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
+});
+
 test('standbys are warm only while the notebook is in use', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0.025 } });
   const id = await create(kit);
@@ -403,9 +411,9 @@ test('until the last changes are in the log, no standby wakes and the store wait
   const kernel = await fallingAsleep(() => new Promise(() => {}));
   await kit.brain.forgotten.forget(kernel);
   assert.not.ok(kernel.isForgotten);
-  // No host has room, so all replicas would be woken.
+  // No host has room for the cell, so all replicas would be woken.
   kernel.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
-  kit.brain.sleep.need(kernel);
+  new Client('t').attach(kit.brain, kernel.id).run('print 1', { nbos: { gpus: 1 } });
   const woken = [...kernel.members.values()].filter(({ isCold }) => !isCold);
   assert.equal(
     woken.map(({ member }) => member),
@@ -423,7 +431,9 @@ test('a process that ends after the gateway has stopped waiting counts as asleep
 });
 
 test('a kernel whose last changes cannot be saved stays awake', async () => {
-  const kernel = await fallingAsleep(() => Promise.reject(new NbosError('disk-full', 'full')));
+  const full = new NbosError('disk-full', 'full');
+  const kernel = await fallingAsleep(() => pause(1).then(() => Promise.reject(full)));
+  assert.is(await kit.brain.sleep.ended(kernel).catch((error) => error), full);
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run again');
   assert.not.ok(kernel.isSentToSleep);
 });

@@ -1,6 +1,6 @@
 // time-limit: 600 s
 import { spawn } from 'node:child_process';
-import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -60,6 +60,20 @@ kernelTest(
     kernel.runtime.resume();
     await kernel.until(() => replies().length === 100);
     assert.is(contentOf((await kernel.run('1')).reply)['status'], 'ok');
+  },
+);
+
+kernelTest(
+  'a change between cells that cannot be written is an error, and comes later',
+  async (kernel) => {
+    await kernel.run('x = 1');
+    await kernel.ask('execute_request', { code: 'x = 2', silent: true });
+    const spool = join(kernel.options.directory, 'spool');
+    rmSync(spool, { recursive: true });
+    assert.match(String(await kernel.runtime.collect().catch(String)), /changes not read/);
+    mkdirSync(spool);
+    assert.ok((await kernel.runtime.collect())!.units.some(({ names }) => names.includes('x')));
+    assert.is(await kernel.runtime.collect(), null);
   },
 );
 

@@ -47,6 +47,27 @@ test('the only process with a change ends for sleep only by force', async () => 
   assert.is(executor().replica!.position().process, 'resting');
 });
 
+test('a last look that finds what cannot be saved keeps the process', async () => {
+  await world.run(3_000);
+  const python = executor().python!;
+  python.collect = async () => ({
+    ...python.delta(),
+    unreplicated: [{ name: 'f', reason: 'a lock' }],
+  });
+  assert.is(await rest(false), 'change-refused');
+  assert.is(executor().replica!.position().process, 'ready');
+});
+
+test('a slow last look does not end a cell that has started meanwhile', async () => {
+  await world.run(3_000);
+  executor().python!.collect = () => new Promise((done) => world.after(35_000, () => done(null)));
+  const refusal = executor()
+    .replica!.rest(true)
+    .catch(({ code }) => code);
+  assert.is((await runCell(world, 1, 'sleep 100', 1, 60_000))?.type, 'end');
+  assert.is(await refusal, 'change-refused');
+});
+
 test("a widget's callback changes a variable long after the last cell", async () => {
   await world.run(60_000);
   executor().replica!.toKernel('shell', messageOf({ header: newHeader('comm_msg', 's') }));
