@@ -378,7 +378,14 @@ export type PeerMessage =
   /** `proof`: that it holds `key`, as of AgentHello */
   | { t: 'peer-hello'; v: number; host: string; key?: string; proof?: string }
   /** `gatewayMs`: since the sender heard the gateway; left out when it never has */
-  | { t: 'peer-beat'; at: number; echo: number; resting: readonly string[]; gatewayMs?: number }
+  | {
+      t: 'peer-beat';
+      at: number;
+      echo: number;
+      resting: readonly string[];
+      gatewayMs?: number;
+      takesLarge?: boolean;
+    }
   /** Messages of several Raft groups in one frame's worth; payload bytes follow as frames. */
   | { t: 'raft'; groups: readonly { kernel: string; messages: readonly Message[] }[] }
   | { t: 'forward'; id: number; kernel: string; entries: readonly LogEntry[] }

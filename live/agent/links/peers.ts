@@ -54,6 +54,8 @@ interface Peer {
   lastBeat: number;
   /** when it heard the gateway last, on this host's clock */
   gatewayHeardAt: number;
+  /** it knows `forward-large`, which older agents drop */
+  takesLarge?: boolean;
 }
 
 /** Whoever was heard within so long is there, ms. */
@@ -175,7 +177,8 @@ export class PeerLinks implements Peers {
 
   async forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
     const id = ++this.#forwarded;
-    const payloads = isLarge(entries) ? await encodeLargeEntries(entries) : [];
+    const inFrames = this.#peers.get(to)?.takesLarge && isLarge(entries);
+    const payloads = inFrames ? await encodeLargeEntries(entries) : [];
     const frames = payloads.map((payload) => Buffer.from(payload));
     const message: PeerMessage =
       frames.length > 0
@@ -281,8 +284,9 @@ export class PeerLinks implements Peers {
     const at = performance.now();
     const gatewayMs = at - this.#options.gatewayHeardAt();
     const heard = Number.isFinite(gatewayMs) ? { gatewayMs } : {};
+    const more = { takesLarge: true, ...heard };
     for (const [host, peer] of this.#peers)
-      this.send(host, { t: 'peer-beat', at, echo: peer.lastBeat, resting: [], ...heard });
+      this.send(host, { t: 'peer-beat', at, echo: peer.lastBeat, resting: [], ...more });
   }
 
   #take(from: string, message: PeerMessage, frames: readonly Buffer[]): void {
@@ -292,6 +296,7 @@ export class PeerLinks implements Peers {
       case 'peer-beat':
         if (peer === undefined) return;
         peer.lastBeat = message.at;
+        peer.takesLarge = message.takesLarge === true;
         if (typeof message.gatewayMs === 'number')
           peer.gatewayHeardAt = performance.now() - message.gatewayMs;
         return;
