@@ -32,6 +32,7 @@ const AT_LEAST = [
   ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
   ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
   ['patienceMostMs', 1, 'patienceLeastMs', 'no time lies between them'],
+  ['mostEntryBytes', 2, 'entryBytes', 'the results of cells would be refused'],
   ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
 ] as const;
 

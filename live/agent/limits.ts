@@ -46,7 +46,11 @@ const HOST = {
     { min: 10_000 },
   ],
   // Fewer than a link carries at once: thousands of files of one kernel leave room for others.
-  blobsAtOnce: [8, 'files of one kernel that are sent to a host, or fetched, at the same time'],
+  blobsAtOnce: [
+    8,
+    'files of one kernel that are sent to a host, or fetched, at the same time',
+    { max: 15 },
+  ],
   blobRefusals: [3, 'times that a host may refuse a copy before it is left out'],
   storeReadsAtOnce: [4, 'files of one kernel that are read from the store at the same time'],
   reopenMs: [5_000, 'a log that a full disk has stopped is opened again; doubled after each try'],

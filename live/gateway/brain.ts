@@ -256,7 +256,7 @@ export class Brain {
     const cells = new Cells({ ...parts, notices: waiting, moveEveryCell, patience });
     const isDraining = (): boolean => this.draining;
     const { kernelQueue: queueLimit, kernelQueueBytes: queueBytes } = limits;
-    const intake = new Intake({ ...parts, cells, queueLimit, queueBytes, isDraining });
+    const intake = new Intake({ ...limits, ...parts, cells, queueLimit, queueBytes, isDraining });
     const router = new Router({
       ...{ ...parts, cells, intake, limits, withoutProcess: new WithoutProcess(delivery) },
       onNeeded: (kernel) => this.sleep.need(kernel),

@@ -237,7 +237,7 @@ async function usersOf(options: GatewayOptions, keysFolder: string) {
   const maySeveral = workspace.isContained || trustUsers;
   const others = http.jupyterhub ?? http.openid;
   if (others !== undefined && !maySeveral) throw exposed(['those who sign in']);
-  const opened = await openUsers(keysFolder, token, maySeveral);
+  const opened = await openUsers(keysFolder, token, maySeveral, options.httpLimits?.mostTokens);
   const all = opened.users.list().map(({ name: id, admin }) => ({ id, admin }));
   // Users whose folders cannot be made are told when they come.
   const told = await firstFolders(workspace, all).catch((error: Error) => error.message);

@@ -71,6 +71,11 @@ const GATEWAY = {
   waitNoticeMs: [2_000, 'a person is told why a cell waits after so long', OR_ZERO],
   kernelQueue: [1_000, 'most cells of one kernel that wait'],
   kernelQueueBytes: [8 * MIB, 'most code of the cells of one kernel that wait'],
+  cellHeaderBytes: [
+    2_048,
+    "largest Jupyter header of a cell; hosts remember thousands of cells' ids",
+    { min: 512 },
+  ],
   kernelsPerUser: [1_000, 'most kernels of one user; 0: no limit, as for the next three', OR_ZERO],
   gpusPerUser: [0, 'most GPUs that all kernels of one user may bind together', { type: 'number' }],
   gpuHoursPerWeek: [0, 'most GPU-hours of one user in seven days', { type: 'number' }],

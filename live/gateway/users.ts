@@ -14,7 +14,6 @@ const TOKEN_BYTES = 24;
 /** user of the first token */
 export const FIRST_USER = 'admin';
 const NAME = /^[a-z0-9][a-z0-9._@-]{0,63}$/;
-const MOST_USERS = 10_000;
 /** Tokens of this length cannot be found out by trying, however fast. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
@@ -209,8 +208,12 @@ export class Users {
   #change(change: (tokens: readonly StoredToken[]) => StoredToken[]): Promise<void> {
     const changed = this.#changed.then(async () => {
       const tokens = change(this.#tokens);
-      if (tokens.length > MOST_USERS)
-        throw new NbosError('request-invalid', `there are ${MOST_USERS} tokens already`);
+      if (tokens.length > Math.max(this.#settings.mostTokens, this.#tokens.length))
+        throw new NbosError(
+          'request-invalid',
+          `there are ${this.#tokens.length} tokens already`,
+          'Remove some, or raise mostTokens.',
+        );
       await write(this.#file, fileText({ v: TOKENS_FORMAT, salt: this.#salt, tokens }));
       this.#tokens = tokens;
     });
@@ -224,6 +227,7 @@ interface UsersSettings {
   maySeveral: boolean;
   /** the first admin's token was chosen by a person, and is short */
   isGuessable: boolean;
+  mostTokens: number;
 }
 
 /**
@@ -235,6 +239,7 @@ export async function openUsers(
   keys: string,
   token = '',
   maySeveral = true,
+  mostTokens = HTTP_LIMITS.mostTokens,
 ): Promise<{ users: Users; adminToken: string }> {
   if (token !== '' && !/^[\x21-\x7e]{8,256}$/.test(token))
     throw new NbosError(
@@ -265,7 +270,7 @@ export async function openUsers(
   }
   if (kept.trim() !== adminToken) await write(tokenFile, `${adminToken}\n`);
   const isGuessable = adminToken.length < SAFE_CHARS;
-  return { users: new Users(file, stored, { maySeveral, isGuessable }), adminToken };
+  return { users: new Users(file, stored, { maySeveral, isGuessable, mostTokens }), adminToken };
 }
 
 /** The pass is that of a sign-in elsewhere, see `Users.vouched`. */

@@ -18,6 +18,7 @@ export interface IntakeOptions {
   queueLimit: number;
   /** most bytes of their requests */
   queueBytes: number;
+  cellHeaderBytes: number;
   isDraining: () => boolean;
   quotas: Quotas;
 }
@@ -31,7 +32,11 @@ export class Intake {
   }
 
   submit(kernel: LiveKernel, link: ClientLink, message: JupyterMessage): void {
-    const { cells, delivery, queueLimit, queueBytes } = this.#options;
+    const { cells, delivery, queueLimit, queueBytes, cellHeaderBytes } = this.#options;
+    if (message.header.length > cellHeaderBytes) {
+      this.#refuse(kernel, link, message, `its header has more than ${cellHeaderBytes} bytes`);
+      return;
+    }
     const session = readField(message.header, 'session') ?? '';
     const msgId = readField(message.header, 'msg_id') ?? '';
     // A client that asks again wants the answer, not another run.

@@ -11,9 +11,6 @@ const TEXT = z.string().max(4096);
 const KERNEL = z.object({ id: TEXT.nullish(), name: TEXT.nullish() });
 const PLACE = z.object({ path: TEXT.nullish(), name: TEXT.nullish() });
 
-/** Further sessions of one kernel; beyond that the oldest is forgotten. */
-const MOST_FURTHER = 100;
-
 /** Older clients nest path and name in `notebook`. */
 function flattened(body: unknown): unknown {
   const { notebook, ...rest } = Object(body) as Record<string, unknown>;
@@ -49,13 +46,15 @@ interface Making {
  * even an administrator, whose notebook would else run in the kernel of somebody else's.
  */
 class Sessions {
+  readonly #mostFurther: number;
   readonly #service: KernelService;
   /** further sessions by id */
   readonly #further = new Map<string, { kernel: string; fields: SessionFields }>();
   /** paths for which a session is being made, by user */
   readonly #making = new Map<string, Making>();
 
-  constructor(service: KernelService) {
+  constructor(service: KernelService, mostFurther: number) {
+    this.#mostFurther = mostFurther;
     this.#service = service;
   }
 
@@ -126,7 +125,7 @@ class Sessions {
   #add(kernel: string, fields: SessionFields): void {
     this.#further.set(fields.id, { kernel, fields });
     const same = [...this.#further].filter(([, each]) => each.kernel === kernel);
-    if (same.length > MOST_FURTHER) this.#further.delete(same[0]![0]);
+    if (same.length > this.#mostFurther) this.#further.delete(same[0]![0]);
   }
 
   forget(id: string): void {
@@ -143,7 +142,7 @@ class Sessions {
 /** /api/sessions: what JupyterLab, VS Code and others use that connect directly. */
 export function sessionRoutes(parts: KernelParts): Route[] {
   const { service, limits } = parts;
-  const sessions = new Sessions(service);
+  const sessions = new Sessions(service, limits.kernelSessions);
   return [
     {
       method: 'GET',

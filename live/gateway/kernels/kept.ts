@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { inBackground } from '../../background.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
+import { isOverWithin } from '../../within.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -101,7 +101,7 @@ export class Kept {
     const said = this.annotate(kernel, fields);
     inBackground(this.#options.log, 'a kernel was not annotated', said, { kernel: kernel.id });
     const ended = said.catch(() => undefined);
-    await Promise.race([ended, sleep(NOTE_MS, undefined, { ref: false })]);
+    await isOverWithin(ended, NOTE_MS);
   }
 
   /** Resolves once the kernel's log has the fields, or the list of kernels in the store. */

@@ -47,4 +47,14 @@ test('the metadata of a cell is bounded like its code', async () => {
   }
 });
 
+test('the ids of a cell are bounded, because every host of its kernel remembers them', async () => {
+  const kit = startKit();
+  try {
+    const client = new Client('s'.repeat(5_000)).attach(kit.brain, await create(kit));
+    assert.match(String((await client.reply(client.run('print 1')))['evalue']), /header has more/);
+  } finally {
+    stopKit(kit);
+  }
+});
+
 test.run();

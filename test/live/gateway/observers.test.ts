@@ -1,0 +1,44 @@
+import { Registry } from 'prom-client';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
+import { Client, create, type Kit, startKit, stopKit } from './brain-kit.ts';
+
+let kit: Kit;
+test.after.each(() => stopKit(kit));
+
+test('an observer that throws holds up neither cells nor the observers behind it', async () => {
+  const seen: string[] = [];
+  const broken = (): void => {
+    throw new Error('a fault in an observer');
+  };
+  kit = startKit({ witness: () => ({ observers: [broken, ({ kind }) => void seen.push(kind)] }) });
+  const client = new Client('s').attach(kit.brain, await create(kit));
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+  assert.ok(seen.includes('cell-submitted'));
+});
+
+test('metrics show what agents report, in base units', async () => {
+  kit = startKit({ limits: { suspectMs: 60_000, patienceLeastMs: 60_000 } });
+  const { brain } = kit;
+  const kernel = await create(kit);
+  const registry = new Registry();
+  const { loop, table, hosts } = brain;
+  const metrics = gatewayMetrics({ registry, loop, table, hosts, refused: () => 0 });
+  const vitals = { diskFreeBytes: 5, syncMs: 250, loopLateMs: 40, memoryBytes: 7, stopped: 2 };
+  brain.notice('h1', { t: 'agent-beat', at: 0, positions: [], vitals }, []);
+  brain.notice('h1', { t: 'lost-quorum', kernel, member: 1 }, []);
+  const lines = (await registry.metrics()).split('\n');
+  metrics.end();
+  for (const line of [
+    'nbos_host_disk_free_bytes{host="h1"} 5',
+    'nbos_host_sync_seconds{host="h1"} 0.25',
+    'nbos_host_loop_late_seconds{host="h1"} 0.04',
+    'nbos_host_agent_memory_bytes{host="h1"} 7',
+    'nbos_host_replicas_stopped{host="h1"} 2',
+    'nbos_kernels_without_majority 1',
+  ])
+    assert.ok(lines.includes(line), line);
+});
+
+test.run();
