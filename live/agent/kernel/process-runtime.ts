@@ -280,12 +280,9 @@ export class ProcessRuntime implements KernelRuntime {
   async collect(): Promise<Delta | null> {
     const kernel = this.#usable('collect state');
     if (!this.#helper) return null;
-    const record = await this.#exchange?.collected(async (asked) => {
-      const answer = await kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs);
-      if (answer['status'] === 'ok') return answer['record'];
-      const why = `${answer['ename']}: ${answer['evalue']}`;
-      throw new NbosError('kernel-failed', `kernel process ${this.pid}: changes not read: ${why}`);
-    });
+    const record = await this.#exchange?.collected((asked) =>
+      kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs),
+    );
     return record?.delta ?? null;
   }
 

@@ -1,3 +1,4 @@
+import { NbosError } from '../../../core/errors.ts';
 import type { Blob, Delta } from '../../log/entries.ts';
 import type { StateFolders } from './place.ts';
 import { isRecordName, type PickedRecord, pickRecord, takeRecord } from './records.ts';
@@ -19,8 +20,12 @@ export class StateExchange {
   }
 
   /** The record that the helper makes when it is asked between cells; undefined for none. */
-  async collected(ask: (content: object) => Promise<unknown>): Promise<PickedRecord | undefined> {
-    return this.record(await this.#taken(ask(this.#again())));
+  async collected(
+    ask: (content: object) => Promise<Record<string, unknown>>,
+  ): Promise<PickedRecord | undefined> {
+    const { status, record, ename, evalue } = await this.#taken(ask(this.#again()));
+    if (status === 'ok') return this.record(record);
+    throw new NbosError('kernel-failed', `changes not read: ${ename}: ${evalue}`);
   }
 
   /** After a lost record, the next record must hold all variables. */

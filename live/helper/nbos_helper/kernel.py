@@ -39,6 +39,8 @@ class HelperState:
         self.inline_left = 0
         # A delta whose record could not be written.
         self.unsent = None
+        # Units that the last delta has dropped: its record may never reach the log.
+        self.dropped = []
         # Whether the last record looked at all names and nothing has run since.
         self.verified = False
         # Whether something else than a cell's own code may have run since: comms, threads.

@@ -105,17 +105,18 @@ def with_unsent(delta):
         alive = {unit['id'] for unit in delta['units']}
         dropped = dict.fromkeys(unsent['dropped'] + delta['dropped'])
         delta['dropped'] = [unit for unit in dropped if unit not in alive]
+    HELPER.dropped = delta['dropped']
     return delta
 
 
 def forget_captured():
     """A capture broke off: what it took is not known, so the next one sends all there is."""
-    dropped = list(REGISTRY.units)
+    HELPER.dropped = list(dict.fromkeys([*HELPER.dropped, *REGISTRY.units]))
     REGISTRY.clear()
     AMBIENT.values.clear()
     HistoryRecord.length = 1
     forget_set_up()
-    HELPER.unsent = {'units': [], 'dropped': dropped}
+    HELPER.unsent = {'units': [], 'dropped': HELPER.dropped}
     HELPER.verified, HELPER.foreign = False, True
 
 

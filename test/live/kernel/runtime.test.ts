@@ -1,6 +1,6 @@
 // time-limit: 600 s
 import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -76,6 +76,20 @@ kernelTest(
     assert.is(await kernel.runtime.collect(), null);
   },
 );
+
+kernelTest('a variable stays deleted when records that say so are lost', async (kernel) => {
+  const { delta } = await kernel.run('x = [1]');
+  const { id } = delta!.units.find(({ names }) => names.includes('x'))!;
+  // Without its folder of blobs the agent can take no record that has a large value.
+  rmSync(kernel.options.blobs, { recursive: true });
+  writeFileSync(kernel.options.blobs, '');
+  assert.is((await kernel.run('del x; y = bytearray(2 ** 20)')).delta, null);
+  assert.is((await kernel.run('pass')).delta, null);
+  rmSync(kernel.options.blobs);
+  const { units, dropped } = (await kernel.runtime.collect())!;
+  assert.ok(units.some(({ names }) => names.includes('y')));
+  assert.ok(dropped.includes(id));
+});
 
 kernelTest('an error is a reply as any other, and the next cell runs at once', async (kernel) => {
   const failed = await kernel.run('1 / 0');
