@@ -18,11 +18,14 @@ export class CpuShare {
   readonly #pid: number;
   readonly #isRunning: () => boolean;
   #nice: number = SHARES.cells;
+  #again: NodeJS.Timeout | undefined;
+  /** ends the head start of a cell */
+  #headStart: NodeJS.Timeout | undefined;
 
   constructor(pid: number, isRunning: () => boolean) {
     this.#pid = pid;
     this.#isRunning = isRunning;
-    this.#setSession(this.#nice);
+    this.#setSession();
   }
 
   set(nice: number): void {
@@ -30,16 +33,29 @@ export class CpuShare {
     this.#nice = nice;
     // Who may not raise a process again must not lower it.
     if (nice === SHARES.cells || process.getuid?.() === 0) renice(threadsOf(this.#pid), nice);
-    this.#setSession(nice);
+    this.#setSession();
   }
 
-  #setSession(nice: number): void {
-    if (nice !== this.#nice || !this.#isRunning()) return;
+  /** A cell has begun, and somebody waits for it: for `ms` it comes before cells that run long. */
+  headStart(ms: number): void {
+    // Other users may change sessions too seldom to end every head start in time.
+    if (ms === 0 || process.getuid?.() !== 0 || this.#headStart?.refresh()) return;
+    this.#headStart = setTimeout(() => {
+      this.#headStart = undefined;
+      this.#setSession();
+    }, ms).unref();
+    this.#setSession();
+  }
+
+  #setSession(): void {
+    clearTimeout(this.#again);
+    if (!this.#isRunning()) return;
+    const nice = this.#nice + (this.#headStart === undefined ? BEHIND_AGENT : 0);
     try {
-      writeFileSync(`/proc/${this.#pid}/autogroup`, String(nice + BEHIND_AGENT));
+      writeFileSync(`/proc/${this.#pid}/autogroup`, String(nice));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EAGAIN')
-        setTimeout(() => this.#setSession(nice), AGAIN_MS).unref();
+        this.#again = setTimeout(() => this.#setSession(), AGAIN_MS).unref();
     }
   }
 }

@@ -22,6 +22,11 @@ const PROCESS = {
     { min: 8 * 2 ** 20, max: 2 ** 28 },
   ],
   processLogBytes: [16 * 2 ** 20, 'the file of what a process writes past Jupyter is then emptied'],
+  headStartMs: [
+    500,
+    'a new cell comes before older cells for so long (plain processes of root); 0: not',
+    OR_ZERO,
+  ],
   standbysAtOnce: [0, 'standbys that a host starts at the same time; 0: one for each core'],
   standbyTurnMs: [
     30_000,

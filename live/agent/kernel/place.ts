@@ -63,6 +63,8 @@ export interface StartedProcess {
   resume(): void;
   /** Normal priority from now on, where the system allows that. */
   prioritize(): void;
+  /** More of a busy CPU for the first `ms` of a cell, where that can be changed cheaply. */
+  headStart?(ms: number): void;
   /** Cells of others come first from now on; `isNext`: before other standbys. */
   standBy(isNext: boolean): void;
   /** Ends all of it at once; resolves when it is gone. */

@@ -205,6 +205,7 @@ export class ProcessRuntime implements KernelRuntime {
     const stopTelling = this.#helper && tellLoaded(kernel, this.#exchange!, events);
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
+      kernel.process?.headStart?.(this.#limits.headStartMs);
       kernel.send('shell', requestOf(cell, header, asked));
       await ended;
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
