@@ -14,6 +14,7 @@ import type {
   YieldEntry,
 } from './entries.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
+import { RecentRequests } from './recent-requests.ts';
 
 /** How much of the past is remembered: of decided cells, and of requests against duplicates. */
 export const DECIDED_KEPT = 64;
@@ -83,7 +84,7 @@ export class KernelLog {
   /** how often a RESET has emptied the state: a process of an earlier life is useless */
   resets = 0;
   #stateSeq = -1;
-  readonly #requests = new Map<string, number>();
+  readonly #requests = new RecentRequests(REQUESTS_KEPT);
 
   /** Takes the next committed entry. Never fails: what cannot hold changes nothing. */
   apply(index: number, entry: LogEntry): Applied {
@@ -149,10 +150,8 @@ export class KernelLog {
   /** One request has one cell, and one number names one request. */
   #submit(entry: SubmitEntry): boolean {
     const key = requestKey(entry);
-    if (this.#requests.has(key) || entry.cell < this.nextCell) return false;
-    this.#requests.set(key, entry.cell);
-    if (this.#requests.size > REQUESTS_KEPT)
-      this.#requests.delete(this.#requests.keys().next().value!);
+    if (this.#requests.get(key) !== undefined || entry.cell < this.nextCell) return false;
+    this.#requests.add(key, entry.cell);
     this.nextCell = entry.cell + 1;
     this.open.set(entry.cell, { submit: entry, start: undefined, yields: 0 });
     return true;
@@ -321,7 +320,7 @@ export class KernelLog {
         ...(yields > 0 ? { yields } : {}),
       })),
       decided: this.decided,
-      requests: [...this.#requests],
+      requests: this.#requests.entries(),
       units: [...this.units.values()],
       unreplicated: this.unreplicated,
       pinned: this.pinned,
@@ -343,7 +342,7 @@ export class KernelLog {
       log.open.set(submit.cell, cell);
       if (start !== null) log.running = cell;
     }
-    for (const [key, cell] of requests) log.#requests.set(key, cell);
+    for (const [key, cell] of requests) log.#requests.add(key, cell);
     for (const unit of units) log.units.set(unit.id, unit);
     return log;
   }

@@ -26,7 +26,7 @@ import {
 import { isAlone, MemberChange } from './member-change.ts';
 import type { GroupMachine, GroupOptions } from './options.ts';
 import { Proposals, type ProposalsOf } from './proposals.ts';
-import { memoryOf, stoppedError, updateOf } from './storage.ts';
+import { memoryOf, packed, stoppedError, updateOf } from './storage.ts';
 
 /** The lowest first member stands at once; its peers may be there a little later. */
 const FRESH_TICKS = 40;
@@ -379,7 +379,7 @@ export class Group {
       ...(compacts ? { compactTo } : {}),
       mustSync: false,
     });
-    this.#storage.keep(snapshot);
+    this.#storage.keep(packed(snapshot));
     if (compacts) this.#storage.compact(compactTo);
     return true;
   }

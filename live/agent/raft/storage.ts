@@ -1,5 +1,11 @@
+import { constants, deflateRawSync, inflateRawSync } from 'node:zlib';
 import { NbosError } from '../../../core/errors.ts';
-import { type HardState, MemoryStorage, type Ready } from '../../../core/raft/index.ts';
+import {
+  type HardState,
+  MemoryStorage,
+  type Ready,
+  type Snapshot,
+} from '../../../core/raft/index.ts';
 import type { StoredGroup, StoredUpdate } from '../ports.ts';
 
 /** What of a Ready goes to disk. */
@@ -24,10 +30,26 @@ export function memoryOf(
       `the log of kernel ${kernel} on this host has no beginning`,
       "Remove this host's copy of the kernel: another member holds it too.",
     );
-  const storage = new MemoryStorage(snapshot);
+  const storage = new MemoryStorage(packed(snapshot));
   storage.append(entries.filter(({ index }) => index > snapshot.index));
   storage.setHardState(hardState);
   return storage;
+}
+
+/** Packing a larger snapshot would hold up the agent's loop. */
+const MOST_PACKED = 512 * 1024;
+
+/** The same snapshot in less memory: its data is needed only for a member that lags far behind. */
+export function packed({ data, ...head }: Snapshot): Snapshot {
+  if (data.length === 0 || data.length > MOST_PACKED) return { ...head, data };
+  // A copy: zlib returns a part of a larger buffer.
+  const bytes = new Uint8Array(deflateRawSync(data, { level: constants.Z_BEST_SPEED }));
+  return {
+    ...head,
+    get data() {
+      return inflateRawSync(bytes).toString();
+    },
+  };
 }
 
 export function stoppedError(kernel: string, why: string): NbosError {

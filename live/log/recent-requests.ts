@@ -1,0 +1,65 @@
+/** Requests that share one string. */
+const A_BLOCK = 64;
+
+/** Requests in a row of one client. */
+interface Block {
+  /** the part of their keys that names the client */
+  readonly client: string;
+  /** for each request: a newline, the rest of its key as JSON, a tab, and its cell */
+  lines: string;
+  count: number;
+}
+
+/**
+ * The cells of a kernel's latest requests, by their key: session, a newline, message id. Every host
+ * keeps thousands for each kernel, also while it sleeps, so they are packed into few strings. A Map
+ * takes about three times the memory.
+ */
+export class RecentRequests {
+  readonly #most: number;
+  readonly #blocks: Block[] = [];
+  #size = 0;
+
+  constructor(most: number) {
+    this.#most = most;
+  }
+
+  get(key: string): number | undefined {
+    const { client, head } = partsOf(key);
+    for (const block of this.#blocks) {
+      const at = block.client === client ? block.lines.indexOf(head) : -1;
+      if (at >= 0) return Number.parseInt(block.lines.slice(at + head.length), 10);
+    }
+    return undefined;
+  }
+
+  /** Adds a key that is not there; beyond the limit, the oldest is forgotten. */
+  add(key: string, cell: number): void {
+    const { client, head } = partsOf(key);
+    let last = this.#blocks.at(-1);
+    if (last?.client !== client || last.count === A_BLOCK)
+      this.#blocks.push((last = { client, lines: '', count: 0 }));
+    last.lines = [last.lines, head, cell].join('');
+    last.count++;
+    if (++this.#size <= this.#most) return;
+    this.#size--;
+    const first = this.#blocks[0]!;
+    if (--first.count === 0) this.#blocks.shift();
+    else first.lines = first.lines.slice(first.lines.indexOf('\n', 1));
+  }
+
+  /** Keys with their cells, oldest first. */
+  entries(): [string, number][] {
+    return this.#blocks.flatMap(({ client, lines }) => {
+      const pairs = lines.slice(1).replaceAll('\n', '],[').replaceAll('\t', ',');
+      const parsed: [string, number][] = JSON.parse(`[[${pairs}]]`);
+      return parsed.map(([rest, cell]): [string, number] => [client + rest, cell]);
+    });
+  }
+}
+
+/** JSON escapes newlines and tabs, so a head is found only at the start of its own line. */
+function partsOf(key: string): { client: string; head: string } {
+  const cut = key.indexOf('\n') + 1;
+  return { client: key.slice(0, cut), head: `\n${JSON.stringify(key.slice(cut))}\t` };
+}
