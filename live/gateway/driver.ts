@@ -83,6 +83,14 @@ export class Driver {
         default: // rates, suspensions and checkpoints are not asked for by policies that run here
       }
     }
+    if (event.kind === 'session-closed') this.#forgetLost(event.session);
+  }
+
+  /** Core never stops a container that it has lost, which would keep its kernel in memory. */
+  #forgetLost(session: number): void {
+    const { containers } = this.#options.loop.core.state;
+    for (const [container, kernel] of this.#kernels)
+      if (kernel.session === session && !containers.has(container)) this.#kernels.delete(container);
   }
 
   /** What the event has taken from a cell, '' for its host. */
