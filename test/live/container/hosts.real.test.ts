@@ -144,7 +144,7 @@ live('a host without a link is fenced; the kernel goes on among the others', asy
   const line = `print("line", i, flush=True); open(${JSON.stringify(file)}, "a").write("x")`;
   const code = `import time\nfor i in range(600): ${line}; time.sleep(0.05)`;
   const running = witness.cell((marked) => client.execute(marked, { limitMs: 60_000 }), code);
-  await client.next(({ content }) => String(content['text']).includes('line 2'), 20_000);
+  await client.printed('line 2', 20_000);
   machineOf(host).linkDown();
   try {
     assert.is((await running.done)['status'], 'error');

@@ -59,7 +59,7 @@ live(
     const { client: other } = await system.notebook();
     const running = client.execute('import time\nprint("in")\ntime.sleep(60)');
     const behind = client.execute('1');
-    await client.next(({ content }) => content['text'] === 'in\n');
+    await client.printed('in\n');
     assert.is((await system.fetch(`/api/kernels/${id}/interrupt`, { method: 'POST' })).status, 204);
     assert.is((await running.done)['ename'], 'KeyboardInterrupt');
     assert.is((await behind.done)['status'], 'aborted');

@@ -67,7 +67,7 @@ const LONG =
 async function talking(client: NotebookClient, lines: number, after = '') {
   const code = `import time\nfor i in range(${lines}):\n    print("line", i, flush=True)\n    time.sleep(0.05)\n`;
   const running = client.execute(code + after, { limitMs: 60_000 });
-  await client.next(({ content }) => String(content['text']).includes('line 2'), 20_000);
+  await client.printed('line 2', 20_000);
   return running;
 }
 
@@ -102,7 +102,7 @@ live(
     const running = client.execute(
       'lost = 1; print("in", flush=True)\nimport time; time.sleep(60)',
     );
-    await client.next(({ content }) => content['text'] === 'in\n');
+    await client.printed('in\n');
     system.kill((await executorOf(id)).pid);
     const from = Date.now();
     const reply = await running.done;
@@ -225,7 +225,7 @@ live('a minority partition: the executor is fenced, the cell is answered once', 
   const witness = new Witness(files);
   const { host, pid } = await executorOf(id);
   const running = witness.cell((code) => client.execute(code, { limitMs: 60_000 }), LONG);
-  await client.next(({ content }) => String(content['text']).includes('line 2'), 20_000);
+  await client.printed('line 2', 20_000);
   await system.fault({ fault: 'disconnect-host', host, forMs: 8000 });
   const reply = await running.done;
   assert.is(reply['status'], 'error');

@@ -170,6 +170,17 @@ export class NotebookClient {
     );
   }
 
+  /** Waits until a cell has printed this text. ipykernel may send one `print` in two messages. */
+  printed(text: string, limitMs = WAIT_MS): Promise<Message> {
+    const ofCells = new Map<unknown, string>();
+    return this.next(({ header, parent_header: { msg_id: cell }, content }) => {
+      if (header.msg_type !== 'stream') return false;
+      const all = `${ofCells.get(cell) ?? '\n'}${content['text']}`;
+      ofCells.set(cell, all);
+      return all.includes(`\n${text}`);
+    }, limitMs);
+  }
+
   /** The first message, received already or yet to come, that is as wanted. */
   next(wanted: (message: Message) => boolean, limitMs = WAIT_MS): Promise<Message> {
     const found = this.received.find(wanted);

@@ -52,7 +52,7 @@ testWithPart(
       const { executor, replicas } = await system.kernel(id);
       const { host } = replicas.find((replica) => replica.id === executor)!;
       const running = client.execute('import time\nprint("begun")\ntime.sleep(3)\nkept.append(2)');
-      await client.next(({ content }) => content['text'] === 'begun\n');
+      await client.printed('begun\n');
 
       const leaving = agents.get(host)!;
       leaving.kill('SIGTERM');

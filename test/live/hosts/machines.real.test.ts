@@ -58,9 +58,7 @@ testWithPart(
     await client.run('kept = [1, 2, 3]');
     const { at, replica } = await executorOf(id);
     const running = client.execute('import time\nprint("begun")\ntime.sleep(60)');
-    await client.next(
-      (message) => message.header.msg_type === 'stream' && message.content['text'] === 'begun\n',
-    );
+    await client.printed('begun\n');
     at.linkDown();
     try {
       const aborted = await running.done;

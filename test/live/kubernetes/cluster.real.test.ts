@@ -113,7 +113,7 @@ async function works(): Promise<void> {
 
     // A pod that is asked to end lets its cell finish.
     const running = client.execute('import time\nprint("begun")\ntime.sleep(5)\nkept.append(2)');
-    await client.next(({ content }) => content['text'] === 'begun\n');
+    await client.printed('begun\n');
     const pod = await executorPod(door, id);
     kubectl('delete', 'pod', pod, '--wait=false');
     assert.is((await running.done)['status'], 'ok');

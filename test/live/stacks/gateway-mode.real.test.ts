@@ -137,7 +137,7 @@ async function serves(python: string, module: string): Promise<void> {
     );
     assert.is((await client.run('print("still here")')).text, 'still here\n', between.output);
     const running = client.execute('import time; print("in", flush=True); time.sleep(60)');
-    await client.next(({ content }) => content['text'] === 'in\n');
+    await client.printed('in\n');
     assert.ok((await between.fetch(`/api/kernels/${id}/interrupt`, { method: 'POST' })).ok);
     assert.is((await running.done)['ename'], 'KeyboardInterrupt');
     assert.ok((await between.fetch(`/api/kernels/${id}/restart`, { method: 'POST' })).ok);

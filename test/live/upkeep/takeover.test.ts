@@ -21,7 +21,7 @@ testWithPart(test, missingKernel, 'a second gateway takes cells and settings ove
 
     const code = 'import time\nprint("begun")\ntime.sleep(3)\nx += 1\nprint(x)';
     const running = client.execute(code);
-    await client.next(({ content }) => content['text'] === 'begun\n');
+    await client.printed('begun\n');
     const drained = await system.fetch('/nbos/hosts/h4/drain', { method: 'POST' });
     assert.is(drained.status, 200);
     const { token } = await system.json<{ token: string }>('/nbos/tokens', {
