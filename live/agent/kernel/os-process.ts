@@ -67,7 +67,11 @@ export class KernelProcess implements StartedProcess {
     await started(child, argv[0]!);
     const process = new KernelProcess(child, options);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
-    await writePidFile(directory, child.pid!);
+    // A stop during the start removes the folder. Nobody else knows of the process yet.
+    await writePidFile(directory, child.pid!).catch(async (error: unknown) => {
+      await process.kill();
+      throw error;
+    });
     return process;
   }
 
