@@ -38,7 +38,7 @@ export class CpuShare {
 
   /** A cell has begun, and somebody waits for it: for `ms` it comes before cells that run long. */
   headStart(ms: number): void {
-    // Other users may change sessions too seldom to end every head start in time.
+    // Linux lets only root change sessions often enough to end every head start in time.
     if (ms === 0 || process.getuid?.() !== 0 || this.#headStart?.refresh()) return;
     this.#headStart = setTimeout(() => {
       this.#headStart = undefined;
