@@ -14,7 +14,7 @@ from .history import begin_input
 from .kernel import HELPER, no_interrupts, on_main_thread
 from .orphan import start_orphan_timer
 from .packages import search_user_site
-from .quick_flush import flush_only_text
+from .shortcuts import flush_only_text
 from .reach import ALL_NAMES, names_reached
 from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
