@@ -1,8 +1,9 @@
-import { closeSync, existsSync, openSync } from 'node:fs';
+import { closeSync, existsSync, linkSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const POLL_MS = 5;
+const EMPTY_FILE = '.mark';
 
 /**
  * A file that is there until a cell's code begins: the helper takes it away right before. While it
@@ -16,7 +17,7 @@ export class BegunMark {
     this.#file = '';
     const file = join(spool, `${record}.waiting`);
     try {
-      closeSync(openSync(file, 'wx', 0o600));
+      create(file, join(spool, EMPTY_FILE));
       this.#file = file;
     } catch {
       // No room for it.
@@ -36,5 +37,21 @@ export class BegunMark {
   async gone(limitMs: number): Promise<void> {
     const until = performance.now() + limitMs;
     while (this.isThere && performance.now() < until) await sleep(POLL_MS);
+  }
+}
+
+/** A second name for an empty file costs far less than a new file. Neither follows a symlink. */
+function create(file: string, empty: string): void {
+  if (isLinked(empty, file)) return;
+  closeSync(openSync(file, 'wx', 0o600));
+  isLinked(file, empty);
+}
+
+function isLinked(existing: string, name: string): boolean {
+  try {
+    linkSync(existing, name);
+    return true;
+  } catch {
+    return false;
   }
 }

@@ -1,25 +1,49 @@
 import { parseObject } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { CellRun } from './runtime.ts';
 
-/** The client's request as it was, with what the helper needs in its metadata. */
+export interface CellRequest {
+  /** the client's request as it was, with what the helper needs in its metadata */
+  readonly message: JupyterMessage;
+  /** `busy` and `execute_input` for the clients; empty when the kernel sends them itself */
+  announcement(session: string): JupyterMessage[];
+}
+
+/**
+ * With `mayAnnounce`, the agent tells clients that the cell begins. The kernel would pass these
+ * messages to another Python thread, which delays the reply of a short cell.
+ */
 export function requestOf(
-  { request }: CellRun,
+  { request, count }: CellRun,
   header: Uint8Array,
   nbos: object | undefined,
-): JupyterMessage {
+  mayAnnounce: boolean,
+): CellRequest {
   const metadata = parseObject(bytesOf(request.metadata)) ?? {};
-  if (nbos !== undefined) metadata['nbos'] = nbos;
   const content = parseObject(bytesOf(request.content)) ?? {};
+  const { code, silent } = content;
+  const announced = mayAnnounce && typeof code === 'string' && !silent;
+  if (nbos !== undefined) metadata['nbos'] = { announced, ...nbos };
   // The gateway queues cells and stops on errors itself. The kernel would refuse what comes within
   // an instant of an error, whoever sent it.
   content['stop_on_error'] = false;
-  return {
+  const message = {
     header,
     parent: bytesOf('{}'),
     metadata: bytesOf(JSON.stringify(metadata)),
     content: bytesOf(JSON.stringify(content)),
     buffers: request.buffers.map((text) => Buffer.from(text, 'base64')),
+  };
+  const said = {
+    status: { execution_state: 'busy' },
+    execute_input: { code, execution_count: count },
+  };
+  return {
+    message,
+    announcement: (session) =>
+      Object.entries(announced ? said : {}).map(([type, content]) =>
+        messageOf({ header: newHeader(type, session), parent: header, content }),
+      ),
   };
 }

@@ -68,6 +68,9 @@ export class ProcessRuntime implements KernelRuntime {
   #state: KernelRuntime['state'] = 'starting';
   #running: Running | undefined;
   #helper = false;
+  #skipsAnnouncement = false;
+  /** A client's request may be ahead of the next cell. Its `idle` must precede the cell's `busy`. */
+  #mayBeAnswering = false;
   readonly #mark = new BegunMark();
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
@@ -174,6 +177,7 @@ export class ProcessRuntime implements KernelRuntime {
     };
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
     this.#helper = answer['status'] === 'ok';
+    this.#skipsAnnouncement = answer['skipsAnnouncement'] === true;
     if (this.#helper) return;
     this.#setUpError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
     this.#host.log.warn({ kernel: meta.kernel, error: this.#setUpError }, 'helper set-up failed');
@@ -206,7 +210,12 @@ export class ProcessRuntime implements KernelRuntime {
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       kernel.process?.headStart?.(this.#limits.headStartMs);
-      kernel.send('shell', requestOf(cell, header, asked));
+      const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeAnswering;
+      const request = requestOf(cell, header, asked, mayAnnounce);
+      this.#mayBeAnswering = false;
+      kernel.send('shell', request.message);
+      for (const each of request.announcement(this.#options.meta.kernel))
+        events.message('iopub', each);
       await ended;
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
@@ -289,6 +298,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
     const { events, meta } = this.#options;
+    this.#mayBeAnswering = true;
     if (this.#kernel?.hasRoom(channel) === false)
       events.message(...refusalOf(channel, message, meta.kernel));
     else this.#kernel?.send(channel, message);

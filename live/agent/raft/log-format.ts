@@ -78,7 +78,7 @@ interface Line {
 function withPayload(head: object, data: string | Uint8Array): Buffer {
   const payload = encodedPayload(data);
   const line: Line = { size: payload.byteLength, text: typeof data === 'string' };
-  return Buffer.concat([Buffer.from(`${JSON.stringify({ ...head, ...line })}\n`), payload]);
+  return Buffer.concat([Buffer.from(`${JSON.stringify(Object.assign(head, line))}\n`), payload]);
 }
 
 function parse<Value>(value: Buffer, where: string): Value {

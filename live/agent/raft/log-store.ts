@@ -227,7 +227,12 @@ export class LevelStore implements LogStore {
           throw new NbosError('disk-full', `${this.#folder}: no space left (injected)`);
         await this.#usable();
         const since = performance.now();
-        await this.#db.batch(operations, { sync });
+        // The form of `batch` that takes an array copies each operation, which is slower.
+        const batch = this.#db.batch();
+        for (const each of operations)
+          if (each.type === 'put') batch.put(each.key, each.value);
+          else batch.del(each.key);
+        await batch.write({ sync });
         if (sync) this.syncs++;
         if (sync) this.#longestMs = Math.max(this.#longestMs, performance.now() - since);
         for (const { resolve } of waiting) resolve();

@@ -62,13 +62,11 @@ def live_threads():
 
 
 def is_benign_thread(thread):
-    if thread.name in BENIGN_THREADS:
+    if thread.name in BENIGN_THREADS or package_of(type(thread)) in BENIGN_PACKAGES:
         return True
     if loop_of(thread) is not None and loop_of(thread) is script_loop():
         return True
     if isinstance(thread, (threading._MainThread, threading._DummyThread)):
-        return True
-    if package_of(type(thread)) in BENIGN_PACKAGES:
         return True
     target = getattr(thread, '_target', None)
     if target is None:

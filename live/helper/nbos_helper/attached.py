@@ -92,15 +92,23 @@ def is_kernels(function):
 class Magics:
     """(kind, name) → function of the notebook."""
 
+    # All magics, at the last look that found none of the notebook.
+    foreign = {}
+
     @staticmethod
     def take():
-        return {
+        tables = HELPER.shell.magics_manager.magics
+        if tables == Magics.foreign:
+            return {}
+        found = {
             (kind, name): function
-            for kind, magics in HELPER.shell.magics_manager.magics.items()
+            for kind, magics in tables.items()
             for name, function in magics.items()
             if getattr(function, '__module__', '') in BY_NAME_ONLY
             and not hasattr(function, '__self__') and callable(function)
         }
+        Magics.foreign = {} if found else {kind: dict(each) for kind, each in tables.items()}
+        return found
 
     @staticmethod
     def give(value):
@@ -128,7 +136,7 @@ class LogHandlers:
 
     @staticmethod
     def take():
-        found = {name: LogHandlers.of(logger) for name, logger in all_loggers()}
+        found = {name: LogHandlers.of(logger) for name, logger in all_loggers() if logger.handlers}
         found = {name: handlers for name, handlers in found.items() if handlers}
         LogHandlers.had |= bool(found)
         return {'': [], **found} if LogHandlers.had else {}

@@ -14,12 +14,12 @@ from .history import begin_input
 from .kernel import HELPER, no_interrupts, on_main_thread
 from .orphan import start_orphan_timer
 from .packages import search_user_site
-from .shortcuts import flush_only_text
 from .reach import ALL_NAMES, names_reached
 from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
 )
 from .set_up import look_before, note_set_up
+from .shortcuts import can_skip_announcement, take_shortcuts
 from .tensors import cuda_has_started, to_devices
 from .told import waiting_note
 from .user_module import add_user_module, say
@@ -64,6 +64,7 @@ def handle_setup(content):
         'platform': '%s-%s' % (sys.platform, platform.machine()),
         'packages': versions_of('numpy', 'torch', 'pandas', 'ipykernel', 'IPython'),
         'pages': TRACKER.pages,
+        'skipsAnnouncement': can_skip_announcement(HELPER.kernel),
     }
 
 
@@ -228,11 +229,7 @@ def install():
             shell[kind] = marks_foreign(shell[kind])
     kernel.do_execute = wrap_do_execute(kernel.do_execute)
     keep_all_output(kernel)
-    # So long ipykernel waits before each reply, for outputs to be there first. The agent holds the
-    # reply back until they are.
-    kernel._execute_sleep = 0.0
-    for stream in (sys.stdout, sys.stderr):
-        flush_only_text(stream)
+    take_shortcuts(kernel)
     add_user_module()
 
 

@@ -65,6 +65,8 @@ RECORD_INLINE_BYTES = 4 * 1024 * 1024
 CROWDED_INLINE_BYTES = 256
 # Seconds after which an interrupt that came too early for the user's code is given again.
 INTERRUPT_AGAIN = 0.02
+# `signal.signal` without its conversion to enums, which raises and catches two errors a call.
+set_handler, DEFAULT_HANDLER = sys.modules['_signal'].signal, sys.modules['_signal'].SIG_DFL
 
 
 @contextlib.contextmanager
@@ -78,11 +80,11 @@ def no_interrupts(repeat=False):
         yield
         return
     taken = []
-    before = signal.signal(signal.SIGINT, lambda number, frame: taken.append(number))
+    before = set_handler(signal.SIGINT, lambda number, frame: taken.append(number))
     try:
         yield
     finally:
-        signal.signal(signal.SIGINT, signal.SIG_DFL if before is None else before)
+        set_handler(signal.SIGINT, DEFAULT_HANDLER if before is None else before)
         if repeat and taken:
             again = threading.Timer(INTERRUPT_AGAIN, os.kill, (os.getpid(), signal.SIGINT))
             again.name, again.daemon = 'nbos-interrupt', True

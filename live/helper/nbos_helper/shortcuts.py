@@ -1,4 +1,43 @@
-"""Flushing the kernel's own output streams costs nothing when they have no text to send."""
+"""Work that ipykernel repeats for each cell, and whose result nobody needs."""
+
+import functools
+import sys
+
+
+def take_shortcuts(kernel):
+    # So long ipykernel waits before each reply, for outputs to be there first. The agent holds the
+    # reply back until they are.
+    kernel._execute_sleep = 0.0
+    for stream in (sys.stdout, sys.stderr):
+        flush_only_text(stream)
+    skip_unread_records(kernel.log)
+    remember_signatures(sys.modules.get('ipykernel.ipkernel'))
+    if can_skip_announcement(kernel):
+        skip_announcement(kernel)
+
+
+def skip_unread_records(log):
+    """ipykernel's logger builds several debug records a cell, which its handlers then drop."""
+    is_enabled = log.isEnabledFor
+
+    def is_read(level):
+        return is_enabled(level) and (
+            log.propagate or not log.handlers or any(level >= each.level for each in log.handlers))
+
+    log.isEnabledFor = is_read
+
+
+def remember_signatures(module):
+    """ipykernel inspects the signature of `run_cell` before each cell."""
+    inspect = getattr(module, '_accepts_parameters', None)
+    if inspect is None:
+        return
+    remembered = functools.lru_cache(maxsize=4)(inspect)
+
+    def accepts_parameters(method, names):
+        return (remembered if method.__hash__ else inspect)(method, tuple(names))
+
+    module._accepts_parameters = accepts_parameters
 
 
 def flush_only_text(stream):
@@ -27,3 +66,30 @@ def flush_only_text(stream):
             flush()
 
     stream._flush, stream.flush = send, flush_text
+
+
+def can_skip_announcement(kernel):
+    return all(hasattr(kernel, name)
+               for name in ('_publish_status', '_publish_execute_input', 'get_parent'))
+
+
+def skip_announcement(kernel):
+    """Leaves out `busy` and `execute_input` of a cell for which the agent has sent them."""
+    publish_status, publish_input = kernel._publish_status, kernel._publish_execute_input
+
+    def status(state, channel, parent=None):
+        if state != 'busy' or not is_announced(parent or kernel.get_parent(channel)):
+            publish_status(state, channel, parent)
+
+    def execute_input(code, parent, execution_count):
+        if not is_announced(parent):
+            publish_input(code, parent, execution_count)
+
+    kernel._publish_status, kernel._publish_execute_input = status, execute_input
+
+
+def is_announced(request):
+    try:
+        return request['metadata']['nbos']['announced'] is True
+    except (KeyError, TypeError):
+        return False

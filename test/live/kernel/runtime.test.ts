@@ -39,10 +39,26 @@ kernelTest(
     assert.equal(result.helperError, '');
     const names = result.delta!.units.flatMap((unit) => unit.names);
     assert.ok(names.includes('x'), names.join());
-    assert.equal(readdirSync(join(kernel.options.directory, 'spool')), []);
+    assert.equal(readdirSync(join(kernel.options.directory, 'spool')), ['.mark']);
     assert.is(kernel.runtime.state, 'ready');
   },
 );
+
+kernelTest('a cell is announced once, and after the request that was ahead', async (kernel) => {
+  const said = () =>
+    kernel.messages
+      .splice(0)
+      .filter(({ type }) => type !== 'is_complete_reply')
+      .map(({ content }) => content['execution_state'] ?? content['code']);
+  const header = newHeader('is_complete_request', 'client');
+  kernel.runtime.send('shell', messageOf({ header, content: { code: '1' } }));
+  await kernel.run('x = 1');
+  assert.equal(said(), ['busy', 'idle', 'busy', 'x = 1']);
+  const running = kernel.run('x = 2');
+  assert.equal(said(), ['busy', 'x = 2'], 'the agent does not wait for the kernel');
+  await running;
+  assert.equal(said(), []);
+});
 
 kernelTest(
   'a kernel that does not read gets a bounded queue, and all of it later',
