@@ -99,7 +99,7 @@ function look() {
   // The second collection waits until the buffers that the first has found are free.
   globalThis.gc!();
   globalThis.gc!();
-  const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
+  const { heapUsed, heapTotal, arrayBuffers, rss } = process.memoryUsage();
   const sizes = readdirSync(data, { recursive: true, encoding: 'utf8' })
     .map((name) => statSync(join(data, name), { throwIfNoEntry: false }))
     .flatMap((found) => (found?.isFile() ? [found.size] : []));
@@ -108,6 +108,7 @@ function look() {
     openFiles: readdirSync('/dev/fd').length,
     memoryMb: (heapUsed + arrayBuffers) / 2 ** 20,
     residentMb: rss / 2 ** 20,
+    spareMb: (heapTotal - heapUsed) / 2 ** 20,
     diskMb: sizes.reduce((sum, size) => sum + size, 0) / 2 ** 20,
   };
 }

@@ -23,16 +23,17 @@ export async function run(): Promise<BenchResult[] | string> {
     .split('\n')
     .map((line) => JSON.parse(line) as Look);
   const [hour, day] = [looks[0]!, looks.at(-1)!];
-  const both = (key: keyof Look): string => `${hour[key].toFixed(0)} → ${day[key].toFixed(0)}`;
+  const course = (key: keyof Look): string => looks.map((look) => look[key].toFixed(0)).join(' → ');
   const row = (what: string, key: keyof Look, more = ''): BenchResult => ({
     name: `${NOTEBOOKS} notebooks, a day against its first hour: ${what}`,
     ...{ value: day[key] / hour[key], unit: 'x', target: 1.05, less: true },
-    note: `${both(key)}${more}`,
+    note: `${course(key)}${more}`,
   });
   return [
-    row('heap and buffers', 'memoryMb', ` MB; resident ${both('residentMb')} MB`),
-    row('files', 'files', `, of ${both('diskMb')} MB`),
+    row('heap and buffers', 'memoryMb', ' MB'),
+    row('resident memory', 'residentMb', ` MB, of which V8 keeps free ${course('spareMb')} MB`),
+    row('files', 'files', `, of ${course('diskMb')} MB`),
     row('open files', 'openFiles'),
-    row('timers', 'timers', `, after ${both('cells')} cells`),
+    row('timers', 'timers', `, after ${course('cells')} cells`),
   ];
 }
