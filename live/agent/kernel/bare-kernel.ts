@@ -11,6 +11,7 @@ import { holdSockets, writeConnection } from './connection-file.ts';
 import { waitedForCoreMs } from './cpu-share.ts';
 import { helperProgram, injection } from './injection.ts';
 import type { KernelLimits } from './limits.ts';
+import { withinLimits } from './oversized.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { StartedFrom } from './started-from.ts';
@@ -135,8 +136,11 @@ export class BareKernel {
       if (this.#ending) throw died('it was stopped while it started');
       const until = performance.now() + limits.processStartMs;
       await this.#listens(until);
-      this.#client = new KernelClient(connection, this.#options.log, (channel, message) =>
-        this.#message(channel, message),
+      this.#client = new KernelClient(
+        connection,
+        limits.frameBytes,
+        this.#options.log,
+        (channel, message) => this.#message(channel, message),
       );
       await this.#nudge(until);
       await this.#process.answers();
@@ -189,6 +193,22 @@ export class BareKernel {
       patience = Math.min(MAX_NUDGE_MS, patience * NUDGE_GROWTH);
     }
     for (const id of sent) this.#forget(id);
+  }
+
+  /** Resolves once outputs arrive again. Rejects `kernel-died` and `kernel-timeout`. */
+  async subscribeAgain(): Promise<void> {
+    this.#client?.subscribeAgain();
+    this.#iopubSeen = false;
+    await this.#nudge(performance.now() + this.#options.limits.processStartMs);
+  }
+
+  /** Whether anything arrives on iopub after a question, for which a kernel publishes `busy`. */
+  async publishes(): Promise<boolean> {
+    this.#iopubSeen = false;
+    // A kernel that is too busy to answer says nothing about the connection.
+    await this.ask('shell', 'kernel_info_request', {}).catch(() => (this.#iopubSeen = true));
+    if (!this.#iopubSeen) await this.#wait(this.#options.limits.idleMs, () => this.#iopubSeen);
+    return this.#iopubSeen;
   }
 
   /** Waits for a core do not count: a new process would be as slow, and begin from nothing. */
@@ -301,7 +321,12 @@ export class BareKernel {
     return waiting;
   }
 
-  #message(channel: KernelChannel, message: JupyterMessage): void {
+  #message(channel: KernelChannel, sent: JupyterMessage): void {
+    const message = withinLimits(channel, sent, this.#options.limits);
+    if (message === undefined) {
+      this.#options.log.warn({ kernelPid: this.pid }, 'a message with huge headers was dropped');
+      return;
+    }
     if (channel === 'iopub') {
       this.#iopubCount++;
       // The welcome of a subscription has no parent; it proves as much as any other message.

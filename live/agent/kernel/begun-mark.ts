@@ -40,7 +40,7 @@ export class BegunMark {
   }
 }
 
-/** A second name for an empty file costs far less than a new file. Neither follows a symlink. */
+/** A second name for an empty file costs far less than a new file. */
 function create(file: string, empty: string): void {
   if (isLinked(empty, file)) return;
   closeSync(openSync(file, 'wx', 0o600));
@@ -48,6 +48,8 @@ function create(file: string, empty: string): void {
 }
 
 function isLinked(existing: string, name: string): boolean {
+  // Other systems follow a symlink that the kernel has put there.
+  if (process.platform !== 'linux') return false;
   try {
     linkSync(existing, name);
     return true;

@@ -16,6 +16,7 @@ const MAX_SOCKETS = 16_384;
 const RECONNECT_MS = 20;
 /** Messages that a socket holds for a kernel that does not read. The rest waits in an outbox. */
 const IN_SOCKET = 16;
+const BEAT_BYTES = 1024;
 
 let shared: Context | undefined;
 
@@ -45,17 +46,22 @@ export class KernelClient {
   readonly #proven = new Set<KernelChannel>();
   #closed = false;
 
-  constructor(connection: Connection, log: Log, onMessage: OnMessage) {
+  /**
+   * A frame above `maxMessageSize` bytes closes its connection. Without a limit, a frame that no
+   * Buffer can hold would end the agent's process.
+   */
+  constructor(connection: Connection, maxMessageSize: number, log: Log, onMessage: OnMessage) {
     this.#connection = connection;
     this.#onMessage = onMessage;
     // The kernel asks for input by the identity that the request came from.
     const identity = randomUUID();
     this.#sockets = {
-      shell: dealer(connection.shell, identity),
-      control: dealer(connection.control, randomUUID()),
-      stdin: dealer(connection.stdin, identity),
+      shell: dealer(connection.shell, identity, maxMessageSize),
+      control: dealer(connection.control, randomUUID(), maxMessageSize),
+      stdin: dealer(connection.stdin, identity, maxMessageSize),
     };
     this.#iopub = new Subscriber({
+      maxMessageSize,
       context: context(),
       receiveHighWaterMark: 0,
       linger: 0,
@@ -70,6 +76,13 @@ export class KernelClient {
     for (const channel of ['shell', 'control', 'stdin'] as const)
       read(channel, this.#sockets[channel]);
     read('iopub', this.#iopub);
+  }
+
+  /** ZMQ does not open a connection again that it has closed for too large a frame. */
+  subscribeAgain(): void {
+    if (this.#closed) return;
+    this.#iopub.disconnect(this.#connection.iopub);
+    this.#iopub.connect(this.#connection.iopub);
   }
 
   /** Signs and sends; messages of a channel leave in the order of the calls. */
@@ -116,6 +129,7 @@ export class KernelClient {
     const socket = new Request({
       context: context(),
       linger: 0,
+      maxMessageSize: BEAT_BYTES,
       receiveTimeout: ms,
       sendTimeout: ms,
     });
@@ -139,10 +153,11 @@ export class KernelClient {
   }
 }
 
-function dealer(endpoint: string, identity: string): Dealer {
+function dealer(endpoint: string, identity: string, maxMessageSize: number): Dealer {
   const socket = new Dealer({
     context: context(),
     routingId: identity,
+    maxMessageSize,
     linger: 0,
     sendHighWaterMark: IN_SOCKET,
     receiveHighWaterMark: 0,

@@ -21,6 +21,17 @@ const PROCESS = {
     'a longer list of changes is refused; large values are in files apart from it',
     { min: 8 * 2 ** 20, max: 2 ** 28 },
   ],
+  outputBytes: [
+    64 * 2 ** 20,
+    'a larger output is replaced by a note',
+    { min: 2 ** 20, max: 2 ** 28 },
+  ],
+  outputBuffers: [10_000, '… and so is a message with more binary buffers'],
+  frameBytes: [
+    2 ** 30,
+    'a larger part of a message from a kernel is not read, and its connection is closed',
+    { min: 2 ** 20, max: 2 ** 31 - 1 },
+  ],
   processLogBytes: [16 * 2 ** 20, 'the file of what a process writes past Jupyter is then emptied'],
   headStartMs: [
     500,
@@ -39,21 +50,20 @@ const PROCESS = {
   ],
 } as const;
 
-/** Limits of a kernel's process, with their defaults. */
-export const KERNEL_LIMITS = { ...defaultsOf(PROCESS), ...INBOX_LIMITS };
-export type KernelLimits = typeof KERNEL_LIMITS;
-
 const OUTPUTS = {
   memoryBytes: [
     8 * 2 ** 20,
     'outputs of a kernel that its host keeps in memory; older ones go to files',
   ],
   fileBytes: [256 * 2 ** 20, 'outputs of a kernel in files; the oldest are given up'],
-  outputBytes: [64 * 2 ** 20, 'a larger output is replaced by a note'],
 } as const;
 
 /** Limits on what is kept of outputs, with their defaults. */
 export const OUTPUT_LIMITS = defaultsOf(OUTPUTS);
 export type OutputLimits = typeof OUTPUT_LIMITS;
+
+/** Limits of a kernel's process, with their defaults. */
+export const KERNEL_LIMITS = { ...defaultsOf(PROCESS), ...INBOX_LIMITS };
+export type KernelLimits = typeof KERNEL_LIMITS;
 
 export const KERNEL_OPTIONS = optionsOf('kernel', { ...PROCESS, ...OUTPUTS });

@@ -88,11 +88,8 @@ export class KernelOutputs {
 
   /** Numbers and keeps a message. `cell` is -1 when its parent is not a cell's request. */
   add(cell: number, attempt: number, message: JupyterMessage): SentOutput {
-    const size = sizeOf(message);
-    const tooLong = size > this.#limits.outputBytes;
-    const kept = tooLong ? noteOn(message, size) : message;
-    const output = { seq: this.#next++, cell, attempt, message: kept };
-    const bytes = (tooLong ? sizeOf(kept) : size) + OVERHEAD_BYTES;
+    const output = { seq: this.#next++, cell, attempt, message };
+    const bytes = sizeOf(message) + OVERHEAD_BYTES;
     const last = this.#segments.at(-1);
     if (last?.outputs !== undefined && !last.writing && last.bytes < SEGMENT_BYTES) {
       last.outputs.push(output);
@@ -236,10 +233,4 @@ function newSegment(output: NumberedOutput, bytes: number): Segment {
   const { seq, cell } = output;
   const range = { first: seq, last: seq, bytes, cell };
   return { ...range, outputs: [output], writing: false, lost: false };
-}
-
-function noteOn(message: JupyterMessage, bytes: number): JupyterMessage {
-  const megabytes = (bytes / 1e6).toFixed(1);
-  const text = `[nbos] An output of ${megabytes} MB was left out: it is too large to be sent.\n`;
-  return streamNote(text, message.parent, 'nbos');
 }

@@ -3,7 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
+import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
@@ -69,8 +69,8 @@ export class ProcessRuntime implements KernelRuntime {
   #running: Running | undefined;
   #helper = false;
   #skipsAnnouncement = false;
-  /** A client's request may be ahead of the next cell. Its `idle` must precede the cell's `busy`. */
-  #mayBeAnswering = false;
+  /** A client's request or a callback may be ahead of the next cell: only the kernel can tell. */
+  #mayBeBusy = false;
   readonly #mark = new BegunMark();
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
@@ -173,6 +173,8 @@ export class ProcessRuntime implements KernelRuntime {
       hashSeed: meta.hashSeed,
       orphanMs,
       quotaBytes: this.#host.quotaBytes,
+      outputBytes: this.#limits.outputBytes,
+      outputBuffers: this.#limits.outputBuffers,
       excluded: [],
     };
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
@@ -210,15 +212,18 @@ export class ProcessRuntime implements KernelRuntime {
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       kernel.process?.headStart?.(this.#limits.headStartMs);
-      const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeAnswering;
+      const isOfMainShell = !readField(header, 'subshell_id');
+      const mayAnnounce = this.#skipsAnnouncement && isOfMainShell && !this.#mayBeBusy;
       const request = requestOf(cell, header, asked, mayAnnounce);
-      this.#mayBeAnswering = false;
+      if (isOfMainShell) this.#mayBeBusy = false;
       kernel.send('shell', request.message);
       for (const each of request.announcement(this.#options.meta.kernel))
         events.message('iopub', each);
       await ended;
+      if (!running.idle) await this.#checkOutputs(kernel, header);
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
+      this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
       const runMs = performance.now() - startedAt;
       return { reply, runMs, ...picked };
     } finally {
@@ -226,6 +231,14 @@ export class ProcessRuntime implements KernelRuntime {
       clearTimeout(running.timer);
       this.#running = undefined;
     }
+  }
+
+  /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
+  async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
+    if (await kernel.publishes()) return;
+    const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}).\n`;
+    this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+    await kernel.subscribeAgain();
   }
 
   get begun(): boolean {
@@ -298,7 +311,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
     const { events, meta } = this.#options;
-    this.#mayBeAnswering = true;
+    this.#mayBeBusy = true;
     if (this.#kernel?.hasRoom(channel) === false)
       events.message(...refusalOf(channel, message, meta.kernel));
     else this.#kernel?.send(channel, message);

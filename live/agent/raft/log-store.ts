@@ -19,6 +19,8 @@ import {
 type Database = ClassicLevel<string, Buffer>;
 type Operation = { type: 'put'; key: string; value: Buffer } | { type: 'del'; key: string };
 
+const CHAINED_VALUE_BYTES = 4096;
+
 /** What is on disk of a group, so that writes need no reads. */
 interface Known {
   /** index of terms[0] */
@@ -227,12 +229,7 @@ export class LevelStore implements LogStore {
           throw new NbosError('disk-full', `${this.#folder}: no space left (injected)`);
         await this.#usable();
         const since = performance.now();
-        // The form of `batch` that takes an array copies each operation, which is slower.
-        const batch = this.#db.batch();
-        for (const each of operations)
-          if (each.type === 'put') batch.put(each.key, each.value);
-          else batch.del(each.key);
-        await batch.write({ sync });
+        await writeBatch(this.#db, operations, sync);
         if (sync) this.syncs++;
         if (sync) this.#longestMs = Math.max(this.#longestMs, performance.now() - since);
         for (const { resolve } of waiting) resolve();
@@ -275,6 +272,17 @@ export class LevelStore implements LogStore {
   async #settled(): Promise<void> {
     while (this.#busy) await new Promise(setImmediate);
   }
+}
+
+/** A chained batch is quicker, but holds a copy of its values until the garbage collector comes. */
+function writeBatch(db: Database, operations: Operation[], sync: boolean): Promise<void> {
+  if (operations.some((each) => each.type === 'put' && each.value.length > CHAINED_VALUE_BYTES))
+    return db.batch(operations, { sync });
+  const batch = db.batch();
+  for (const each of operations)
+    if (each.type === 'put') batch.put(each.key, each.value);
+    else batch.del(each.key);
+  return batch.write({ sync });
 }
 
 function onlyHardState({ identity, snapshot, entries, compactTo }: StoredUpdate): boolean {

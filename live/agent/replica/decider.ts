@@ -152,7 +152,10 @@ function replyOf(
   const short = (name: string): string | undefined => readField(head, name)?.slice(0, 1_000);
   const [status = 'ok', ename, evalue] = ['status', 'ename', 'evalue'].map(short);
   const error = ename === undefined ? {} : { ename, evalue: evalue ?? '', traceback: [] };
-  const rest = { payload: [], user_expressions: {} };
+  // Notebooks show a page under the cell, as they do for `name??`.
+  const note = `[nbos] The reply was longer than replyBytes (${mostBytes}); its details were left out.`;
+  const page = { source: 'page', data: { 'text/plain': note }, start: 0 };
+  const rest = { payload: [page], user_expressions: {} };
   return {
     content: JSON.stringify({ status, execution_count, ...error, ...rest }),
     metadata: '{}',

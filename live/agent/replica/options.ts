@@ -19,7 +19,7 @@ const KERNEL = {
   entryBytes: [1_048_576, 'a change of variables that is larger goes to files'],
   tableBytes: [4_194_304, '… and so do further ones when all variables together have more'],
   mostTableBytes: [33_554_432, 'a cell fails that makes the list of variables and files larger'],
-  replyBytes: [262_144, 'a longer reply is cut to how the cell ended'],
+  replyBytes: [262_144, 'a longer reply is cut to how the cell ended', { min: 1, max: 2 ** 22 }],
   devicesMs: [2_000, 'a cell whose GPUs are not free by then runs elsewhere'],
   // A process that ends says itself whether its cell had begun, and user code may lie.
   maxYields: [2, 'a cell that was given back so often counts as begun'],

@@ -14,6 +14,7 @@ from .history import begin_input
 from .kernel import HELPER, no_interrupts, on_main_thread
 from .orphan import start_orphan_timer
 from .packages import search_user_site
+from .publishing import keep_all_output, leave_out_huge_output
 from .reach import ALL_NAMES, names_reached
 from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
@@ -45,6 +46,8 @@ def handle_setup(content):
     HELPER.directory = content['directory']
     HELPER.blobs = content['blobs']
     HELPER.quota_bytes = content.get('quotaBytes') or 0
+    HELPER.output_bytes = content.get('outputBytes', sys.maxsize)
+    HELPER.output_buffers = content.get('outputBuffers', sys.maxsize)
     for name in content.get('excluded') or ():
         HELPER.excluded.setdefault(name, 'excluded by the administrator')
     os.makedirs(os.path.join(HELPER.directory, 'spool'), mode=0o700, exist_ok=True)
@@ -229,18 +232,6 @@ def install():
             shell[kind] = marks_foreign(shell[kind])
     kernel.do_execute = wrap_do_execute(kernel.do_execute)
     keep_all_output(kernel)
+    leave_out_huge_output(kernel)
     take_shortcuts(kernel)
     add_user_module()
-
-
-def keep_all_output(kernel):
-    """A publisher drops what its reader has not taken once a thousand messages wait, and the agent
-    may have to wait for a core. What waits without limit here is bounded by the agent, which reads
-    all and spills to disk."""
-    thread = getattr(kernel, 'iopub_thread', None)
-    if thread is None:
-        return
-    import zmq
-
-    # In the thread that owns the socket. Connections that exist already heed it too.
-    thread.schedule(lambda: thread.socket.setsockopt(zmq.SNDHWM, 0))

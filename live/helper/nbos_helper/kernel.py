@@ -25,6 +25,7 @@ class HelperState:
         self.directory = ''
         self.blobs = ''
         self.quota_bytes = 0
+        self.output_bytes = self.output_buffers = sys.maxsize
         # Names that the user keeps out of the state, each with the reason shown.
         self.excluded = {}
         # `nbos` of the metadata of the cell that runs, None between cells.
@@ -55,7 +56,7 @@ class HelperState:
 HELPER = HelperState(get_ipython())
 # The record format of PROTOCOL.md.
 RECORD_FORMAT = 1
-# A record up to this size travels in the reply: a file costs a small cell a tenth of its time.
+# A record travels in the reply if neither is larger: a file costs a small cell a tenth of its time.
 REPLY_RECORD_BYTES = 64 * 1024
 # Content up to this many bytes travels inside the record, more of it as a file beside it.
 INLINE_BYTES = 64 * 1024

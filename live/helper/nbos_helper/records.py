@@ -61,11 +61,11 @@ def write_record(name, reached):
 
 
 def add_record(reply, name, reached):
-    """Captures a record and puts it into the cell's reply, or into the spool when it is large."""
+    """Captures a record and puts it into the reply, or into the spool if either is large."""
     with HELPER.lock, no_interrupts():
         record = make_record(reached)
         text = json.dumps(record)
-        if isinstance(reply, dict) and len(text) <= REPLY_RECORD_BYTES:
+        if isinstance(reply, dict) and max(len(text), len(str(reply))) <= REPLY_RECORD_BYTES:
             reply['nbos_record'] = text
         else:
             put_record(name, record, text)

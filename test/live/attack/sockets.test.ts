@@ -92,7 +92,7 @@ test('who does not know the key of a kernel is not heard', async () => {
   await publisher.bind(connection.iopub);
   const heard: string[] = [];
   const log = pino({ level: 'silent' });
-  const client = new KernelClient(connection, log, (_, message) => {
+  const client = new KernelClient(connection, 2 ** 20, log, (_, message) => {
     heard.push(Buffer.from(message.content).toString());
   });
   try {

@@ -138,12 +138,6 @@ test('a disk that takes nothing costs the outputs in question, no more', async (
   await outputs.close();
 });
 
-test('a message that is too large is a note', async () => {
-  const { outputs } = make({ outputBytes: 1000 });
-  assert.match(textOf(print(outputs, 0, 'x'.repeat(2000))), /left out/);
-  assert.is(textOf(print(outputs, 0, 'short')), 'short');
-});
-
 test('files survive any content; cut ones are not believed', () => {
   const { seed, next } = seeded();
   const list = Array.from({ length: 20 }, (_, seq) => ({

@@ -39,7 +39,11 @@ kernelTest(
     assert.equal(result.helperError, '');
     const names = result.delta!.units.flatMap((unit) => unit.names);
     assert.ok(names.includes('x'), names.join());
-    assert.equal(readdirSync(join(kernel.options.directory, 'spool')), ['.mark']);
+    const spooled = readdirSync(join(kernel.options.directory, 'spool'));
+    assert.equal(
+      spooled.filter((name) => name !== '.mark'),
+      [],
+    );
     assert.is(kernel.runtime.state, 'ready');
   },
 );

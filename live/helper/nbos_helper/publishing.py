@@ -1,0 +1,42 @@
+"""Limits on the outputs that the kernel publishes."""
+
+import json
+
+from .kernel import HELPER
+
+# Signature, header, parent, metadata, content and buffers follow this frame.
+DELIMITER = b'<IDS|MSG>'
+
+
+def keep_all_output(kernel):
+    """A publisher drops what its reader has not taken once a thousand messages wait, and the agent
+    may have to wait for a core. What waits without limit here is bounded by the agent, which reads
+    all and spills to disk."""
+    thread = getattr(kernel, 'iopub_thread', None)
+    if thread is None:
+        return
+    import zmq
+
+    # In the thread that owns the socket. Connections that exist already heed it too.
+    thread.schedule(lambda: thread.socket.setsockopt(zmq.SNDHWM, 0))
+
+
+def leave_out_huge_output(kernel):
+    """Sends a note in place of an output that the agent would refuse after reading all of it."""
+    thread = getattr(kernel, 'iopub_thread', None)
+    if thread is None:
+        return
+    send = thread.send_multipart
+
+    def send_multipart(frames, *args, **kwargs):
+        size = sum(memoryview(frame).nbytes for frame in frames)
+        _, _, _, parent, _, _, *buffers = frames[frames.index(DELIMITER):]
+        is_long = size > HELPER.output_bytes
+        if not is_long and len(buffers) <= HELPER.output_buffers:
+            return send(frames, *args, **kwargs)
+        amount = '%.1f MB' % (size / 1e6) if is_long else '%d buffers' % len(buffers)
+        text = '[nbos] An output of %s was left out: it is too large to be sent.\n' % amount
+        note = kernel.session.msg('stream', {'name': 'stderr', 'text': text}, json.loads(parent))
+        return send(kernel.session.serialize(note))
+
+    thread.send_multipart = send_multipart
