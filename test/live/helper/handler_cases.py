@@ -10,7 +10,6 @@ import time
 
 from kernel_pair import KEY, Kernel, text_of
 
-PASSES = 60
 DISPLAYS = 500
 PARTS_OF_PYTHON = (
     'wsgiref.simple_server wsgiref.validate xmlrpc.server unittest.mock mailbox imaplib ftplib'
@@ -223,17 +222,6 @@ len(words)
     return [text_of(reply, shown).rpartition('] ')[2], in_order]
 
 
-def capture_ms(kernel):
-    """The least that the helper says it took for `pass`: others may use the core meanwhile."""
-    kernel.execute('del big', {'record': 'deleted', 'count': 13})
-    kernel.record('deleted')
-    took = []
-    for _ in range(PASSES):
-        kernel.execute('pass', {'record': 'pass', 'count': 14}, store_history=False)
-        took.append(kernel.record('pass')['captureMs'])
-    return min(took)
-
-
 def orphan(kernel):
     """With words from the agent it lives, without it ends itself; returns [lived, ended]."""
     content = {'key': KEY, 'directory': kernel.directory, 'blobs': kernel.blobs, 'orphanMs': 3_000}
@@ -257,7 +245,7 @@ if __name__ == '__main__':
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, after_no_room, tampered, devices, bad_requests,
-                     counted_before, syntax_warnings, displays, capture_ms, orphan):
+                     counted_before, syntax_warnings, displays, orphan):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

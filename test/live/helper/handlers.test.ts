@@ -6,16 +6,15 @@ import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'handler_cases.py');
-/** A time on machines that do other things too; `npm run bench:live` measures it alone. */
-const CAPTURE_MS = 5;
+const SETUP_FIELDS = ['packages', 'pages', 'platform', 'python', 'skipsAnnouncement', 'status'];
 
 const found = await pythons();
 const missing = found.length > 0 ? '' : 'no Python with ipykernel';
 
 testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
   for (const { path, ipykernel } of found) {
-    const { capture_ms, setup_answer, ...seen } = JSON.parse(await runPython(path, [CASES]));
-    assert.equal(setup_answer.fields, ['packages', 'pages', 'platform', 'python', 'status']);
+    const { setup_answer, ...seen } = JSON.parse(await runPython(path, [CASES]));
+    assert.equal(setup_answer.fields, SETUP_FIELDS);
     assert.is(setup_answer.packages, true);
     assert.equal(seen, {
       unseen: "[] [''] 1 ['nbos']",
@@ -42,7 +41,6 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       orphan: [true, true],
     });
     assert.ok(seen.whole_before_reply.outside.length > 0, 'three megabytes travel as a file');
-    assert.ok(capture_ms < CAPTURE_MS, `ipykernel ${ipykernel}: ${capture_ms} ms for nothing`);
   }
 });
 
