@@ -1,5 +1,7 @@
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
+import { inBackground } from '../background.ts';
 import type { LogEntry } from '../log/entries.ts';
 import type { Head } from '../wire/codec.ts';
 import { keyProof } from '../wire/key-proof.ts';
@@ -80,7 +82,7 @@ class RunningAgent implements Agent {
   #timers: NodeJS.Timeout[] = [];
   #known: HostsKnown = { hosts: [], revoked: [] };
   readonly #silent = new Set<string>();
-  #remembering: Promise<void> = Promise.resolve();
+  readonly #remembering = pLimit(1);
   #closed = false;
   #isLeaving = false;
   #isFullByFault = false;
@@ -303,9 +305,10 @@ class RunningAgent implements Agent {
     this.#peers?.shutOut(known.revoked);
     this.#peers?.setHosts(known.hosts);
     if (!changed) return;
-    this.#remembering = this.#remembering
-      .then(() => rememberHost(folder, { v: 1, peer: this.#peers?.endpoint ?? '', ...known }))
-      .catch((error) => log.warn({ err: error }, 'the other hosts could not be remembered'));
+    const remembered = this.#remembering(() =>
+      rememberHost(folder, { v: 1, peer: this.#peers?.endpoint ?? '', ...known }),
+    );
+    inBackground(log, 'the other hosts could not be remembered', remembered);
   }
 
   #tick(): void {

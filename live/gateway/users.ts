@@ -1,6 +1,7 @@
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { TokenRecord } from '../admin-types.ts';
 import { writeWhole } from '../write-whole.ts';
@@ -63,7 +64,7 @@ export class Users {
   readonly #settings: UsersSettings;
   #tokens: StoredToken[];
   /** the last change is in the file, or has failed */
-  #changed: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
 
   constructor(file: string, stored: TokensFile, settings: UsersSettings) {
     this.#file = file;
@@ -206,7 +207,7 @@ export class Users {
 
   /** One change after the other, each of what the one before has left in the file. */
   #change(change: (tokens: readonly StoredToken[]) => StoredToken[]): Promise<void> {
-    const changed = this.#changed.then(async () => {
+    return this.#inTurn(async () => {
       const tokens = change(this.#tokens);
       if (tokens.length > Math.max(this.#settings.mostTokens, this.#tokens.length))
         throw new NbosError(
@@ -217,8 +218,6 @@ export class Users {
       await write(this.#file, fileText({ v: TOKENS_FORMAT, salt: this.#salt, tokens }));
       this.#tokens = tokens;
     });
-    this.#changed = changed.catch(() => undefined);
-    return changed;
   }
 }
 

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { Redis, RedisOptions } from 'ioredis';
+import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
@@ -85,19 +86,13 @@ export class RedisStore implements ObjectStore {
       if (mode === 'create' && (await redis.exists(own)) === 1) return false;
       const id = randomBytes(8).toString('hex');
       const chunks: string[] = [];
-      const running = new Set<Promise<unknown>>();
+      const send = (chunk: Buffer, index: number): Promise<unknown> => {
+        const name = `${this.#chunks(key)}${id}:${index}`;
+        chunks.push(name);
+        return redis.set(name, chunk, 'EX', UPLOAD_S);
+      };
       try {
-        for await (const chunk of inChunks(content)) {
-          signal.throwIfAborted();
-          const name = `${this.#chunks(key)}${id}:${chunks.length}`;
-          chunks.push(name);
-          if (running.size >= CHUNKS_AT_ONCE) await Promise.race(running);
-          const sent = redis.set(name, chunk, 'EX', UPLOAD_S).finally(() => running.delete(sent));
-          // Whoever waits next hears of its failure.
-          sent.catch(() => undefined);
-          running.add(sent);
-        }
-        await Promise.all(running);
+        await pMap(inChunks(content), send, { concurrency: CHUNKS_AT_ONCE, signal });
         const manifest: Manifest = {
           v: 1,
           id,
@@ -114,7 +109,7 @@ export class RedisStore implements ObjectStore {
         if (done === 0) return false;
         throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
       } catch (error) {
-        await Promise.allSettled(running);
+        // Redis takes the commands of a connection in order, so this follows the last chunk.
         if (chunks.length > 0) await redis.unlink(...chunks).catch(() => undefined);
         throw error;
       }

@@ -1,7 +1,6 @@
 import { Readable } from 'node:stream';
-import type { S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
+import type { PutObjectCommand, S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
 import { NbosError } from '../../core/errors.ts';
-import { PIECE_BYTES } from './checked-content.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
@@ -45,14 +44,17 @@ export class S3Store implements ObjectStore {
       const { sdk, client } = await this.#open();
       this.#sweep();
       if (mode === 'create' && (await this.#head(key, signal)) !== undefined) return false;
+      const { Upload } = await import('@aws-sdk/lib-storage');
+      const onlyNew = mode === 'create' ? { IfNoneMatch: '*' } : {};
+      const body = { Body: Readable.from(content.open()), ContentLength: content.bytes };
+      const upload = new Upload({
+        client: uploadingClient(sdk, client, signal),
+        params: { ...this.#at(key), ...body, ...onlyNew },
+        partSize: Math.max(PART_BYTES, Math.ceil(content.bytes / MOST_PARTS)),
+        queueSize: PARTS_AT_ONCE,
+      });
       try {
-        if (content.bytes > 2 * PART_BYTES) await this.#putParts(key, content, mode, signal);
-        else {
-          const pieces: Uint8Array[] = [];
-          for await (const piece of content.open()) pieces.push(piece);
-          const given = { ...this.#at(key), ...bodyOf(pieces), ...onlyNew(mode) };
-          await client.send(new sdk.PutObjectCommand(given), { abortSignal: signal });
-        }
+        await upload.done();
       } catch (error) {
         if (statusOf(error) === 412) return false;
         throw error;
@@ -173,41 +175,6 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  async #putParts(key: string, content: Content, mode: PutMode, signal: AbortSignal) {
-    const { sdk, client } = await this.#open();
-    const at = this.#at(key);
-    const options = { abortSignal: signal };
-    const { UploadId } = await client.send(new sdk.CreateMultipartUploadCommand(at), options);
-    const upload = { ...at, UploadId };
-    const running = new Set<Promise<void>>();
-    try {
-      const done: { PartNumber: number; ETag: string | undefined }[] = [];
-      const send = async (PartNumber: number, pieces: Uint8Array[]): Promise<void> => {
-        const command = new sdk.UploadPartCommand({ ...upload, PartNumber, ...bodyOf(pieces) });
-        const { ETag } = await client.send(command, options);
-        done.push({ PartNumber, ETag });
-      };
-      let number = 0;
-      for await (const pieces of inParts(content)) {
-        if (running.size >= PARTS_AT_ONCE) await Promise.race(running);
-        const sent = send(++number, pieces).finally(() => running.delete(sent));
-        // Whoever waits next hears of its failure.
-        sent.catch(() => undefined);
-        running.add(sent);
-      }
-      await Promise.all(running);
-      if (done.length !== number) throw unreachable(this.name, `a part of ${key} was not stored`);
-      done.sort((a, b) => a.PartNumber - b.PartNumber);
-      const whole = { ...upload, MultipartUpload: { Parts: done }, ...onlyNew(mode) };
-      await client.send(new sdk.CompleteMultipartUploadCommand(whole), options);
-    } catch (error) {
-      // A part that arrived after the end of its upload would stay.
-      await Promise.allSettled(running);
-      await client.send(new sdk.AbortMultipartUploadCommand(upload)).catch(() => undefined);
-      throw error;
-    }
-  }
-
   /** Once a process, in the background: a store without it works as well. */
   #sweep(): void {
     if (this.#swept) return;
@@ -266,30 +233,19 @@ const SILENT = {
 const DENIED =
   /Credentials|ExpiredToken|InvalidToken|TokenRefresh|AccessDenied|InvalidAccessKey|NoSuchBucket|Region is missing/;
 
-async function* inParts(content: Content): AsyncGenerator<Uint8Array[]> {
-  const most = Math.max(PART_BYTES, Math.ceil(content.bytes / MOST_PARTS));
-  let pieces: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const piece of content.open()) {
-    pieces.push(piece);
-    bytes += piece.byteLength;
-    if (bytes < most) continue;
-    yield pieces;
-    pieces = [];
-    bytes = 0;
-  }
-  if (pieces.length > 0) yield pieces;
-}
-
-/** As a stream, which the SDK signs without reading all of it in one turn of the loop. */
-function bodyOf(pieces: readonly Uint8Array[]): { Body: Readable; ContentLength: number } {
-  const ContentLength = pieces.reduce((sum, piece) => sum + piece.byteLength, 0);
-  const options = { objectMode: false, highWaterMark: PIECE_BYTES };
-  return { Body: Readable.from(pieces, options), ContentLength };
-}
-
-function onlyNew(mode: PutMode): { IfNoneMatch?: '*' } {
-  return mode === 'create' ? { IfNoneMatch: '*' } : {};
+/** The client for one Upload, which by itself cannot end a request that hangs. */
+function uploadingClient(sdk: Sdk, client: S3Client, abortSignal: AbortSignal): S3Client {
+  const send = (command: PutObjectCommand): Promise<unknown> => {
+    // Clean up also after the signal, and never hide the error that made the upload fail.
+    if (command instanceof sdk.AbortMultipartUploadCommand)
+      return client.send(command).catch(() => undefined);
+    const { Body } = command.input;
+    // The SDK hashes a buffer in one turn of the loop to sign it, but not a stream.
+    if (Body instanceof Uint8Array)
+      Object.assign(command.input, { Body: Readable.from([Body]), ContentLength: Body.length });
+    return client.send(command, { abortSignal });
+  };
+  return Object.create(client, { send: { value: send } });
 }
 
 function statusOf(error: unknown): number {

@@ -1,3 +1,5 @@
+import pLimit from 'p-limit';
+import pMap from 'p-map';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
@@ -6,7 +8,6 @@ import { corrupt } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Blobs } from '../ports.ts';
-import { fewAtOnce } from './few-at-once.ts';
 import { BlobFiles, HASH } from './files.ts';
 import { type BlobSource, fetchBlob, restored } from './from-store.ts';
 import { adopt } from './hard-links.ts';
@@ -132,9 +133,8 @@ export class PeerBlobs implements Blobs {
     for (const blob of filesOf(blobs))
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) !== blob.bytes) missing.push(blob);
     const others = hosts.filter((host) => host !== this.#host);
-    await fewAtOnce(missing, this.#limits.blobsAtOnce, (blob) =>
-      this.#ensureOne(kernel, blob, others),
-    );
+    const concurrency = this.#limits.blobsAtOnce;
+    await pMap(missing, (blob) => this.#ensureOne(kernel, blob, others), { concurrency });
   }
 
   /**
@@ -143,11 +143,12 @@ export class PeerBlobs implements Blobs {
    */
   async fetchStored(kernel: string, blobs: readonly Blob[]): Promise<void> {
     const store = this.#store;
-    await fewAtOnce(filesOf(blobs), this.#limits.storeReadsAtOnce, async (blob) => {
+    const bring = async (blob: { hash: string; bytes: number }): Promise<void> => {
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) === blob.bytes) return;
       if (store === undefined || !(await fetchBlob(this.#files, store, kernel, blob)))
         throw corrupt(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
-    });
+    };
+    await pMap(filesOf(blobs), bring, { concurrency: this.#limits.storeReadsAtOnce });
   }
 
   collect(kernel: string, keep: ReadonlySet<string>, cellMs = 0): Promise<void> {
@@ -211,7 +212,7 @@ export class PeerBlobs implements Blobs {
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
         let isAway = false;
-        await fewAtOnce(open, this.#limits.blobsAtOnce, async ({ hash, bytes }) => {
+        await pLimit(this.#limits.blobsAtOnce).map(open, async ({ hash, bytes }) => {
           if (isAway) return;
           try {
             await this.#sender.push(host, kernel, hash, bytes);

@@ -1,6 +1,6 @@
 import { lstat, readFile, rm } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { fewAtOnce } from './few-at-once.ts';
+import pLimit from 'p-limit';
 import type { BlobFiles } from './files.ts';
 import { FileHash, hashOf } from './hash-worker.ts';
 import { CHUNK_BYTES } from './sender.ts';
@@ -25,7 +25,7 @@ export async function adopt(
   const missing: string[] = [];
   let far = true;
   const taken: { hash: string; path: string; bytes: number }[] = [];
-  await fewAtOnce(hashes, AT_ONCE, async (hash) => {
+  await pLimit(AT_ONCE).map(hashes, async (hash) => {
     const path = await files.linkPart(kernel, hash, join(folder, hash));
     if (path !== undefined) far = false;
     const bytes = path === undefined ? undefined : await checkedSize(path, hash);

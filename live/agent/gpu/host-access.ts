@@ -2,6 +2,7 @@ import { existsSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { TurnsByKey } from '../../turns-by-key.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
@@ -51,7 +52,7 @@ export class HostGpuAccess implements GpuAccess {
   /** cgroups of containers by their first process: a number may be another process's by now */
   readonly #cgroups = new Map<number, string>();
   /** the latest change of each cgroup that is being changed */
-  readonly #changes = new Map<string, Promise<void>>();
+  readonly #changes = new TurnsByKey<string>();
   #reason: string;
   /** cgroups of containers have been changed on this host */
   #proven = false;
@@ -202,19 +203,8 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   /** Changes a cgroup in the order of the calls: a cell's end must not undo the next cell's lease. */
-  async #inTurn(
-    folder: string,
-    change: 'allow' | 'deny',
-    nodes: readonly DeviceNode[],
-  ): Promise<void> {
-    const run = (): Promise<void> => changeAccess(folder, change, nodes, this.#files);
-    const changed = this.#changes.get(folder)?.then(run, run) ?? run();
-    this.#changes.set(folder, changed);
-    try {
-      await changed;
-    } finally {
-      if (this.#changes.get(folder) === changed) this.#changes.delete(folder);
-    }
+  #inTurn(folder: string, change: 'allow' | 'deny', nodes: readonly DeviceNode[]): Promise<void> {
+    return this.#changes.run(folder, () => changeAccess(folder, change, nodes, this.#files));
   }
 
   #isSeen({ pid }: GpuUser): boolean {

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import {
@@ -36,7 +37,7 @@ export class Following {
   #by = '';
   /** until then it follows `by` only; undefined: it has promised nothing since it started */
   #until: number | undefined;
-  #changing: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
 
   private constructor(path: string, memory: Memory, now: () => number) {
     this.#path = path;
@@ -100,13 +101,11 @@ export class Following {
 
   /** One change after the other. */
   #change(change: (memory: Memory) => Memory): Promise<void> {
-    const changed = this.#changing.then(async () => {
+    return this.#inTurn(async () => {
       const next = change(this.#memory);
       if (next === this.#memory) return;
       await writeWhole(this.#path, `${JSON.stringify(next)}\n`);
       this.#memory = next;
     });
-    this.#changing = changed.catch(() => undefined);
-    return changed;
   }
 }

@@ -1,3 +1,4 @@
+import pLimit from 'p-limit';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import type { Group } from '../raft/group.ts';
@@ -41,7 +42,7 @@ export class Changes {
   #at: number | undefined;
   #asking = false;
   /** One STATE is under way at a time, also when a cell saves faster than hosts can copy. */
-  #sending = Promise.resolve();
+  readonly #inTurn = pLimit(1);
 
   constructor(of: ChangesOf) {
     this.#of = of;
@@ -124,9 +125,7 @@ export class Changes {
   }
 
   #send(): Promise<void> {
-    const sent = this.#sending.then(() => this.#sendPending());
-    this.#sending = sent.catch(() => undefined);
-    return sent;
+    return this.#inTurn(() => this.#sendPending());
   }
 
   async #sendPending(): Promise<void> {

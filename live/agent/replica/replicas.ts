@@ -1,6 +1,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { TurnsByKey } from '../../turns-by-key.ts';
 import type {
   AgentNotice,
   GatewayRequest,
@@ -53,7 +54,7 @@ export class Replicas {
   readonly #stopped = new Set<string>();
   /** kernels whose removal has failed: deleting a log is a write, which a full disk refuses */
   readonly #unremoved = new Set<string>();
-  readonly #work = new Map<string, Promise<unknown>>();
+  readonly #work = new TurnsByKey<string>();
   /** comings and goings that wait for their turn, by kernel, in order */
   readonly #asked = new Map<string, Asked[]>();
   /** process started ahead that a kernel's next first one is taken from */
@@ -73,7 +74,7 @@ export class Replicas {
   async recover(): Promise<void> {
     const { store, options } = this.#of;
     const kernels = await store.kernels();
-    await Promise.all(kernels.map((kernel) => this.#inTurn(kernel, () => this.#reopen(kernel))));
+    await Promise.all(kernels.map((kernel) => this.#work.run(kernel, () => this.#reopen(kernel))));
     if (kernels.length > 0)
       options.log.info(
         { kernels: this.#replicas.size, unusable: this.#unusable.size },
@@ -130,7 +131,7 @@ export class Replicas {
 
   /** Ends its process, the log stays. Nothing happens when another member is here by now. */
   rest(kernel: string, member: number, force = false): Promise<void> {
-    return this.#inTurn(kernel, async () => {
+    return this.#work.run(kernel, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica?.member !== member) return;
       await this.#resting.add(kernel);
@@ -167,7 +168,7 @@ export class Replicas {
    * again after it was done, nothing happens.
    */
   recoverFrom(kernel: string, member: number, as: number): Promise<void> {
-    return this.#inTurn(kernel, async () => {
+    return this.#work.run(kernel, async () => {
       const { store, options } = this.#of;
       if (this.#replicas.get(kernel)?.member === as) return;
       const replica = this.get(kernel, member);
@@ -189,7 +190,7 @@ export class Replicas {
   restore(request: Extract<GatewayRequest, { t: 'restore-replica' }>): Promise<RestoreAnswer> {
     const { t: _t, pooled, ...beginning } = request;
     const { kernel } = beginning.meta;
-    return this.#inTurn(kernel, async () => {
+    return this.#work.run(kernel, async () => {
       const { store, blobs, options } = this.#of;
       const before = this.#replicas.get(kernel);
       if (before === undefined) await this.#purge(kernel);
@@ -240,7 +241,7 @@ export class Replicas {
     this.#stopped.clear();
     await Promise.all(
       kernels.map((kernel) =>
-        this.#inTurn(kernel, async () => {
+        this.#work.run(kernel, async () => {
           if (this.#unremoved.has(kernel)) return this.#purge(kernel);
           const replica = this.#replicas.get(kernel);
           if (replica === undefined && !this.#unusable.has(kernel)) return;
@@ -285,7 +286,7 @@ export class Replicas {
 
   /** Lets go of all; logs and files stay. */
   async close(): Promise<void> {
-    await Promise.all(this.#work.values());
+    await this.#work.settled();
     const { log } = this.#of.options;
     await Promise.all(
       [...this.#replicas.values()].map((replica) =>
@@ -378,7 +379,7 @@ export class Replicas {
     const all = this.#asked.get(kernel) ?? [];
     this.#asked.set(kernel, all);
     all.push(asked);
-    return this.#inTurn(kernel, async () => {
+    return this.#work.run(kernel, async () => {
       all.shift();
       if (all.length === 0) this.#asked.delete(kernel);
       const { member, comes } = asked;
@@ -386,18 +387,6 @@ export class Replicas {
       if (comes && isOver) throw this.#unknown(kernel);
       await work();
     });
-  }
-
-  #inTurn<Result>(kernel: string, work: () => Promise<Result>): Promise<Result> {
-    const before = this.#work.get(kernel) ?? Promise.resolve();
-    const result = before.then(work, work);
-    const settled = result
-      .catch(() => undefined)
-      .then(() => {
-        if (this.#work.get(kernel) === settled) this.#work.delete(kernel);
-      });
-    this.#work.set(kernel, settled);
-    return result;
   }
 
   #unknown(kernel: string): NbosError {

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { TurnsByKey } from '../../turns-by-key.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -18,17 +19,14 @@ const RETRY_MS = 500;
 /** Changes of the members of Raft groups, one after the other in each group. */
 export class MemberChanges {
   readonly #options: MemberChangesOptions;
-  readonly #last = new WeakMap<LiveKernel, Promise<void>>();
+  readonly #turns = new TurnsByKey<LiveKernel>();
 
   constructor(options: MemberChangesOptions) {
     this.#options = options;
   }
 
   inTurn(kernel: LiveKernel, work: () => Promise<void>): Promise<void> {
-    const before = this.#last.get(kernel) ?? Promise.resolve();
-    const next = before.catch(() => undefined).then(work);
-    this.#last.set(kernel, next);
-    return next;
+    return this.#turns.run(kernel, work);
   }
 
   /** Asks until it is done; false when it is not wanted any more. */
