@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { checkHistory, type MemberHistory } from '../../../live/log/history-check.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { startOf, submitOf } from '../replica/world.ts';
+import { checkHistory, type MemberHistory } from './history-check.ts';
 
 const DELTA = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
-import { checkHistory } from '../../../live/log/history-check.ts';
 import type { AgentNotice, AppliedEntry } from '../../../live/wire/messages.ts';
+import { checkHistory } from '../log/history-check.ts';
 import { startOf, submitOf, World, type WorldOptions } from './world.ts';
 
 export type Ended = Extract<AppliedEntry, { type: 'end' | 'abort' }>;

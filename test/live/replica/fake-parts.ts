@@ -13,7 +13,7 @@ import type { Numbered, ReplicaOutputs } from '../../../live/agent/replica/optio
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
-import type { MemberHistory } from '../../../live/log/history-check.ts';
+import type { MemberHistory } from '../log/history-check.ts';
 import type { Host, World } from './world.ts';
 
 const FORWARD_MS = 2_000;

@@ -7,8 +7,8 @@ import { REPLICA_LIMITS, type ReplicaLimits } from '../../../live/agent/replica/
 import type { Saver } from '../../../live/agent/saving/saver.ts';
 import type { KernelMeta, LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
-import type { MemberHistory } from '../../../live/log/history-check.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
+import type { MemberHistory } from '../log/history-check.ts';
 import { FakeBlobs, FakeOutputs, FakePeers, FakeStore } from './fake-parts.ts';
 import { FakePython, type PythonOf } from './fake-python.ts';
 

@@ -1,5 +1,5 @@
-import type { LogEntry, SubmitEntry } from './entries.ts';
-import { KernelLog } from './kernel-log.ts';
+import type { LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
+import { KernelLog } from '../../../live/log/kernel-log.ts';
 
 /** The committed log of one member, as far as it is still there. */
 export interface MemberHistory {
