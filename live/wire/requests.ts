@@ -1,4 +1,5 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
+import { OpenQuestions } from '../open-questions.ts';
 import type { Head } from './codec.ts';
 
 /** What a request is answered by; `value` is what the kind promises beside ok. */
@@ -12,16 +13,9 @@ export interface Answer extends Head {
   value?: unknown;
 }
 
-interface Waiting {
-  link: string;
-  resolve(value: unknown): void;
-  reject(error: NbosError): void;
-  timer: NodeJS.Timeout;
-}
-
 /** Requests under way over any number of links: numbered, limited in time, failed with their link. */
 export class Requests {
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new OpenQuestions<string, unknown>();
   #next = 0;
 
   /**
@@ -35,47 +29,27 @@ export class Requests {
     timeoutMs: number,
   ): Promise<unknown> {
     const rq = ++this.#next;
-    return new Promise((resolve, reject) => {
-      if (!send({ ...head, rq })) {
-        reject(lost(link, head.t));
-        return;
-      }
-      const timer = setTimeout(() => {
-        this.#waiting.delete(rq);
-        reject(
-          new NbosError(
-            'link-timeout',
-            `${link} did not answer '${head.t}' within ${timeoutMs} ms`,
-            'The host may be overloaded or cut off; `nbos status` shows which hosts are up.',
-          ),
-        );
-      }, timeoutMs);
-      this.#waiting.set(rq, { link, resolve, reject, timer });
+    const late = (): NbosError =>
+      new NbosError(
+        'link-timeout',
+        `${link} did not answer '${head.t}' within ${timeoutMs} ms`,
+        'The host may be overloaded or cut off; `nbos status` shows which hosts are up.',
+      );
+    return this.#waiting.expect(link, rq, timeoutMs, late, () => {
+      if (!send({ ...head, rq })) throw lost(link, head.t);
     });
   }
 
   /** Takes an answer that came over `link`. Late, doubled and strangers' answers are ignored. */
   settle(link: string, answer: Answer): void {
-    const waiting = this.#waiting.get(answer.rq);
-    if (waiting === undefined || waiting.link !== link) return;
-    this.#waiting.delete(answer.rq);
-    clearTimeout(waiting.timer);
-    if (answer.ok) waiting.resolve(answer.value);
-    else waiting.reject(errorIn(answer));
+    const waiting = this.#waiting.take(link, answer.rq);
+    if (answer.ok) waiting?.resolve(answer.value);
+    else waiting?.reject(errorIn(answer));
   }
 
   /** Fails everything asked over a link that is no more. */
   failAll(link: string): void {
-    for (const [rq, waiting] of this.#waiting) {
-      if (waiting.link !== link) continue;
-      this.#waiting.delete(rq);
-      clearTimeout(waiting.timer);
-      waiting.reject(lost(link, 'request'));
-    }
-  }
-
-  get pending(): number {
-    return this.#waiting.size;
+    for (const { reject } of this.#waiting.takeAll(link)) reject(lost(link, 'request'));
   }
 }
 

@@ -1,4 +1,4 @@
-import type { NbosError } from '../../../core/errors.ts';
+import { OpenQuestions } from '../../open-questions.ts';
 import { type Carry, unreachable } from './sender.ts';
 
 /** What another host answers to an offer. */
@@ -8,16 +8,10 @@ export interface Lacks {
   far?: boolean;
 }
 
-interface Offer {
-  host: string;
-  resolve(lacks: Lacks): void;
-  reject(error: NbosError): void;
-}
-
 /** Questions to other hosts about which blobs they lack. */
 export class BlobOffers {
   readonly #carry: Carry;
-  readonly #open = new Map<number, Offer>();
+  readonly #open = new OpenQuestions<string, Lacks>();
   #made = 0;
 
   constructor(carry: Carry) {
@@ -31,37 +25,19 @@ export class BlobOffers {
     waitMs: number,
   ): Promise<Lacks> {
     const id = ++this.#made;
-    return new Promise<Lacks>((resolve, reject) => {
-      const silent = (): void => reject(unreachable(host, `silent for ${Math.round(waitMs)} ms`));
-      const timer = setTimeout(silent, waitMs);
-      const settled = (): void => {
-        clearTimeout(timer);
-        this.#open.delete(id);
-      };
-      this.#open.set(id, {
-        host,
-        resolve: (lacks) => {
-          settled();
-          resolve(lacks);
-        },
-        reject: (error) => {
-          settled();
-          reject(error);
-        },
-      });
+    const silent = (): Error => unreachable(host, `silent for ${Math.round(waitMs)} ms`);
+    return this.#open.expect(host, id, waitMs, silent, () => {
       if (!this.#carry(host, { t: 'offer-blobs', id, ...offer }))
-        this.#open.get(id)!.reject(unreachable(host, 'there is no link'));
-    }).finally(() => this.#open.delete(id));
+        throw unreachable(host, 'there is no link');
+    });
   }
 
   answered(host: string, id: number, lacks: Lacks): void {
-    const offer = this.#open.get(id);
-    if (offer?.host === host) offer.resolve(lacks);
+    this.#open.take(host, id)?.resolve(lacks);
   }
 
   /** Fails the questions to one host, or to all. */
   fail(host: string | undefined, why: string): void {
-    for (const offer of [...this.#open.values()])
-      if (host === undefined || offer.host === host) offer.reject(unreachable(offer.host, why));
+    for (const { party, reject } of this.#open.takeAll(host)) reject(unreachable(party, why));
   }
 }

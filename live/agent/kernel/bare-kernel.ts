@@ -6,6 +6,7 @@ import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { isLarge, stringifyInTurns } from '../../log/json-in-turns.ts';
+import { OpenQuestions } from '../../open-questions.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
 import { holdSockets, writeConnection } from './connection-file.ts';
 import { waitedForCoreMs } from './cpu-share.ts';
@@ -61,12 +62,6 @@ const TELLING: ReadonlySet<ErrorCode> = new Set([
   'image-missing',
 ]);
 
-interface Waiting {
-  resolve(message: JupyterMessage): void;
-  reject(error: Error): void;
-  timer: NodeJS.Timeout;
-}
-
 /** A kernel process with its sockets, and the helper in it: no kernel of a user's yet. */
 export class BareKernel {
   readonly directory: string;
@@ -76,7 +71,7 @@ export class BareKernel {
   #helperError = '';
   #startedFrom: StartedFrom | undefined;
   readonly #options: BareOptions;
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #waiting = new OpenQuestions<string, JupyterMessage>();
   #process: StartedProcess | undefined;
   #client: KernelClient | undefined;
   #iopubSeen = false;
@@ -192,7 +187,7 @@ export class BareKernel {
       await this.#wait(patience, () => answered && this.#iopubSeen);
       patience = Math.min(MAX_NUDGE_MS, patience * NUDGE_GROWTH);
     }
-    for (const id of sent) this.#forget(id);
+    for (const id of sent) this.#waiting.take(this.session, id);
   }
 
   /** Resolves once outputs arrive again. Rejects `kernel-died` and `kernel-timeout`. */
@@ -299,26 +294,13 @@ export class BareKernel {
   }
 
   #expect(id: string, ms: number): Promise<JupyterMessage> {
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
-        this.#waiting.delete(id);
-        reject(
-          new NbosError(
-            'kernel-timeout',
-            `kernel process ${this.pid}: no answer within ${ms} ms`,
-            'Interrupt or restart the kernel.',
-          ),
-        );
-      }, ms);
-      this.#waiting.set(id, { resolve, reject, timer });
-    });
-  }
-
-  #forget(id: string): Waiting | undefined {
-    const waiting = this.#waiting.get(id);
-    if (waiting !== undefined) clearTimeout(waiting.timer);
-    this.#waiting.delete(id);
-    return waiting;
+    const late = (): NbosError =>
+      new NbosError(
+        'kernel-timeout',
+        `kernel process ${this.pid}: no answer within ${ms} ms`,
+        'Interrupt or restart the kernel.',
+      );
+    return this.#waiting.expect(this.session, id, ms, late);
   }
 
   #message(channel: KernelChannel, sent: JupyterMessage): void {
@@ -335,7 +317,7 @@ export class BareKernel {
     const parent = this.#parentOf(message.parent);
     if (parent.session === this.session && channel !== 'stdin') {
       if (channel === 'iopub') this.#owner.ownOutput(message);
-      else this.#forget(parent.msgId)?.resolve(message);
+      else this.#waiting.take(this.session, parent.msgId)?.resolve(message);
     } else this.#owner.message(channel, message, parent);
     if (this.#iopubSeen) queueMicrotask(() => this.#wake());
   }
@@ -359,7 +341,7 @@ export class BareKernel {
     }
     this.#dead = exit;
     this.#client?.close();
-    for (const id of [...this.#waiting.keys()]) this.#forget(id)?.reject(died(exit));
+    for (const { reject } of this.#waiting.takeAll()) reject(died(exit));
     this.#wake();
     this.#owner.exit(exit);
   }

@@ -3,6 +3,7 @@ import type { Message } from '../../../core/raft/index.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
 import { isLarge } from '../../log/json-in-turns.ts';
+import { OpenQuestions } from '../../open-questions.ts';
 import type { Head } from '../../wire/codec.ts';
 import { type Claim, keyProof, refusalOf } from '../../wire/key-proof.ts';
 import type { KeyPair } from '../../wire/keys.ts';
@@ -61,13 +62,6 @@ interface Peer {
 /** Whoever was heard within so long is there, ms. */
 const RECENT_MS = 1_000;
 
-interface Forwarding {
-  host: string;
-  resolve(answer: ForwardAnswer): void;
-  reject(error: Error): void;
-  timer: NodeJS.Timeout;
-}
-
 /** The links to all other agents: each side connects to the other, and speaks over its own. */
 export class PeerLinks implements Peers {
   readonly host: string;
@@ -75,7 +69,7 @@ export class PeerLinks implements Peers {
   readonly #server: LinkServer;
   readonly #speakers: Map<string, Claim>;
   readonly #peers = new Map<string, Peer>();
-  readonly #forwarding = new Map<number, Forwarding>();
+  readonly #forwarding = new OpenQuestions<string, ForwardAnswer>();
   readonly #beats: NodeJS.Timeout;
   #forwarded = 0;
   #flushing = false;
@@ -184,14 +178,10 @@ export class PeerLinks implements Peers {
       frames.length > 0
         ? { t: 'forward-large', id, kernel }
         : { t: 'forward', id, kernel, entries };
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
-        this.#forwarding.delete(id);
-        reject(unreachable(to, `silent for ${this.#options.forwardMs} ms`));
-      }, this.#options.forwardMs);
-      this.#forwarding.set(id, { host: to, resolve, reject, timer });
-      if (this.send(to, message, frames)) return;
-      this.#failForwards(to, 'there is no link');
+    const { forwardMs } = this.#options;
+    const silent = (): Error => unreachable(to, `silent for ${forwardMs} ms`);
+    return this.#forwarding.expect(to, id, forwardMs, silent, () => {
+      if (!this.send(to, message, frames)) this.#failForwards(to, 'there is no link');
     });
   }
 
@@ -309,12 +299,8 @@ export class PeerLinks implements Peers {
         void this.#propose(from, message, frames);
         return;
       case 'forwarded': {
-        const forwarding = this.#forwarding.get(message.id);
-        if (forwarding?.host !== from) return;
-        clearTimeout(forwarding.timer);
-        this.#forwarding.delete(message.id);
-        const { ok, code, leader } = message;
-        forwarding.resolve({ ok, code, leader });
+        const { id, ok, code, leader } = message;
+        this.#forwarding.take(from, id)?.resolve({ ok, code, leader });
         return;
       }
       case 'peer-hello':
@@ -343,11 +329,6 @@ export class PeerLinks implements Peers {
   }
 
   #failForwards(host: string, why: string): void {
-    for (const [id, forwarding] of this.#forwarding) {
-      if (forwarding.host !== host) continue;
-      clearTimeout(forwarding.timer);
-      this.#forwarding.delete(id);
-      forwarding.reject(unreachable(host, why));
-    }
+    for (const { reject } of this.#forwarding.takeAll(host)) reject(unreachable(host, why));
   }
 }

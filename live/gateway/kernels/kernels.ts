@@ -4,6 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
+import { OpenQuestions } from '../../open-questions.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import { needOfGpus } from '../cells/request.ts';
@@ -71,15 +72,10 @@ const FORGETS =
   'process after each.\n';
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
-interface Waiter {
-  resolve: () => void;
-  reject: (error: NbosError) => void;
-}
-
 /** The kernels that clients see; what the Jupyter API asks for. */
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
-  readonly #waiters = new Map<LiveKernel, Set<Waiter>>();
+  readonly #waiters = new OpenQuestions<LiveKernel, void>();
 
   constructor(options: KernelsOptions) {
     this.#options = options;
@@ -339,8 +335,8 @@ export class Kernels implements KernelService {
 
   /** Nobody waits for a kernel any more: the gateway ends. */
   close(): void {
-    for (const kernel of [...this.#waiters.keys()])
-      this.#settle(kernel, new NbosError('request-refused', 'the gateway was shut down'));
+    for (const { reject } of this.#waiters.takeAll())
+      reject(new NbosError('request-refused', 'the gateway was shut down'));
   }
 
   /** A replica did not start: as many failures as replicas, and none that runs, are the end. */
@@ -353,34 +349,14 @@ export class Kernels implements KernelService {
   /** Resolves with the next replica that gets ready. */
   #whenReady(kernel: LiveKernel): Promise<void> {
     const { startMs } = this.#options;
-    return new Promise((resolve, reject) => {
-      const waiters = this.#waiters.get(kernel) ?? new Set();
-      this.#waiters.set(kernel, waiters);
-      const timer = setTimeout(() => waiter.reject(late(kernel, startMs)), startMs);
-      const end = (): void => {
-        clearTimeout(timer);
-        waiters.delete(waiter);
-      };
-      const waiter: Waiter = {
-        resolve: () => {
-          end();
-          resolve();
-        },
-        reject: (error) => {
-          end();
-          reject(error);
-        },
-      };
-      waiters.add(waiter);
-    });
+    return this.#waiters.expect(kernel, Symbol(), startMs, () => late(kernel, startMs));
   }
 
   #settle(kernel: LiveKernel, error?: NbosError): void {
-    for (const waiter of [...(this.#waiters.get(kernel) ?? [])]) {
+    for (const waiter of this.#waiters.takeAll(kernel)) {
       if (error === undefined) waiter.resolve();
       else waiter.reject(error);
     }
-    this.#waiters.delete(kernel);
   }
 }
 
