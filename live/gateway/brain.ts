@@ -21,7 +21,7 @@ import { type HostEvents, Hosts } from './hosts/hosts.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { Silence } from './hosts/silence.ts';
-import { Forgotten } from './kernels/forgotten.ts';
+import { Forgotten, type ForgottenFile } from './kernels/forgotten.ts';
 import { Kept, type KeptOptions } from './kernels/kept.ts';
 import type { LiveKernel, Member } from './kernels/kernel.ts';
 import { Kernels } from './kernels/kernels.ts';
@@ -33,7 +33,7 @@ import { WithoutProcess } from './kernels/without-process.ts';
 import { type GatewayLimits, patienceOf } from './limits.ts';
 import type { Agents } from './links.ts';
 import { Notices } from './notices.ts';
-import { Quotas } from './quotas.ts';
+import { Quotas, type QuotasOptions } from './quotas.ts';
 import { Reconciler } from './recovery/reconcile.ts';
 import { RecoverKernel } from './recovery/recover-kernel.ts';
 import { Recovery } from './recovery/recovery.ts';
@@ -60,6 +60,8 @@ export interface BrainOptions {
   onBroken: (error: unknown) => void;
   /** public keys of hosts that were shut out */
   revoked: () => readonly string[];
+  /** what outlives the gateway; nothing when left out */
+  files?: { quotas?: QuotasOptions['file']; forgotten?: ForgottenFile } | undefined;
   /** made once the parts are there, and before anything happens */
   witness?: ((brain: Brain) => Partial<Witness>) | undefined;
 }
@@ -126,7 +128,7 @@ export class Brain {
       onBroken: options.onBroken,
     });
     this.loop = loop;
-    this.quotas = new Quotas({ loop, table, limits });
+    this.quotas = new Quotas({ table, limits, log, file: options.files?.quotas });
     const hosts = new Hosts({
       ...{ ...limits, loop, links, log },
       expected: options.hosts,
@@ -154,7 +156,7 @@ export class Brain {
     const all = { ...parts, reconciler, restorer, replicas, startMs };
     const visits = options.policy.container === 'session' ? undefined : new Visits(all);
     this.#visits = visits;
-    this.forgotten = new Forgotten(all);
+    this.forgotten = new Forgotten({ ...all, file: options.files?.forgotten });
     this.sleep = new Sleep({ ...all, forgotten: this.forgotten, limits, onExpired: this.#end });
     const driver = new Driver({ ...all, visits, provisioning: this.provisioning });
     this.#driver = driver;
@@ -320,6 +322,7 @@ export class Brain {
   start(): void {
     this.loop.post({ kind: 'cluster-started' });
     this.hosts.start();
+    this.forgotten.recall();
     // Before that a host with kernels would seem empty.
     void this.recovery.done.then(() => {
       for (const host of this.hosts.all()) this.drains.cameUp(host);

@@ -22,14 +22,14 @@ import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import type { HubSettings } from './http/jupyterhub.ts';
 import type { HttpLimits } from './http/limits.ts';
 import { type HttpServer, serveHttp } from './http/serve.ts';
-import { rememberForgotten } from './kernels/forgotten.ts';
+import { forgottenFile } from './kernels/forgotten.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { OpenIdSettings } from './openid/provider.ts';
-import { rememberQuotas } from './quotas.ts';
+import { quotasFile } from './quotas.ts';
 import { cellLog } from './record/cell-log.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
@@ -121,6 +121,7 @@ export interface Gateway {
   close(graceful: boolean): Promise<void>;
 }
 
+const SAVE_QUOTAS_MS = 60_000;
 const ROUND_MS = 1000;
 const SIMULATED_ROUND_MS = 30_000;
 
@@ -253,6 +254,7 @@ function brainOf(
   links: Relay,
 ): { brain: Brain; recording: Recording } {
   const { policy, hosts, specs, workspace, elastic, log } = options;
+  const folder = join(options.data, 'gateway');
   let recording!: Recording;
   const witness = (parts: Brain): Recording => {
     recording = recordingOf(parts, options, () => links.links?.counts.refused ?? 0);
@@ -260,6 +262,7 @@ function brainOf(
   };
   const brain = new Brain({
     ...{ policy, config, links, log, limits, hosts, specs, workspace, witness },
+    files: { quotas: quotasFile(folder, log), forgotten: forgottenFile(folder, log) },
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
@@ -269,7 +272,6 @@ function brainOf(
   });
   brain.moveEveryCell = options.moveEveryCell ?? false;
   brain.start();
-  rememberForgotten(join(options.data, 'gateway'), brain.forgotten, log);
   return { brain, recording };
 }
 
@@ -323,7 +325,7 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const removed = rememberRemoved(folder, table, log);
   const drained = rememberDrains(folder, brain.drains, log);
-  const saveQuotas = rememberQuotas(folder, brain.quotas, log);
+  const savingQuotas = setInterval(() => brain.quotas.save(), SAVE_QUOTAS_MS).unref();
   const { core, epochMs } = loop;
   const { journalDays, journalMb } = limitsOf(options);
   const limits = { keepMs: journalDays * 86_400_000, keepBytes: journalMb * 1e6 };
@@ -360,7 +362,8 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
       record.write(journal).catch((error) => log.warn({ err: error }, 'no run folder written')),
     close: async () => {
       metrics.end();
-      saveQuotas();
+      clearInterval(savingQuotas);
+      brain.quotas.save();
       await journal.close();
     },
   };

@@ -1,22 +1,19 @@
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
 import type { QuotaChange, Used, UserUsage } from '../admin-types.ts';
 import type { KernelMeta } from '../log/entries.ts';
-import type { CoreLoop } from './core-loop.ts';
 import type { KernelTable } from './kernels/table.ts';
 import type { GatewayLimits } from './limits.ts';
+import { type StateFile, stateFile } from './state-file.ts';
 
 const DAY_MS = 86_400_000;
 const WEEK_DAYS = 7;
 const GPU_MS_PER_HOUR = 3_600_000 * 1000;
 const BYTES_PER_MB = 1e6;
-const WRITE_MS = 60_000;
 
 type Kind = keyof QuotaChange;
 /** How people name what there is a limit of, and the option of `nbos quota` for it. */
@@ -38,7 +35,9 @@ const STORED = z.object({
 type Stored = z.infer<typeof STORED>;
 
 export interface QuotasOptions {
-  loop: CoreLoop;
+  /** undefined: nothing outlives this gateway */
+  file: StateFile<Stored> | undefined;
+  log: Logger;
   table: KernelTable;
   limits: GatewayLimits;
 }
@@ -49,19 +48,13 @@ export interface QuotasOptions {
  */
 export class Quotas {
   readonly #options: QuotasOptions;
-  #stored: Stored = { v: 1, own: {}, days: {} };
-  #write: (stored: Stored) => void = () => undefined;
+  readonly #stored: Stored;
   /** cells that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
 
   constructor(options: QuotasOptions) {
     this.#options = options;
-  }
-
-  /** Goes on with what the gateway before this one knew. */
-  recall(stored: Stored | undefined, write: (stored: Stored) => void): void {
-    this.#stored = stored ?? this.#stored;
-    this.#write = write;
+    this.#stored = options.file?.read() ?? { v: 1, own: {}, days: {} };
   }
 
   /** To be told of every event of core. */
@@ -96,7 +89,11 @@ export class Quotas {
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
     for (const day of Object.keys(this.#stored.days))
       if (Number(day) < first) delete this.#stored.days[day];
-    this.#write(this.#stored);
+    try {
+      this.#options.file?.write(this.#stored);
+    } catch (error) {
+      this.#options.log.warn({ err: error }, 'quotas of users were not written down');
+    }
   }
 
   usageOf(name: string): UserUsage {
@@ -174,30 +171,9 @@ function hint(user: string, kind: Kind): string {
   return `An administrator can change that: nbos quota ${user} --${WORDS[kind][1]} N.`;
 }
 
-/**
- * Keeps limits and use in a file of the gateway, each minute and when the function that is returned
- * is called. Without the file all users have what the options say.
- */
-export function rememberQuotas(folder: string, quotas: Quotas, log: Logger): () => void {
-  const path = join(folder, 'quotas.json');
-  let stored: Stored | undefined;
-  try {
-    stored = STORED.parse(JSON.parse(readFileSync(path, 'utf8')));
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'ENOENT') log.error({ err: error, path }, 'quotas of users are not known');
-  }
-  quotas.recall(stored, (now) => {
-    try {
-      writeWholeFile(path, `${JSON.stringify(now)}\n`);
-    } catch (error) {
-      log.warn({ err: error, path }, 'quotas of users were not written down');
-    }
-  });
-  const timer = setInterval(() => quotas.save(), WRITE_MS);
-  timer.unref();
-  return () => {
-    clearInterval(timer);
-    quotas.save();
-  };
+/** Limits and use of all users. Without the file all users have what the options say. */
+export function quotasFile(folder: string, log: Logger): StateFile<Stored> {
+  return stateFile(join(folder, 'quotas.json'), STORED, (fields) =>
+    log.error(fields, 'quotas of users are not known'),
+  );
 }

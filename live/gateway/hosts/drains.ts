@@ -1,13 +1,12 @@
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import { writeWholeFile } from '../../../traces/files/output.ts';
 import type { CoreLoop } from '../core-loop.ts';
+import { stateFile } from '../state-file.ts';
 import type { LiveHost } from './hosts.ts';
 
 const FILE = 'drained-hosts.json';
-const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()) });
+const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()).readonly() });
 
 /**
  * Hosts that an operator has taken out of service. Core empties them and gives them back; one that
@@ -92,18 +91,15 @@ export function rememberDrains(
   drains: Drains,
   log: Logger,
 ): (hosts: readonly string[]) => void {
-  const path = join(folder, FILE);
-  try {
-    drains.recall(DRAINED.parse(JSON.parse(readFileSync(path, 'utf8'))).hosts);
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'ENOENT') log.warn({ err: error, path }, 'hosts out of service are not known');
-  }
+  const file = stateFile(join(folder, FILE), DRAINED, (fields) =>
+    log.warn(fields, 'hosts out of service are not known'),
+  );
+  drains.recall(file.read()?.hosts ?? []);
   return (hosts) => {
     try {
-      writeWholeFile(path, `${JSON.stringify({ v: 1, hosts })}\n`);
+      file.write({ v: 1, hosts });
     } catch (error) {
-      log.warn({ err: error, path }, 'hosts out of service were not written down');
+      log.warn({ err: error }, 'hosts out of service were not written down');
     }
   };
 }

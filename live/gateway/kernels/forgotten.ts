@@ -1,15 +1,14 @@
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWholeFile } from '../../../traces/files/output.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { kernelOf } from '../recovery/reports.ts';
 import type { Replicas } from '../replicas/replicas.ts';
+import { type StateFile, stateFile } from '../state-file.ts';
 import type { LiveKernel } from './kernel.ts';
 import type { KernelTable } from './table.ts';
 
@@ -20,14 +19,13 @@ export interface ForgottenOptions {
   replicas: Replicas;
   hosts: Hosts;
   log: Logger;
+  /** undefined: the list does not outlive this gateway */
+  file: ForgottenFile | undefined;
   onNamed: (kernel: LiveKernel) => void;
 }
 
 /** Where the list of kernels that are in the store only is kept. */
-export interface ForgottenFile {
-  /** Throws when it cannot be written. */
-  write(kernels: readonly StoredKernel[]): void;
-}
+export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
 
 const AGAIN_MS = 600_000;
 
@@ -41,17 +39,15 @@ export class Forgotten {
   readonly #kernels = new Map<string, StoredKernel>();
   /** performance.now() from which a kernel that could not be stored is tried again */
   readonly #later = new WeakMap<LiveKernel, number>();
-  #file: ForgottenFile = { write: () => undefined };
 
   constructor(options: ForgottenOptions) {
     this.#options = options;
   }
 
   /** Takes over the list of the gateway before this one, before any host has reported. */
-  recall(file: ForgottenFile, kernels: readonly StoredKernel[]): void {
-    const { table, loop, onNamed } = this.#options;
-    this.#file = file;
-    for (const stored of kernels) {
+  recall(): void {
+    const { table, loop, file, onNamed } = this.#options;
+    for (const stored of file?.read()?.kernels ?? []) {
       if (table.wasRemoved(stored.meta.kernel)) continue;
       const kernel = kernelOf(stored, table.newSession());
       this.#kernels.set(kernel.id, stored);
@@ -157,7 +153,7 @@ export class Forgotten {
 
   #write(kernels: Map<string, StoredKernel>): void {
     try {
-      this.#file.write([...kernels.values()]);
+      this.#options.file?.write({ v: 1, kernels: [...kernels.values()] });
     } catch (error) {
       const { message } = error as Error;
       throw new NbosError('file-unwritable', `the list of stored kernels: ${message}`);
@@ -172,18 +168,9 @@ const STORED = z.object({
   kernels: z.array(z.looseObject({ meta: z.looseObject({ kernel: z.string() }) })),
 });
 
-/** Keeps the list in a file of the gateway, and takes over the kernels that are in the file. */
-export function rememberForgotten(folder: string, forgotten: Forgotten, log: Logger): void {
-  const path = join(folder, 'stored-kernels.json');
-  const write = (kernels: readonly StoredKernel[]): void =>
-    writeWholeFile(path, `${JSON.stringify({ v: 1, kernels })}\n`);
-  let known: StoredKernel[] = [];
-  try {
-    const { kernels } = STORED.parse(JSON.parse(readFileSync(path, 'utf8')));
-    known = kernels as unknown as StoredKernel[];
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'ENOENT') log.error({ err: error, path }, 'kernels in the store are not known');
-  }
-  forgotten.recall({ write }, known);
+export function forgottenFile(folder: string, log: Logger): ForgottenFile {
+  const file = stateFile(join(folder, 'stored-kernels.json'), STORED, (fields) =>
+    log.error(fields, 'kernels in the store are not known'),
+  );
+  return file as unknown as ForgottenFile;
 }

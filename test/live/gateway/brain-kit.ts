@@ -9,6 +9,7 @@ import type { Attachment, KernelClient } from '../../../live/gateway/kernels/ser
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import type { StoredKernel } from '../../../live/wire/messages.ts';
 import { FakeAgents } from './fake-agents.ts';
 
 export const USER = { id: 'ann', admin: false };
@@ -38,15 +39,15 @@ export interface KitOptions {
   witness?: BrainOptions['witness'];
   provisioner?: BrainOptions['provisioner'];
   policy?: Policy;
+  files?: BrainOptions['files'];
   /** those whose agents are there from the start; all when left out */
   connected?: readonly string[];
 }
 
 /** A gateway's inside with agents in memory. */
 export function startKit(options: KitOptions = {}): Kit {
-  const { hosts = 4, config = {}, limits = {}, witness, provisioner, policy } = options;
-  const agents = new FakeAgents(hosts);
-  const brain = newBrain(agents, config, limits, witness, provisioner, policy);
+  const agents = new FakeAgents(options.hosts ?? 4);
+  const brain = brainOver(agents, options);
   agents.connect(brain, options.connected);
   return { agents, brain };
 }
@@ -60,6 +61,12 @@ export function newBrain(
   provisioner?: BrainOptions['provisioner'],
   policy: Policy = notebookos,
 ): Brain {
+  return brainOver(agents, { config, limits, witness, provisioner, policy });
+}
+
+/** The same, with the options by name. */
+export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
+  const { config = {}, limits = {}, witness, provisioner, policy = notebookos, files } = options;
   const layers: PartialConfig[] = [
     policy.defaults,
     policy === notebookos ? { prewarmPool: 'none' } : {},
@@ -79,6 +86,7 @@ export function newBrain(
     defaultGpus: 1,
     clock: Date.now,
     witness,
+    files,
     revoked: () => [],
     onBroken: (error) => {
       throw error;
@@ -86,6 +94,18 @@ export function newBrain(
   });
   brain.start();
   return brain;
+}
+
+/** The list of kernels that are in the store only, in memory. */
+export function storedList(kernels: readonly StoredKernel[] = []) {
+  const list = {
+    kernels,
+    read: () => ({ v: 1 as const, kernels: list.kernels }),
+    write: (state: { kernels: readonly StoredKernel[] }): void => {
+      list.kernels = state.kernels;
+    },
+  };
+  return list;
 }
 
 export function stopKit({ agents, brain }: Kit): void {

@@ -7,8 +7,8 @@ import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import type { Brain } from '../../../live/gateway/brain.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { rememberQuotas } from '../../../live/gateway/quotas.ts';
-import { Client, create, type Kit, newBrain, startKit, stopKit, until } from './brain-kit.ts';
+import { quotasFile } from '../../../live/gateway/quotas.ts';
+import { brainOver, Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
 const test = suite('quotas');
 const log = pino({ level: 'silent' });
@@ -24,7 +24,7 @@ test.after.each(() => {
 });
 
 function start(limits: Partial<GatewayLimits>): void {
-  kit = startKit({ limits, witness });
+  kit = startKit({ limits, witness, files: { quotas: quotasFile(folder, log) } });
 }
 
 async function refusal(env: Record<string, string> = {}): Promise<string> {
@@ -68,18 +68,17 @@ test('too many variables keep new kernels away', async () => {
 
 test('GPU-hours are counted, survive the gateway, and end cells with GPUs only', async () => {
   start({});
-  const saved = rememberQuotas(folder, kit.brain.quotas, log);
   const id = await create(kit, { KERNEL_GPUS: '1' });
   const client = new Client('s').attach(kit.brain, id);
   client.run('hang');
   const hours = (): number => kit.brain.quotas.usageOf('ann').gpuHours.used;
   await until(() => hours() > 0, 'a running cell counts');
-  saved();
+  kit.brain.quotas.save();
   const before = hours();
   kit.brain.close();
 
-  kit.brain = newBrain(kit.agents, {}, { gpuHoursPerWeek: before }, witness);
-  const end = rememberQuotas(folder, kit.brain.quotas, log);
+  const files = { quotas: quotasFile(folder, log) };
+  kit.brain = brainOver(kit.agents, { limits: { gpuHoursPerWeek: before }, witness, files });
   kit.agents.connect(kit.brain);
   await kit.brain.recovery.done;
   await until(() => hours() > before, 'the cell that goes on counts on');
@@ -89,7 +88,6 @@ test('GPU-hours are counted, survive the gateway, and end cells with GPUs only',
   assert.is((await late.reply(late.run('print 1')))['status'], 'ok');
   const refused = await late.reply(late.run('# nbos: gpus=1\nprint 1'));
   assert.match(String(refused['evalue']), /GPU-hours.*gpus=0" go on.*nbos quota ann --gpu-hours/);
-  end();
 });
 
 test.run();

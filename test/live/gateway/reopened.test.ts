@@ -4,7 +4,17 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { Client, type Kit, newBrain, pause, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  brainOver,
+  Client,
+  type Kit,
+  type KitOptions,
+  pause,
+  startKit,
+  stopKit,
+  storedList,
+  until,
+} from './brain-kit.ts';
 
 /** May work in any folder of this machine. */
 const OWNER = { id: 'ann', admin: true };
@@ -37,9 +47,9 @@ async function use(id: string, session = 's') {
   return { client, cell, count: reply['execution_count'] as number };
 }
 
-function start(limits: Partial<GatewayLimits> = {}): void {
+function start(limits: Partial<GatewayLimits> = {}, files?: KitOptions['files']): void {
   writeFileSync(join(folder, 'a.ipynb'), CODE);
-  kit = startKit({ limits });
+  kit = startKit({ limits, files });
 }
 
 test('a notebook whose kernel was shut down gets it back, without a process until then', async () => {
@@ -135,19 +145,16 @@ test('a notebook is known under a new name, and a new one is not taken for it', 
 });
 
 test('the next gateway keeps what was shut down, and gives it back', async () => {
-  start();
+  const files = { forgotten: storedList() };
+  start({}, files);
   const [id, inStore] = [await open(), await open('b.ipynb')];
   await use(id);
   await use(inStore);
-  let list: Parameters<typeof kit.brain.forgotten.recall>[1] = [];
-  const file = { write: (kernels: typeof list) => (list = kernels) };
-  kit.brain.forgotten.recall(file, []);
   await kit.brain.kernels.remove(inStore);
-  await until(() => list.length === 1, 'one is in the store');
+  await until(() => files.forgotten.kernels.length === 1, 'one is in the store');
   await kit.brain.kernels.remove(id);
   kit.brain.close();
-  kit.brain = newBrain(kit.agents);
-  kit.brain.forgotten.recall(file, list);
+  kit.brain = brainOver(kit.agents, { files });
   kit.agents.connect(kit.brain);
   await kit.brain.recovery.done;
   assert.equal(kit.brain.kernels.list(OWNER), []);

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import type { StoredKernel } from '../../../live/wire/messages.ts';
 import {
+  brainOver,
   Client,
   create,
   type Kit,
@@ -11,6 +11,7 @@ import {
   pause,
   startKit,
   stopKit,
+  storedList,
   until,
 } from './brain-kit.ts';
 import { reportOf } from './fake-group.ts';
@@ -226,21 +227,18 @@ test('a kernel that sleeps for long is in the store only, and its next cell brin
   const client = new Client('s').attach(kit.brain, id);
   await client.reply(client.run('print 1'));
   kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, FORGET);
-  const written: (readonly StoredKernel[])[] = [];
-  kit.brain.forgotten.recall({ write: (kernels) => written.push(kernels) }, []);
+  const forgotten = storedList();
+  kit.brain = brainOver(kit.agents, { limits: FORGET, files: { forgotten } });
   kit.agents.connect(kit.brain);
   await until(() => kit.brain.table.get(id)?.isForgotten === true, 'it is in the store');
   await until(() => logsOf(kit, id) === 0, 'no host has a log');
-  const list = written.at(-1)!;
   assert.equal(
-    list.map(({ meta }) => meta.kernel),
+    forgotten.kernels.map(({ meta }) => meta.kernel),
     [id],
   );
 
   kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, SOON);
-  kit.brain.forgotten.recall({ write: (kernels) => written.push(kernels) }, list);
+  kit.brain = brainOver(kit.agents, { limits: SOON, files: { forgotten } });
   kit.agents.connect(kit.brain);
   await kit.brain.recovery.done;
   const kernel = kit.brain.table.get(id)!;
@@ -248,7 +246,7 @@ test('a kernel that sleeps for long is in the store only, and its next cell brin
   assert.is(logsOf(kit, id), 0);
   const again = new Client('t').attach(kit.brain, id);
   assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
-  assert.equal(written.at(-1), []);
+  assert.equal(forgotten.kernels, []);
 });
 
 test('a list from a backup is older than what hosts have of a kernel: it goes on from them', async () => {
@@ -260,26 +258,23 @@ test('a list from a backup is older than what hosts have of a kernel: it goes on
   const ids = [client.run('print 1'), client.run('print 1')];
   for (const each of ids) await client.reply(each);
   kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, {});
-  const written: (readonly StoredKernel[])[] = [];
-  const write = (kernels: readonly StoredKernel[]): number => written.push(kernels);
-  kit.brain.forgotten.recall({ write }, [{ meta, ...numbers }]);
+  const forgotten = storedList([{ meta, ...numbers }]);
+  kit.brain = brainOver(kit.agents, { files: { forgotten } });
   kit.agents.connect(kit.brain);
   await kit.brain.recovery.done;
   assert.not.ok(kit.brain.table.get(id)!.isForgotten);
-  assert.equal([logsOf(kit, id), written.at(-1)], [3, []]);
+  assert.equal([logsOf(kit, id), forgotten.kernels], [3, []]);
   const again = new Client('t').attach(kit.brain, id);
   assert.is((await again.reply(again.run('print 1')))['execution_count'], 3);
 });
 
 test('a kernel whose list cannot be written stays on its hosts', async () => {
-  kit = startKit({ limits: FORGET });
   let asked = 0;
   const write = (): void => {
     asked++;
     throw new Error('no space');
   };
-  kit.brain.forgotten.recall({ write }, []);
+  kit = startKit({ limits: FORGET, files: { forgotten: { ...storedList(), write } } });
   const id = await create(kit);
   await until(() => asked > 0, 'the list was to be written');
   assert.not.ok(kit.brain.table.get(id)!.isForgotten);
@@ -288,12 +283,8 @@ test('a kernel whose list cannot be written stays on its hosts', async () => {
 
 /** A kernel that has run a cell, under a gateway whose list of stored kernels outlives it. */
 async function used(options: KitOptions = {}) {
-  kit = startKit(options);
-  let list: readonly StoredKernel[] = [];
-  const write = (kernels: readonly StoredKernel[]): void => {
-    list = kernels;
-  };
-  kit.brain.forgotten.recall({ write }, []);
+  const files = { forgotten: storedList() };
+  kit = startKit({ ...options, files });
   const id = await create(kit);
   const kernel = kit.brain.table.get(id)!;
   const client = new Client('s').attach(kit.brain, id);
@@ -310,8 +301,7 @@ async function used(options: KitOptions = {}) {
   };
   const countUnderNextGateway = async (): Promise<unknown> => {
     kit.brain.close();
-    kit.brain = newBrain(kit.agents, {}, PATIENT);
-    kit.brain.forgotten.recall({ write }, list);
+    kit.brain = brainOver(kit.agents, { limits: PATIENT, files });
     kit.agents.connect(kit.brain);
     await kit.brain.recovery.done;
     const again = new Client('t').attach(kit.brain, id);
