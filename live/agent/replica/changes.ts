@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import { inBackground } from '../../background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import type { Group } from '../raft/group.ts';
@@ -78,7 +79,7 @@ export class Changes {
 
   /** `isIdle`: this replica is the executor, and no cell runs. */
   tick(isIdle: boolean): void {
-    const { now, process, table, limits } = this.#of;
+    const { now, process, table, limits, log, kernel } = this.#of;
     if (this.#at === undefined || now() < this.#at || this.#asking) return;
     if (!isIdle || process.state !== 'ready') return;
     this.#at = undefined;
@@ -89,7 +90,7 @@ export class Changes {
       })
       .catch((error: unknown) => {
         this.#failures = Math.min(MOST_DOUBLINGS, this.#failures + 1);
-        this.#warn(error, 'changes between cells are not in the log yet');
+        log.warn({ kernel, err: error }, 'changes between cells are not in the log yet');
       })
       .finally(() => {
         this.#asking = false;
@@ -114,7 +115,8 @@ export class Changes {
 
   /** A save that the user asked for inside a cell. */
   found(delta: Delta): void {
-    this.#propose(delta).catch((error: unknown) => this.#warn(error, 'a save was not kept'));
+    const { log, kernel } = this.#of;
+    inBackground(log, 'a save was not kept', this.#propose(delta), { kernel });
   }
 
   #propose(delta: Delta): Promise<void> {
@@ -154,9 +156,5 @@ export class Changes {
   /** A change together with the earlier changes that the log has not confirmed. */
   complete(delta: Delta): Delta {
     return this.#pending().reduceRight((later, each) => mergeDeltas(each.delta, later), delta);
-  }
-
-  #warn(error: unknown, message: string): void {
-    this.#of.log.warn({ kernel: this.#of.kernel, err: error }, message);
   }
 }

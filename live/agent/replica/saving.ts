@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { KernelPosition } from '../../wire/messages.ts';
@@ -55,13 +56,12 @@ export class ReplicaSaving implements Savable {
     if (!this.#hasOldFiles || this.#isRemoving) return;
     this.#hasOldFiles = false;
     this.#isRemoving = true;
-    const { table, saver, kernel, changes } = this.#of;
-    table
-      .removeOldFiles([...(saver?.pinned(kernel) ?? []), ...changes.files()])
-      .catch((error: unknown) => this.#warn(error, 'old state was not removed'))
-      .finally(() => {
-        this.#isRemoving = false;
-      });
+    const { table, saver, kernel, changes, log } = this.#of;
+    const kept = [...(saver?.pinned(kernel) ?? []), ...changes.files()];
+    const removed = table.removeOldFiles(kept).finally(() => {
+      this.#isRemoving = false;
+    });
+    inBackground(log, 'old state was not removed', removed, { kernel });
   }
 
   stop(): void {
@@ -104,10 +104,9 @@ export class ReplicaSaving implements Savable {
 
   /** The gateway has the kernel go on from here: the store is this group's, whoever claimed it. */
   takeBack(): void {
-    const { saver, kernel, table } = this.#of;
-    saver
-      ?.takeBack(kernel, this, table.log.generation)
-      .catch((error: unknown) => this.#warn(error, 'the store was not asked'));
+    const { saver, kernel, table, log } = this.#of;
+    const asked = saver?.takeBack(kernel, this, table.log.generation);
+    if (asked !== undefined) inBackground(log, 'the store was not asked', asked, { kernel });
   }
 
   get #leads(): boolean {
@@ -118,9 +117,5 @@ export class ReplicaSaving implements Savable {
     const { saver, kernel, table } = this.#of;
     if (saver === undefined || !this.#leads) return;
     if (table.log.saved < table.log.changedAt) saver.changed(kernel, this);
-  }
-
-  #warn(error: unknown, message: string): void {
-    this.#of.log.warn({ kernel: this.#of.kernel, err: error }, message);
   }
 }

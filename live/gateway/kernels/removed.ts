@@ -1,6 +1,7 @@
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
+import { writeWholeFile } from '../../../traces/files/output.ts';
 import type { KernelTable } from './table.ts';
 
 /** Ids that a start keeps of those in the file. */
@@ -22,7 +23,7 @@ export function rememberRemoved(
     const lines = readFileSync(path, 'utf8').split('\n');
     const ids = lines.filter((line) => UUID.test(line)).slice(-MOST_KEPT);
     for (const id of ids) table.markRemoved(id);
-    if (lines.length > 2 * MOST_KEPT) writeFileSync(path, `${ids.join('\n')}\n`, { mode: 0o600 });
+    if (lines.length > 2 * MOST_KEPT) writeWholeFile(path, `${ids.join('\n')}\n`);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== 'ENOENT') log.warn({ err: error, path }, 'removed kernels are not known');
