@@ -123,10 +123,6 @@ export interface Agent {
   readonly host: string;
   /** tcp endpoint for other agents */
   readonly peer: string;
-  /** Resolves when the gateway has been greeted for the first time. */
-  greeted(): Promise<void>;
-  /** What is worth counting: links refused, messages dropped, syncs, the longest turn. */
-  figures(): AgentFigures;
   /**
    * The host is to be left: resolves once its cells have ended and its kernels are elsewhere, or
    * after `handOverMs`.
@@ -136,13 +132,4 @@ export interface Agent {
   close(): Promise<void>;
   /** Ends links at once and leaves processes alone, as when it is killed. */
   leave(): Promise<void>;
-}
-
-export interface AgentFigures {
-  refused: number;
-  dropped: number;
-  syncs: number;
-  kernels: number;
-  /** of the loop since the last call, ms */
-  slowestTurnMs: number;
 }

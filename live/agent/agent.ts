@@ -7,13 +7,7 @@ import type { Head } from '../wire/codec.ts';
 import { keyProof } from '../wire/key-proof.ts';
 import { turnBegins } from '../wire/loop-turns.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
-import {
-  type Agent,
-  type AgentFigures,
-  type AgentOptions,
-  type HostsKnown,
-  LOOPBACK,
-} from './agent-options.ts';
+import { type Agent, type AgentOptions, type HostsKnown, LOOPBACK } from './agent-options.ts';
 import { PeerBlobs } from './blobs/blobs.ts';
 import { DeviceGuard } from './gpu/device-guard.ts';
 import { GpuHealth } from './gpu/gpu-health.ts';
@@ -157,21 +151,6 @@ class RunningAgent implements Agent {
     const { advertise, advertisePort } = this.#options.reach ?? LOOPBACK;
     const port = advertisePort || portOf(this.#peers?.endpoint ?? '');
     return `tcp://${advertise}:${port}`;
-  }
-
-  greeted(): Promise<void> {
-    return this.#link?.greeted() ?? Promise.resolve();
-  }
-
-  figures(): AgentFigures {
-    const links = this.#peers?.counts ?? { refused: 0, dropped: 0 };
-    return {
-      refused: links.refused,
-      dropped: links.dropped + (this.#link?.dropped ?? 0),
-      syncs: this.#store.syncs,
-      kernels: this.#replicas?.size ?? 0,
-      slowestTurnMs: this.#vitals?.slowestTurn() ?? 0,
-    };
   }
 
   async handOver(): Promise<void> {

@@ -26,8 +26,6 @@ export class Vitals {
   #tickedAt = performance.now();
   /** the latest that a tick has come since the last word, ms: what a turn took before it */
   #latestMs = 0;
-  /** the same, since `slowestTurn` was asked */
-  #slowestMs = 0;
   #quietUntil = 0;
   #lookedAt = Number.NEGATIVE_INFINITY;
   #diskFreeBytes = -1;
@@ -42,18 +40,10 @@ export class Vitals {
     const lateMs = now - this.#tickedAt - this.#of.tickMs;
     this.#tickedAt = now;
     this.#latestMs = Math.max(this.#latestMs, lateMs);
-    this.#slowestMs = Math.max(this.#slowestMs, lateMs);
     // On a busy machine there are many.
     if (lateMs <= this.#of.slowTurnMs || now < this.#quietUntil) return;
     this.#quietUntil = now + SLOW_TURN_EVERY_MS;
     this.#of.log.warn({ ms: Math.round(lateMs) }, 'a slow turn of the loop');
-  }
-
-  /** ms, since it was asked last. */
-  slowestTurn(): number {
-    const slowest = this.#slowestMs;
-    this.#slowestMs = 0;
-    return slowest;
   }
 
   /** For a beat: nothing unless some time has passed since the last one that told. */

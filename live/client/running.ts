@@ -26,14 +26,10 @@ export function runningFolder(env: NodeJS.ProcessEnv = process.env): string {
 }
 
 /**
- * Writes down that a system serves, for the commands that look for one; the answer takes it back.
+ * Writes down that a system serves, for the commands that look for one. It takes two calls, because
+ * the process may become another user between them; the second returns a function that undoes it.
  * @throws NbosError file-unwritable
  */
-export function announceRunning(system: RunningSystem, folder = runningFolder()): () => void {
-  return holdRunning(folder, system.pid)(system);
-}
-
-/** The same in two steps, for a process that becomes another user between them. */
 export function holdRunning(
   folder = runningFolder(),
   pid = process.pid,
@@ -91,7 +87,7 @@ function readSystem(file: string): RunningSystem | undefined {
 }
 
 /** Whether a process of that number exists. */
-export function isAlive(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;

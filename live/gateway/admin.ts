@@ -378,7 +378,7 @@ function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswe
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };
 }
 
-export function replicaId(kernel: LiveKernel, { member }: Member): string {
+function replicaId(kernel: LiveKernel, { member }: Member): string {
   return `${kernel.id.slice(0, SHORT_ID)}/${member}`;
 }
 

@@ -111,7 +111,7 @@ export function hasTooManyValues(json: Uint8Array): boolean {
 }
 
 /** The value of UTF-8 JSON; undefined when it is none, or has too many values. */
-export function parseJson(bytes: Uint8Array): unknown {
+function parseJson(bytes: Uint8Array): unknown {
   if (hasTooManyValues(bytes)) return undefined;
   try {
     return JSON.parse(decoder.decode(bytes));

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import type { JupyterMessage, MessageHeader } from './message.ts';
 
 /** Version of the messaging protocol that our own headers name. */
-export const PROTOCOL_VERSION = '5.4';
+const PROTOCOL_VERSION = '5.4';
 
 const EMPTY = bytesOf('{}');
 

@@ -67,7 +67,7 @@ export class Vocabulary {
   }
 }
 
-export function textOf(frame: Uint8Array): string {
+function textOf(frame: Uint8Array): string {
   return Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength).toString('utf8');
 }
 

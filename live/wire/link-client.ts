@@ -25,11 +25,10 @@ export interface LinkClientOptions {
   onMessage(head: Head, frames: Buffer[]): void;
   /** The other side does not want this link; it is tried again all the same. */
   onRefused?: ((why: string) => void) | undefined;
-  /** ms between attempts */
-  retryMs?: number;
 }
 
 const MAX_MESSAGE_BYTES = 2 ** 29;
+const RETRY_MS = 20;
 const REFUSED_RETRY_MS = 1000;
 /**
  * How long an address may be silent. The operating system itself would try it again after ever
@@ -49,7 +48,6 @@ export class LinkClient {
   #outbox: Outbox | undefined;
   #up = false;
   #closed = false;
-  #dropped = 0;
   #retry: NodeJS.Timeout | undefined;
 
   constructor(options: LinkClientOptions) {
@@ -62,11 +60,6 @@ export class LinkClient {
     return this.#up;
   }
 
-  /** messages that were no messages */
-  get dropped(): number {
-    return this.#dropped;
-  }
-
   /** False when there is no connection: then nothing is sent. */
   send(head: object, frames: readonly Uint8Array[] = []): boolean {
     const way = this.#line ?? this.#outbox;
@@ -76,9 +69,9 @@ export class LinkClient {
   }
 
   /** Ends this connection and begins another, with the same server at this endpoint. */
-  reconnect(endpoint = this.#endpoint): void {
+  reconnect(endpoint: string): void {
     this.#endpoint = endpoint;
-    this.#drop(this.#options.retryMs ?? 20);
+    this.#drop(RETRY_MS);
   }
 
   close(): void {
@@ -90,14 +83,13 @@ export class LinkClient {
   #connect(): void {
     if (this.#closed || this.#connectNearby()) return;
     const { serverKey, keys, log } = this.#options;
-    const retryMs = this.#options.retryMs ?? 20;
     const socket = new Dealer({
       // What was said last may still leave when the link is closed on purpose.
       linger: 100,
       sendHighWaterMark: 0,
       receiveHighWaterMark: 0,
       maxMessageSize: MAX_MESSAGE_BYTES,
-      reconnectInterval: retryMs,
+      reconnectInterval: RETRY_MS,
       reconnectMaxInterval: 100,
       connectTimeout: CONNECT_MS,
       handshakeInterval: 5000,
@@ -114,7 +106,7 @@ export class LinkClient {
       if (current() && !this.#up) this.#greet();
     });
     socket.events.on('disconnect', () => {
-      if (current()) this.#drop(retryMs);
+      if (current()) this.#drop(RETRY_MS);
     });
     socket.events.on('handshake:error:auth', () => {
       if (current()) this.#keyRefused();
@@ -139,7 +131,7 @@ export class LinkClient {
         if (current()) this.#take(frames);
       },
       gone: () => {
-        if (current()) this.#drop(this.#options.retryMs ?? 20);
+        if (current()) this.#drop(RETRY_MS);
       },
     });
     if (line === undefined) return false;
@@ -186,10 +178,7 @@ export class LinkClient {
     if (!this.#up) return;
     turnBegins();
     const head = this.#options.words.read(frames[0]);
-    if (head === undefined) {
-      this.#dropped++;
-      return;
-    }
+    if (head === undefined) return;
     if (head.t === 'refused') {
       const { code, message } = head as unknown as { code: string; message: string };
       this.#options.log.error({ code }, `the other side refused this link: ${message}`);
@@ -200,7 +189,6 @@ export class LinkClient {
     try {
       this.#options.onMessage(head, frames.slice(1));
     } catch (error) {
-      this.#dropped++;
       this.#options.log.warn({ err: error, kind: head.t }, 'a message could not be handled');
     }
   }

@@ -17,7 +17,7 @@ const PARENT_MS = 1_000;
 export const AWAY_MS = 8 * 3_600_000;
 
 /** Folder of kernelspecs as Jupyter looks for them. */
-export function kernelspecFolder(prefix: string | undefined, env = process.env): string {
+function kernelspecFolder(prefix: string | undefined, env = process.env): string {
   if (prefix !== undefined) return join(resolve(prefix), 'share', 'jupyter', 'kernels');
   if (env['JUPYTER_DATA_DIR']) return join(env['JUPYTER_DATA_DIR'], 'kernels');
   if (process.platform === 'darwin') return join(homedir(), 'Library', 'Jupyter', 'kernels');

@@ -13,8 +13,6 @@ const givesName = process.platform === 'linux' ? link : symlink;
 
 /** Where a kernel listens: unix sockets in its private directory, no port of any kind. */
 export interface Connection extends Readonly<Record<keyof typeof PORTS, string>> {
-  /** the part of the directory that the kernel itself writes to */
-  readonly folder: string;
   /** path of the connection file, for {connection_file} in argv */
   readonly file: string;
   /** key of the messages' signatures */
@@ -53,7 +51,8 @@ export async function writeConnection(directory: string): Promise<Connection> {
   await writeWhole(file, JSON.stringify(settings), { durable: false });
   const held = (port: number): string => `ipc://${join(directory, `s-${port}`)}`;
   return {
-    ...{ folder, file, key },
+    file,
+    key,
     shell: held(PORTS.shell),
     iopub: held(PORTS.iopub),
     stdin: held(PORTS.stdin),

@@ -64,7 +64,7 @@ export async function findKernelSpecs(
 }
 
 /** Folders that may hold kernelspecs, in the order in which Jupyter looks into them. */
-export function specFolders(python: Interpreter, outer: Variables): string[] {
+function specFolders(python: Interpreter, outer: Variables): string[] {
   const home = outer['HOME'] ?? homedir();
   const xdg = outer['XDG_DATA_HOME'] || join(home, '.local', 'share');
   const own = platform() === 'darwin' ? join(home, 'Library', 'Jupyter') : join(xdg, 'jupyter');

@@ -45,8 +45,6 @@ const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], s
 
 interface Running {
   msgId: string;
-  header: Uint8Array;
-  record: string;
   reply: JupyterMessage | undefined;
   idle: boolean;
   timer: NodeJS.Timeout | undefined;
@@ -193,8 +191,6 @@ export class ProcessRuntime implements KernelRuntime {
     const ended = new Promise<void>((done, fail) => {
       this.#running = {
         msgId: cell.request.msgId,
-        header,
-        record,
         reply: undefined,
         idle: false,
         timer: undefined,

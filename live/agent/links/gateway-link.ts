@@ -45,14 +45,12 @@ export class GatewayLink {
   #turn: AgentNotice[] = [];
   #held: Held[] = [];
   #heldBytes = 0;
-  #greeted = false;
   /** performance.now() of the gateway's last word */
   heardAt = Number.NEGATIVE_INFINITY;
   readonly #endpoints: readonly string[];
   /** which of them is tried, and since when */
   #at = 0;
   #since = performance.now();
-  readonly #onGreeted: (() => void)[] = [];
 
   constructor(options: GatewayLinkOptions) {
     this.#options = options;
@@ -75,16 +73,6 @@ export class GatewayLink {
 
   get up(): boolean {
     return this.#client.up;
-  }
-
-  get dropped(): number {
-    return this.#client.dropped;
-  }
-
-  /** Resolves when hello has been said for the first time. */
-  greeted(): Promise<void> {
-    if (this.#greeted) return Promise.resolve();
-    return new Promise((resolve) => void this.#onGreeted.push(resolve));
   }
 
   /** Never waits; see Tell. What has no frames leaves with all else of this turn. */
@@ -139,11 +127,6 @@ export class GatewayLink {
     this.#client.reconnect(endpoint);
   }
 
-  /** Says hello anew, as after a time without contact. */
-  reconnect(): void {
-    this.#client.reconnect();
-  }
-
   close(): void {
     this.#held = [];
     this.#client.close();
@@ -155,8 +138,6 @@ export class GatewayLink {
     this.#heldBytes = 0;
     for (const { notice, frames } of held) this.#client.send(notice, frames);
     this.#options.log.info({ held: held.length }, 'linked to the gateway');
-    this.#greeted = true;
-    for (const resolve of this.#onGreeted.splice(0)) resolve();
   }
 
   #hold(notice: AgentNotice | ManyNotices, frames: readonly Uint8Array[]): void {

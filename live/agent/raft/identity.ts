@@ -38,7 +38,7 @@ export function parseIdentity(kernel: string, text: string): GroupIdentity {
 }
 
 /** A group's first state on a host: its first members, or nothing yet for one that joins. */
-export function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
+function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
   const voters = joins ? [] : identity.members.map(({ member }) => member);
   const snapshot: Snapshot = {
     v: LOG_FORMAT,

@@ -26,7 +26,6 @@ type Fate = 'committed' | 'lost' | 'late';
 interface Waiter {
   readonly last: number;
   readonly term: number;
-  readonly since: number;
   readonly deadline: number;
   readonly settle: (fate: Fate) => void;
 }
@@ -157,7 +156,7 @@ export class Proposals {
   /** Resolves once it is known what became of the entry of `term` at `last`. */
   fateOf(last: number, term: number, deadline: number): Promise<Fate> {
     return new Promise((settle) => {
-      this.#waiters.push({ last, term, since: this.#of.now(), deadline, settle });
+      this.#waiters.push({ last, term, deadline, settle });
     });
   }
 

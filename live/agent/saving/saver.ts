@@ -8,7 +8,7 @@ import {
   type Standing,
 } from './saved-kernel.ts';
 
-export const SAVER_LIMITS: SaverLimits = {
+const SAVER_LIMITS: SaverLimits = {
   settleMs: AGENT_LIMITS.saveAfterMs,
   restRatio: 4,
   atOnce: AGENT_LIMITS.savesAtOnce,

@@ -51,7 +51,7 @@ export const SAME_WORKSPACE: Check = {
 };
 
 /** What the hosts see of a workspace. */
-export function sightsTold(workspace: string, sights: readonly HostSight[]): Told[] {
+function sightsTold(workspace: string, sights: readonly HostSight[]): Told[] {
   const [yes, no, unknown] = (['yes', 'no', 'unknown'] as const).map((wanted) =>
     sights.filter(({ sees }) => sees === wanted).map(({ host }) => host),
   );

@@ -261,7 +261,7 @@ export class Delivery {
     const dropped = droppedNote(kernel, session);
     if (dropped !== undefined) client.send('iopub', dropped);
     for (const entry of missed) if (!this.#replayed(kernel, link, entry)) return link;
-    if (kernel.pendingInput !== undefined) client.send('stdin', kernel.pendingInput.message);
+    if (kernel.pendingInput !== undefined) client.send('stdin', kernel.pendingInput);
     this.replied(kernel, kernel.executor);
     return link;
   }

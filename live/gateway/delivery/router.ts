@@ -180,7 +180,7 @@ export class Router {
   #question(kernel: LiveKernel, member: number, message: JupyterMessage): void {
     const cell = kernel.running;
     if (cell === undefined || member !== kernel.executor) return;
-    kernel.pendingInput = { member, message };
+    kernel.pendingInput = message;
     const asker = { link: cell.link, session: cell.submit.session };
     this.#options.delivery.answer(kernel, asker, 'stdin', message, cell.cell);
   }

@@ -121,7 +121,7 @@ export class LiveKernel implements Line {
   readonly asked = new Map<string, { link: ClientLink; channel: 'shell' | 'control' }>();
   /** messages for its process from before there is one */
   readonly held: { channel: 'shell' | 'control' | 'stdin'; message: JupyterMessage }[] = [];
-  pendingInput: { member: number; message: JupyterMessage } | undefined;
+  pendingInput: JupyterMessage | undefined;
   /** content of the last kernel_info_reply */
   info: JupyterMessage | undefined;
 

@@ -60,10 +60,6 @@ export class KernelTable {
     return this.#nextSession++;
   }
 
-  get size(): number {
-    return this.#byId.size;
-  }
-
   [Symbol.iterator](): IterableIterator<LiveKernel> {
     return this.#byId.values();
   }

@@ -215,11 +215,6 @@ export class Visits {
       if (whose === kernel) this.#places.delete(container);
   }
 
-  /** Resolves once its log takes entries again, should it be on its way to another host. */
-  async settled(kernel: LiveKernel): Promise<void> {
-    await this.#begins.get(kernel)?.over;
-  }
-
   #begin(kernel: LiveKernel, effect: StartContainer): void {
     const { hosts, log } = this.#options;
     const { container } = effect;

@@ -29,7 +29,7 @@ export interface JournalLimits {
 }
 
 const HOUR_MS = 3_600_000;
-export const JOURNAL_LIMITS: JournalLimits = {
+const JOURNAL_LIMITS: JournalLimits = {
   partEvents: 20_000,
   partBytes: 64 << 20,
   partMs: 24 * HOUR_MS,

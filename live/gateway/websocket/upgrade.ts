@@ -149,7 +149,7 @@ export class Channels {
 }
 
 /** @throws Refusal 400 */
-export function urlOf(target: string): URL {
+function urlOf(target: string): URL {
   try {
     return new URL(target, 'http://gateway');
   } catch {

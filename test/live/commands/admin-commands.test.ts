@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { announceRunning, runningSystems } from '../../../live/client/running.ts';
+import { holdRunning, runningSystems } from '../../../live/client/running.ts';
 import { inFolder } from '../../cli/nbos.ts';
 import { FakeGateway, kernelStatus, TOKEN } from './fake-gateway.ts';
 import { refuses, works } from './run-here.ts';
@@ -234,7 +234,7 @@ test('without NBOS_URL the newest running system of the user is found', () =>
     writeFileSync(join(folder, 'dead.json'), JSON.stringify(dead));
     writeFileSync(join(folder, 'damaged.json'), '{');
     const system = { v: 1 as const, url: gateway.url, token: TOKEN, pid: process.pid, data: dir };
-    const withdraw = announceRunning({ ...system, startedAt: Date.now() }, folder);
+    const withdraw = holdRunning(folder, system.pid)({ ...system, startedAt: Date.now() });
     assert.is(statSync(join(folder, `${process.pid}.json`)).mode & 0o777, 0o600);
     assert.match(await works(['hosts'], env), /^h1\s+up/m);
     assert.equal(
@@ -242,7 +242,7 @@ test('without NBOS_URL the newest running system of the user is found', () =>
       [gateway.url],
     );
     const other = { ...system, url: 'http://127.0.0.1:1', pid: process.ppid, startedAt: 1 };
-    const withdrawOther = announceRunning(other, folder);
+    const withdrawOther = holdRunning(folder, other.pid)(other);
     const { status, stderr } = await runNbos(['hosts'], env);
     assert.is(status, 0);
     assert.match(stderr, `${gateway.url} was started last and is used;`);

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { announceRunning, runningFolder } from '../../../live/client/running.ts';
+import { holdRunning, runningFolder } from '../../../live/client/running.ts';
 import { strayKernels } from '../../../live/garbage.ts';
 import { DiskForecast } from '../../../live/gateway/hosts/disk-forecast.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
@@ -96,7 +96,7 @@ test('of two systems, gc asks the one whose data it looks at, and nobody else', 
       writeFileSync(join(data, 'cluster.json'), JSON.stringify(CLUSTER));
       // Two processes that live as long as this test.
       const pid = [process.ppid, process.pid][at]!;
-      announceRunning({ v: 1, url, token: TOKEN, pid, data, startedAt: at }, runningFolder(env));
+      holdRunning(runningFolder(env), pid)({ v: 1, url, token: TOKEN, pid, data, startedAt: at });
       return data;
     });
     const asked = () => gateways.map((gateway) => gateway.asked.splice(0).length > 0);
