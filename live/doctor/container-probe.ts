@@ -9,6 +9,7 @@ import type { DockerSettings } from '../agent/container/docker-settings.ts';
 import type { Engine } from '../agent/container/engine.ts';
 import { own } from '../agent/container/state-share.ts';
 import { ownerOf, workspaceMountOf } from '../agent/container/workspace-mount.ts';
+import { succeeds } from '../succeeds.ts';
 import { PROBE, SOCKET } from './python-probe.ts';
 
 const RUN_MS = 40_000;
@@ -47,10 +48,7 @@ export async function runProbe(of: ProbeOf): Promise<ProbeRun> {
     const create = (at: Docker): Promise<unknown> => at.createContainer(creation);
     await engine.ask('a container to look into', create, { image: docker.image });
     const ended = await ranIn(engine, name);
-    const socketSeen = await access(join(directory, SOCKET)).then(
-      () => true,
-      () => false,
-    );
+    const socketSeen = await succeeds(access(join(directory, SOCKET)));
     return { ...ended, socketSeen };
   } finally {
     // By its name: an answer that came too late may have made it all the same.

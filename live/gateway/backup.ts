@@ -3,6 +3,7 @@ import { lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
+import { succeeds } from '../succeeds.ts';
 import { writeWhole } from '../write-whole.ts';
 
 const FORMAT = 1;
@@ -137,10 +138,7 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
 }
 
 function isThere(path: string): Promise<boolean> {
-  return lstat(path).then(
-    () => true,
-    () => false,
-  );
+  return succeeds(lstat(path));
 }
 
 function parsed(text: string): unknown {

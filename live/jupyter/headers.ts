@@ -47,6 +47,10 @@ export function bytesOf(text: string): Uint8Array {
   return Buffer.from(text, 'utf8');
 }
 
+export function textOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
+}
+
 /** An iopub `stream` message of ours in answer to the request with header `parent`. */
 export function streamNote(
   text: string,

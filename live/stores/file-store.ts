@@ -3,6 +3,7 @@ import { access, link, mkdir, open, readdir, rename, rm, rmdir, stat } from 'nod
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { inSteps } from '../disk-turns.ts';
+import { succeeds } from '../succeeds.ts';
 import { syncFolder } from '../write-whole.ts';
 import { PIECE_BYTES } from './checked-content.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
@@ -137,13 +138,7 @@ export class FileStore implements ObjectStore {
       const left = await readdir(at).catch(() => undefined);
       if (left === undefined || left.length > 0) return;
       // One that has got an entry meanwhile is left.
-      if (
-        !(await rmdir(at).then(
-          () => true,
-          () => false,
-        ))
-      )
-        return;
+      if (!(await succeeds(rmdir(at)))) return;
     }
   }
 

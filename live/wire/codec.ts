@@ -1,4 +1,5 @@
 import { compact } from '../jupyter/compact.ts';
+import { textOf } from '../jupyter/headers.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
 
 /** A message's JSON part. `t` names its kind, `rq` numbers a request and its answer. */
@@ -65,10 +66,6 @@ export class Vocabulary {
     if (rq !== undefined && !(Number.isSafeInteger(rq) && (rq as number) >= 0)) return undefined;
     return value as Head;
   }
-}
-
-function textOf(frame: Uint8Array): string {
-  return Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength).toString('utf8');
 }
 
 /** Frames of a Jupyter message behind a head: header, parent, metadata, content, buffers… */

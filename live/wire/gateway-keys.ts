@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import { sealKeyOf, storeSealKey } from '../stores/seal.ts';
+import { succeeds } from '../succeeds.ts';
 import { HOST_KEYS_FORMAT, KEY, readKeysFile, SEAL_KEY } from './host-keys.ts';
 import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
 
@@ -35,10 +36,7 @@ export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
 export async function installGatewayKeys(folder: string, path: string): Promise<void> {
   const keys = await readKeysFile(path, GATEWAY_KEYS, 'a gateway');
   await mkdir(folder, { recursive: true, mode: 0o700 });
-  const isThere = await access(join(folder, 'gateway.key')).then(
-    () => true,
-    () => false,
-  );
+  const isThere = await succeeds(access(join(folder, 'gateway.key')));
   if (!isThere) {
     await storeSealKey(folder, keys.seal);
     await storePair(folder, 'gateway', keys.pair);

@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
+import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { AbortEntry, AbortReason, EndEntry, LogEntry, StartEntry } from '../../log/entries.ts';
 import type { Peers } from '../ports.ts';
@@ -160,8 +161,4 @@ function replyOf(
     content: JSON.stringify({ status, execution_count, ...error, ...rest }),
     metadata: '{}',
   };
-}
-
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 }

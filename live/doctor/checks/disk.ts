@@ -1,5 +1,6 @@
 import { access, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { succeeds } from '../../succeeds.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { isFolderHere, type Subject } from '../subject.ts';
 
@@ -52,22 +53,14 @@ async function placesOf(subject: Subject): Promise<[string, string][]> {
   const info = await engine.ask('its state', (docker) => docker.info()).catch(() => undefined);
   const root = (info as { DockerRootDir?: string } | undefined)?.DockerRootDir;
   // The engine's own check tells why there is none; and an engine may be in another namespace.
-  const isHere =
-    root !== undefined &&
-    (await access(root).then(
-      () => true,
-      () => false,
-    ));
+  const isHere = root !== undefined && (await succeeds(access(root)));
   return isHere ? [...places, ['images of the engine', root]] : places;
 }
 
 /** The path itself, or the nearest folder above it that exists. */
 async function nearest(path: string): Promise<string> {
   for (let at = path; ; at = dirname(at)) {
-    const exists = await access(at).then(
-      () => true,
-      () => false,
-    );
+    const exists = await succeeds(access(at));
     if (exists || at === dirname(at)) return at;
   }
 }

@@ -1,5 +1,6 @@
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
+import { succeeds } from '../../succeeds.ts';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';
 
@@ -23,10 +24,7 @@ export const WORKSPACE: Check = {
     if (folder === undefined)
       return [problem(`${workspace} does not exist`, 'Create or mount it, or name another.')];
     if (!folder.isDirectory()) return [problem(`${workspace} is no folder`, 'Name a folder.')];
-    const mayWrite = await access(workspace, constants.W_OK).then(
-      () => true,
-      () => false,
-    );
+    const mayWrite = await succeeds(access(workspace, constants.W_OK));
     // In containers it is another user who works there: the image's check tells.
     if (!mayWrite && engine === undefined)
       return [problem(`${workspace} cannot be written by this user`, 'Change its owner or mode.')];

@@ -1,4 +1,5 @@
 import { hasTooManyValues, MOST_VALUES, readField } from '../../jupyter/fields.ts';
+import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 import { answerOf } from '../delivery/answers.ts';
@@ -112,8 +113,4 @@ function submitEntryOf(
     content,
     buffers: message.buffers.map((buffer) => Buffer.from(buffer).toString('base64')),
   };
-}
-
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 }
