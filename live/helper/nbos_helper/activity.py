@@ -228,7 +228,7 @@ def pins(unreplicated):
         for entry in unreplicated
         if entry['name'] not in HELPER.excluded
         and any(not part.startswith(NOT_PINNING) for part in entry['reason'].split('; '))
-        and type(user_ns.get(entry['name'])) is not Placeholder
+        and not entry.get('isGone')
         and not has_ended(user_ns.get(entry['name']))
     ]
 
@@ -247,10 +247,12 @@ def open_controls():
 
 def mark_gone(unreplicated):
     """Marks the names that need not keep a kernel awake. A finished task still has its result."""
+    user_ns = HELPER.shell.user_ns
     for entry in unreplicated:
-        value = HELPER.shell.user_ns.get(entry['name'])
+        value = user_ns.get(entry['name'])
+        is_absent = entry['name'] in HELPER.excluded and entry['name'] not in user_ns
         can_end = type(value) in (threading.Thread, types.GeneratorType, socket.socket)
-        if type(value) is Placeholder or (can_end and has_ended(value)):
+        if is_absent or type(value) is Placeholder or (can_end and has_ended(value)):
             entry['isGone'] = True
 
 

@@ -63,7 +63,7 @@ def reduce_hash(pickler, value):
     except TypeError:
         # of any length, which is asked for
         return NotImplemented
-    pickler.findings.notes.append(f'hash {value.name}: it cannot be updated elsewhere')
+    pickler.leave_behind(f'hash {value.name}: it cannot be updated elsewhere')
     return CarriedHash, made
 
 

@@ -111,9 +111,12 @@ class ReducerOverride:
         reason = error if isinstance(error, str) else f'{type(error).__name__}: {error}'
         return self.placeholder(f'object of type {type_name(type(obj))}', reason[:300])
 
-    def placeholder(self, what, reason):
+    def leave_behind(self, note):
         self.findings.has_refused = True
-        self.findings.notes.append(f'{what}: {reason}')
+        self.findings.notes.append(note)
+
+    def placeholder(self, what, reason):
+        self.leave_behind(f'{what}: {reason}')
         return Placeholder, (what, reason)
 
 
@@ -212,6 +215,7 @@ def dump_roots(run, roots, items, careful):
             hopeless[roots[0]] = (id(items[0][2]), error)
         items = [(kind, key, Placeholder('value of ' + key, error)) for kind, key, _ in items]
         body, pickler = pickle_with(StatePickler, run, items, True)
+        pickler.findings.has_refused = True
     result = Dump(roots, body, pickler)
     run.dumps.append((result, items))
     return result

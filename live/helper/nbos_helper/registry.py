@@ -25,7 +25,7 @@ apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, m
     that fails because a class is not there yet is loaded once the class comes: `recovered`.
     `lost` of the update lists units that ended processes: {id, version, names, message}.
 
-unreplicated_names(registry) -> [{name, reason}];  state_bytes(registry) -> int
+unreplicated_names(registry) -> [{name, reason, isGone?}];  state_bytes(registry) -> int
 to_devices(registry)
     Moves tensors that were on a GPU back to it, before a cell that has one.
 """
@@ -173,12 +173,17 @@ class Registry:
 
 
 def unreplicated_names(registry):
-    """All names that exist here but are carried in part or not at all, with the reason."""
+    """All names that exist here but are carried in part or not at all, with the reason.
+
+    `isGone` marks a name for which this process, too, has only placeholders.
+    """
     found = {}
     for record in registry.units.values():
-        found.update(record.reasons)
-    found.update(registry.excluded)
-    return [{'name': name, 'reason': found[name]} for name in sorted(found)]
+        gone = {'isGone': True} if record.travels and not record.has_refused else {}
+        for name, reason in record.reasons.items():
+            found[name] = {'reason': reason, **gone}
+    found.update((name, {'reason': reason}) for name, reason in registry.excluded.items())
+    return [{'name': name, **found[name]} for name in sorted(found)]
 
 
 def state_bytes(registry):

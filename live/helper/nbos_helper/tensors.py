@@ -83,7 +83,7 @@ def reduce_result(torch, pickler, tensor, memory):
     if gradients is None:
         leaves = []
         if not is_used_up:
-            pickler.findings.notes.append(
+            pickler.leave_behind(
                 'graph of a tensor: backward() works only in the process that computed it')
     return make_result, (made, leaves, gradients)
 
