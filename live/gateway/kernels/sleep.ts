@@ -45,6 +45,7 @@ export class Sleep {
   /** when a kernel that could not fall asleep is asked again */
   readonly #againAt = new WeakMap<LiveKernel, number>();
   readonly #timer: NodeJS.Timeout;
+  readonly #startedAt = Date.now();
 
   constructor(options: SleepOptions) {
     this.#options = options;
@@ -174,14 +175,15 @@ export class Sleep {
     const isOver = (minutes: number, since = kernel.lastActivityMs): boolean =>
       minutes > 0 && now - since > minutes * MINUTE_MS;
     const seenAt = Math.max(kernel.lastActivityMs, kernel.lastOpenMs);
+    // Logs tell a new gateway only when the last cell began, not when a widget was last used.
+    const isUnused =
+      kernel.holds === ''
+        ? isOver(hibernateAfterMin)
+        : isOver(hibernatePinnedAfterMin, Math.max(kernel.lastActivityMs, this.#startedAt));
     const front = kernel.front();
     if (kernel.isAsleep && isOver(forgetAfterDays * DAY_MINUTES, seenAt))
       void forgotten.forget(kernel);
-    else if (
-      kernel.isSentToSleep ||
-      isOver(kernel.holds === '' ? hibernateAfterMin : hibernatePinnedAfterMin)
-    )
-      this.#restAll(kernel);
+    else if (kernel.isSentToSleep || isUnused) this.#restAll(kernel);
     else if (front === undefined) return;
     else if (isOver(standbyWarmMin)) this.#restAll(kernel, front);
     else for (const member of this.#cold(kernel)) this.#wake(kernel, member);

@@ -138,6 +138,20 @@ test('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async ()
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
 
+test('the next gateway cannot know when a widget was used, and waits the whole time', async () => {
+  const limits = { hibernateAfterMin: 0, hibernatePinnedAfterMin: 60 };
+  kit = startKit({ limits });
+  const [pinned, other] = [await create(kit), await create(kit)].map((id) =>
+    kit.brain.table.get(id),
+  );
+  await until(() => [...pinned!.members.values()].every(({ ready }) => ready), 'all run');
+  // As in a report: the last cell began long before this gateway.
+  Object.assign(pinned!, { pinned: ['a widget'], lastActivityMs: 0 });
+  // This makes the gateway look at all kernels.
+  kit.brain.sleep.send(other!, false);
+  assert.not.ok(pinned!.isAsleep);
+});
+
 test('standbys are warm only while the notebook is in use', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0.025 } });
   const id = await create(kit);
