@@ -64,7 +64,8 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
 }
 
 /** Whether it would outlive all hosts that have it. */
-function storeText({ store }: KernelStatus): string {
+function storeText({ store, state, replicas }: KernelStatus): string {
+  if (state === 'asleep' && replicas.length === 0) return 'only there';
   if (store === undefined) return '-';
   if (store.saved) return 'saved';
   const waiting = store.bytes === 0 ? '' : `, ${shortNumber(store.bytes / BYTES_PER_MB)} MB`;
@@ -101,13 +102,14 @@ function replicaRows(kernel: KernelStatus): (string | number)[][] {
   ]);
 }
 
-function unreplicatedRows({ id, unreplicated, pinned }: KernelStatus): string[][] {
+function unreplicatedRows({ id, state, unreplicated, pinned }: KernelStatus): string[][] {
   const kernel = id.slice(0, SHORT_ID);
   const rows = unreplicated.map(({ name, reason }) => [kernel, name, reason]);
   if (pinned.length > 0) {
     const shown = pinned.slice(0, MOST_NAMES).join('; ');
     const more = pinned.length > MOST_NAMES ? `; ${pinned.length - MOST_NAMES} more` : '';
-    rows.push([kernel, '(pinned)', `stays on its executor: ${shown}${more}`]);
+    const effect = state === 'asleep' ? 'ended by sleep' : 'stays awake on its executor';
+    rows.push([kernel, '(pinned)', `${effect}: ${shown}${more}`]);
   }
   return rows;
 }

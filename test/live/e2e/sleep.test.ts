@@ -1,5 +1,6 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
@@ -38,6 +39,7 @@ testWithPart(test, missingKernel, what, async () => {
     client.close();
     await sleep();
     await system.until('no host has a log of it', () => sleeps(0));
+    assert.match(statusText(await system.status()), /asleep .* only there/);
     const again = await system.client(id);
     // JupyterLab takes an answer only once the kernel has also said that it is idle.
     const asked = await again.ask('shell', 'inspect_request', { code: 'x', cursor_pos: 1 });
