@@ -69,6 +69,8 @@ const HOST = {
     { max: 60_000 },
   ],
   storeStallMs: [STORE_LIMITS.stallMs, 'a try fails when no byte has moved for so long'],
+  storeConnectMs: [5_000, '… or when S3 or Redis has not taken the connection within so long'],
+  redisCommandMs: [20_000, '… or when Redis has not answered a command within so long'],
   logMb: [50, 'size at which the log of a gateway or host is rotated; one old file is kept'],
   slowTurnMs: [100, 'a host that was busy with one thing for so long says so in its log'],
 } as const;

@@ -181,7 +181,7 @@ export class Brain {
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
       hostsMs: limits.hostsMs,
-      kept: this.#forKept({ ...all, ...limits }),
+      kept: this.#forKept({ ...all, limits }),
     });
     this.#witness = { ...NOBODY, ...options.witness?.(this) };
   }

@@ -13,7 +13,13 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const FORMS =
   'file:FOLDER, s3://BUCKET/PREFIX, redis://HOST/DB/PREFIX or webhdfs://HOST:PORT/FOLDER';
 
-const KINDS: Record<string, (url: URL, env: Environment) => ObjectStore> = {
+/** How long the clients of S3 and Redis wait, where that is not their usual time. */
+export interface StoreWaits {
+  storeConnectMs: number;
+  redisCommandMs: number;
+}
+
+const KINDS: Record<string, (url: URL, env: Environment, waits?: StoreWaits) => ObjectStore> = {
   's3:': s3Of,
   'redis:': redisOf,
   'rediss:': redisOf,
@@ -26,7 +32,11 @@ const KINDS: Record<string, (url: URL, env: Environment) => ObjectStore> = {
  * where the service's own tools find them, never from the URL: command lines are seen by others.
  * @throws NbosError config-bad-value
  */
-export function openStore(text: string, env: Environment = process.env): ObjectStore {
+export function openStore(
+  text: string,
+  env: Environment = process.env,
+  waits?: StoreWaits,
+): ObjectStore {
   if (/^file:/.test(text)) return new FileStore(folderOf(text));
   let url: URL;
   try {
@@ -43,7 +53,7 @@ export function openStore(text: string, env: Environment = process.env): ObjectS
       'it holds a password, which others see on a command line',
       'Leave it out: REDIS_PASSWORD, or what the AWS tools read, is for that.',
     );
-  return kind(url, env);
+  return kind(url, env, waits);
 }
 
 /** `file:` with a relative folder made absolute, so that it means the same from elsewhere. */
@@ -62,7 +72,7 @@ function folderOf(text: string): string {
   }
 }
 
-function s3Of(url: URL, env: Environment): ObjectStore {
+function s3Of(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
   if (url.hostname === '') throw wrong(url.href, 'it names no bucket', 'Write s3://BUCKET/PREFIX.');
   const { endpoint = '', region, ...others } = Object.fromEntries(url.searchParams);
   const [other] = Object.keys(others);
@@ -71,15 +81,19 @@ function s3Of(url: URL, env: Environment): ObjectStore {
   if (endpoint !== '' && !/^https?:\/\/[^@]+$/.test(endpoint))
     throw wrong(url.href, 'endpoint= is no http or https URL', 'Write endpoint=http://HOST:PORT.');
   const standard = endpoint === '' ? '' : 'us-east-1';
-  return new S3Store({
+  const place = {
     bucket: url.hostname,
     prefix: prefixOf(url, url.pathname.slice(1)),
     endpoint,
     region: region ?? (env['AWS_REGION'] ? '' : standard),
-  });
+  };
+  return new S3Store(
+    place,
+    waits && { requestHandler: { connectionTimeout: waits.storeConnectMs } },
+  );
 }
 
-function redisOf(url: URL, env: Environment): ObjectStore {
+function redisOf(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
   const [db = '', ...rest] = url.pathname.slice(1).split('/');
   if (!/^\d{0,4}$/.test(db))
     throw wrong(
@@ -87,7 +101,7 @@ function redisOf(url: URL, env: Environment): ObjectStore {
       `"${db}" is no number of a database`,
       'Write redis://HOST:PORT/0/PREFIX.',
     );
-  return new RedisStore({
+  const place = {
     host: url.hostname || '127.0.0.1',
     port: Number(url.port || 6379),
     db: Number(db || 0),
@@ -95,7 +109,11 @@ function redisOf(url: URL, env: Environment): ObjectStore {
     prefix: prefixOf(url, rest.join('/')),
     username: decodeURIComponent(url.username) || env['REDIS_USERNAME'] || '',
     password: env['REDIS_PASSWORD'] || env['REDISCLI_AUTH'] || '',
-  });
+  };
+  return new RedisStore(
+    place,
+    waits && { connectTimeout: waits.storeConnectMs, commandTimeout: waits.redisCommandMs },
+  );
 }
 
 function webHdfsOf(url: URL, env: Environment): ObjectStore {

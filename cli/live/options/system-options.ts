@@ -128,9 +128,9 @@ export function kernelStoreAt(
   limits: Partial<AgentLimits>,
 ): KernelStore | undefined {
   if (url === NO_STORE) return undefined;
-  const { storeTries, storeRetryMs, storeStallMs } = { ...AGENT_LIMITS, ...limits };
+  const { storeTries, storeRetryMs, storeStallMs, ...waits } = { ...AGENT_LIMITS, ...limits };
   const patience = { tries: storeTries, retryMs: storeRetryMs, stallMs: storeStallMs };
-  return new KernelStore(new CheckedStore(openStore(url), patience), seal);
+  return new KernelStore(new CheckedStore(openStore(url, process.env, waits), patience), seal);
 }
 
 async function describedHosts(

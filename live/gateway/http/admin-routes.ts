@@ -160,9 +160,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       handle: async (context) => {
         const kernel = own(context);
         const wanted = await readJson(context, MIGRATE, limits.bodyBytes);
-        const { createMs } = limits;
-        const moving = admin.migrate(kernel, wanted);
-        return context.json(await within(moving, createMs, () => tooLate('move', createMs)));
+        return context.json(await admin.migrate(kernel, wanted));
       },
     },
     {
@@ -213,7 +211,7 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
       const kernel = wanted.from === 'store' ? named : ownKernel(service, context).id;
       const { createMs } = limits;
       const recovering = admin.recover(kernel, wanted);
-      return context.json(await within(recovering, createMs, () => tooLate('recovery', createMs)));
+      return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
     },
   };
 }

@@ -37,7 +37,7 @@ const HTTP = {
   streamBeatMs: [10_000, 'a page hears from the gateway at least so often'],
   pingMs: [30_000, 'between two questions whether a client is there; three without answer end it'],
   readyWaitMs: [10_000, 'a request waits so long for a gateway that has just started'],
-  createMs: [120_000, 'a kernel that is created or restarted must be there within so long'],
+  createMs: [65_000, 'a new or restarted kernel must be there by then; unless set, startMs + 5 s'],
   headersMs: [15_000, 'the headers of a request must have come within so long'],
   headerBytes: [32_768, '… and may have this size', { min: 4_096, max: MIB }],
   keepAliveMs: [30_000, "an unused connection is closed; keep it above a proxy's own limit"],

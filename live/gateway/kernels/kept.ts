@@ -16,7 +16,7 @@ export interface KeptOptions {
   delivery: Delivery;
   proposals: Proposals;
   log: Logger;
-  keepDeletedDays: number;
+  limits: { keepDeletedDays: number };
   quotas: Quotas;
   /** its processes are to end */
   onKept: (kernel: LiveKernel) => void;
@@ -82,8 +82,8 @@ export class Kept {
    * undefined for one that has nothing to keep, or no notebook that could be opened again.
    */
   keep(kernel: LiveKernel): Promise<void> | undefined {
-    const { cells, delivery, keepDeletedDays, onKept } = this.#options;
-    if (keepDeletedDays === 0 || !isWorthKeeping(kernel)) return undefined;
+    const { cells, delivery, limits, onKept } = this.#options;
+    if (limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) return undefined;
     cells.close(kernel, !kernel.isForgotten);
     delivery.status(kernel, 'dead');
     for (const link of [...kernel.links]) delivery.detach(kernel, link);

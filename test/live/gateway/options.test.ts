@@ -1,5 +1,11 @@
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { kernelStoreAt } from '../../../cli/live/options/system-options.ts';
 import { OPTIONS } from '../../../core/config/options.ts';
 import { engineAt } from '../../../live/agent/container/engine.ts';
 import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
@@ -12,7 +18,9 @@ import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
 import { INBOX_OPTIONS } from '../../../live/jupyter/inbox.ts';
 import { consistentLimits, LIVE_OPTIONS } from '../../../live/options.ts';
+import { Seal } from '../../../live/stores/seal.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
+import { PROJECT_ROOT } from '../../skip.ts';
 import { served } from './http-server.ts';
 
 const PARTS = [
@@ -37,6 +45,24 @@ test('each limit has a meaning, and a unit unless it counts things', () => {
     assert.ok(meaning.length > 10, name);
     assert.is(/(Ms|Min|Bytes|Days|Mb)$/.test(name), unit !== '', name);
   }
+});
+
+test('each limit is read by some part of the system', () => {
+  const code = ['live', 'cli']
+    .map((folder) => join(PROJECT_ROOT, folder))
+    .flatMap((folder) =>
+      (readdirSync(folder, { recursive: true }) as string[]).map((name) => join(folder, name)),
+    )
+    .filter((path) => path.endsWith('.ts'))
+    .map((path) => readFileSync(path, 'utf8'))
+    .join('\n')
+    // Comments, texts and the lines that define limits are no use of a limit.
+    .replace(/^\s*(\/?\*|\/\/).*|^ {2}\w+: \[|'.*'/gm, '');
+  const words = new Set(code.match(/\w+/g));
+  assert.equal(
+    Object.keys(LIVE_OPTIONS).filter((name) => !words.has(name)),
+    [],
+  );
 });
 
 test('a wrong one is refused, with the name that was probably meant', () => {
@@ -90,6 +116,30 @@ test('tokens and headers follow their options', async () => {
   } finally {
     await http.stop();
   }
+});
+
+test('a move has its own time, which may be longer than that of a new kernel', async () => {
+  const http = await served({ limits: { createMs: 200 } });
+  try {
+    const { id } = await (await http.ask('/api/kernels', { method: 'POST' })).json();
+    Object.assign(http.admin, { migrate: () => sleep(250, {}) });
+    const moved = await http.ask(`/nbos/kernels/${id}/migrate`, { method: 'POST', json: {} });
+    assert.is(moved.status, 200);
+  } finally {
+    await http.stop();
+  }
+});
+
+test('Redis is waited for as long as its option says', async () => {
+  const silent = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');
+  await once(silent, 'listening');
+  const url = `redis://127.0.0.1:${(silent.address() as AddressInfo).port}/0`;
+  const limits = { storeTries: 1, storeStallMs: 10_000, redisCommandMs: 20 };
+  const store = kernelStoreAt(url, new Seal(Buffer.alloc(32)), limits)!;
+  const error = await store.kernels().catch(String);
+  await store.close();
+  silent.close();
+  assert.match(String(error), /timed out/);
 });
 
 test('a container engine is waited for as long as its option says', async () => {

@@ -184,6 +184,15 @@ test('a kernel that was shut down is kept for a while, and never in the way of o
   await until(() => kit.brain.table.get(others[0]!) === undefined, 'its time is over');
 });
 
+test('the time for which kernels are kept can be changed while the gateway serves', async () => {
+  start({ keepDeletedDays: 0 });
+  const id = await open();
+  await use(id);
+  Object.assign(kit.brain.limits, { keepDeletedDays: 1 });
+  await kit.brain.kernels.remove(id);
+  assert.ok(kit.brain.table.get(id)?.isKept);
+});
+
 test('a kernel without a notebook that is there is gone at once', async () => {
   start();
   mkdirSync(join(folder, 'sub'));
