@@ -91,6 +91,7 @@ export class Admin implements AdminService {
   #kernel(kernel: LiveKernel): KernelStatus {
     const { meta, state, unreplicated, pinned, stateBytes, savedMs } = kernel;
     const executor = kernel.members.get(kernel.executor);
+    const isLost = kernel.lacksMajority((host) => this.#options.brain.hosts.isUp(host));
     const noSleep = whyAwake(kernel);
     const { keepDeletedDays } = this.#options.limits;
     return {
@@ -98,7 +99,7 @@ export class Admin implements AdminService {
       user: meta.userId,
       spec: meta.spec,
       path: meta.path,
-      state: kernel.lostQuorum ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
+      state: isLost ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
       executor: executor === undefined ? '' : replicaId(kernel, executor),
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
       unreplicated: [...unreplicated],

@@ -179,6 +179,14 @@ export class LiveKernel implements Line {
     );
   }
 
+  /** Agents notice a lost majority only when they are asked, and nobody asks an idle kernel. */
+  lacksMajority(isUp: (host: string) => boolean): boolean {
+    const voters = [...this.members.values()].filter(({ joined }) => joined);
+    const away = voters.filter(({ host }) => !isUp(host)).length;
+    const needsThem = !this.visits && !this.restoring && !this.isKept;
+    return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
+  }
+
   hasLog(isUp: (host: string) => boolean): boolean {
     return !this.moving && this.reachable(isUp).length > 0;
   }

@@ -88,7 +88,7 @@ function gauges(registers: Registry[], { loop, table, hosts, refused }: MetricsO
     [
       'nbos_kernels_without_majority',
       'Kernels of which too few replicas answer',
-      () => count(({ lostQuorum }) => lostQuorum),
+      () => count((each) => each.lacksMajority((host) => hosts.isUp(host))),
     ],
     ['nbos_hosts_up', 'Hosts that are heard', () => state.up.length],
     ['nbos_hosts', 'Hosts that belong to the system', () => hosts.all().length],

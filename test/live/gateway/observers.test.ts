@@ -2,7 +2,7 @@ import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
-import { Client, create, type Kit, startKit, stopKit } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
 let kit: Kit;
 test.after.each(() => stopKit(kit));
@@ -39,6 +39,20 @@ test('metrics show what agents report, in base units', async () => {
     'nbos_kernels_without_majority 1',
   ])
     assert.ok(lines.includes(line), line);
+});
+
+test('an idle kernel that has lost most of its hosts is counted before anybody uses it', async () => {
+  kit = startKit({ hosts: 3 });
+  const { loop, table, hosts } = kit.brain;
+  const kernel = table.get(await create(kit))!;
+  await until(() => [...kernel.members.values()].every(({ joined }) => joined), 'all have joined');
+  const registry = new Registry();
+  gatewayMetrics({ registry, loop, table, hosts, refused: () => 0 }).end();
+  for (const [count, host] of ['h2', 'h3'].entries()) {
+    kit.agents.kill(host);
+    await until(() => !hosts.isUp(host), 'the host is lost');
+    assert.match(await registry.metrics(), `\nnbos_kernels_without_majority ${count}\n`);
+  }
 });
 
 test.run();
