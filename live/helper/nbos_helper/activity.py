@@ -44,7 +44,7 @@ NOT_PINNING = (
 
 def activity():
     """One sentence for each thing that would be lost when the kernel moves."""
-    found = []
+    found = ['a callback of a widget is running'] if HELPER.comm_messages else []
     for look in (live_threads, live_children, pending_tasks):
         try:
             found += look()
@@ -180,19 +180,28 @@ def is_benign_child(pid):
 
 
 def pending_tasks():
-    """asyncio tasks and timers of the user in the kernel's loop."""
-    loop = running_loop()
-    if loop is None:
-        return []
+    """asyncio tasks and timers of the user in the kernel's loop, and in those of its subshells."""
     found = []
-    for task in asyncio.all_tasks(loop):
-        if not is_own_frame(getattr(task.get_coro(), 'cr_frame', None)):
-            found.append('asyncio task %s is pending' % task.get_name())
-    for handle in getattr(loop, '_scheduled', ()):
-        callback = getattr(handle, '_callback', None)
-        if not handle.cancelled() and not is_own_callback(callback):
-            found.append('an asyncio timer is pending')
+    for loop in {running_loop(), *HELPER.comm_loops}:
+        if loop is None or not loop.is_running():
+            continue
+        for task in asyncio.all_tasks(loop):
+            if not is_own_frame(getattr(task.get_coro(), 'cr_frame', None)):
+                found.append('asyncio task %s is pending' % task.get_name())
+        for handle in getattr(loop, '_scheduled', ()):
+            if not handle.cancelled() and not is_own_callback(callback_of(handle)):
+                found.append('an asyncio timer is pending')
     return found
+
+
+def callback_of(handle):
+    """What a timer will call, without the wrappers that Tornado puts around it."""
+    callback = getattr(handle, '_callback', None)
+    if getattr(callback, '__qualname__', '') == 'IOLoop._run_callback':
+        callback = getattr(handle._args[0], 'func', handle._args[0])
+    if getattr(callback, '__qualname__', '') == 'PeriodicCallback._run':
+        return callback.__self__.callback
+    return callback
 
 
 def running_loop():

@@ -1,5 +1,6 @@
 """The messages of PROTOCOL.md, and the wrapped execute_request."""
 
+import asyncio
 import contextlib
 import functools
 import inspect
@@ -206,11 +207,20 @@ def wrap_do_execute(original):
 
 
 def marks_foreign(original):
-    """Comms call the user's code: what they change is looked for when the kernel is idle."""
+    """Comms call the user's code: what they change is looked for when the kernel is idle.
+
+    In a subshell that code has a thread and an event loop of its own, and runs beside a capture.
+    """
 
     def handler(stream, ident, parent):
-        HELPER.foreign, HELPER.verified = True, False
-        return original(stream, ident, parent)
+        with contextlib.suppress(RuntimeError):
+            HELPER.comm_loops.add(asyncio.get_running_loop())
+        HELPER.comm_messages.append(parent)
+        try:
+            return original(stream, ident, parent)
+        finally:
+            HELPER.foreign, HELPER.verified = True, False
+            HELPER.comm_messages.pop()
 
     return handler
 

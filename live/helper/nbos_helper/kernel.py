@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 import warnings
+import weakref
 
 from IPython import get_ipython
 
@@ -46,6 +47,9 @@ class HelperState:
         self.verified = False
         # Whether something else than a cell's own code may have run since: comms, threads.
         self.foreign = False
+        # The messages of comms that are being handled, and the event loops that have handled any.
+        self.comm_messages = []
+        self.comm_loops = weakref.WeakSet()
         # Counted up by the orphan timer, set to zero by each word from the agent.
         self.silent_ticks = 0
         self.orphan_ms = 0

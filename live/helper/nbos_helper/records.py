@@ -36,6 +36,9 @@ def capture_delta(reached):
     if before or not HELPER.verified:
         # Threads and callbacks reach anything, whatever the cell names.
         reached = ALL_NAMES if before or HELPER.foreign else reached
+    # Before the capture, so that the mark of a callback that ends meanwhile stays.
+    HELPER.verified = reached is ALL_NAMES and not before
+    HELPER.foreign = bool(before)
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded}
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
@@ -43,8 +46,6 @@ def capture_delta(reached):
     note_unreplicated(delta['unreplicated'])
     delta['units'] = capture_history() + capture_ambient() + capture_set_up() + delta['units']
     delta['pinned'] = before + (pins(delta['unreplicated']) or open_controls())
-    HELPER.verified = reached is ALL_NAMES and not before
-    HELPER.foreign = bool(before)
     HELPER.unreplicated = delta['unreplicated']
     HELPER.pinned = delta['pinned']
     HELPER.state_bytes = delta['stateBytes']

@@ -1,0 +1,72 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { testWithPart } from '../../skip.ts';
+import { ownCache } from '../own-cache.ts';
+import { MISSING_PYTHON, TestKernel } from './kernel-kit.ts';
+
+ownCache();
+
+/** One process serves all tests. */
+let kernel: TestKernel;
+test.before(async () => {
+  kernel = new TestKernel();
+  if (MISSING_PYTHON === '') await kernel.runtime.start();
+});
+test.after(() => kernel.stop());
+
+async function changedNames(): Promise<string[]> {
+  return (await kernel.runtime.collect())?.units.flatMap(({ names }) => names) ?? [];
+}
+
+testWithPart(test, MISSING_PYTHON, 'a slow callback in a subshell loses no change', async () => {
+  const { supported_features: features } = await kernel.ask('kernel_info_request', {});
+  // From ipykernel 7 on, JupyterLab sends the messages of widgets to a subshell.
+  if (!String(features).includes('subshells')) return;
+  await kernel.run(`import asyncio, comm, os, time
+async def later():
+    while not os.path.exists('go'): await asyncio.sleep(0.01)
+def train(opened, message):
+    global model
+    opened.task = asyncio.create_task(later(), name='later')
+    opened.close()
+    while not os.path.exists('go'): time.sleep(0.01)
+    model = 'trained'
+comm.get_comm_manager().register_target('train', train)`);
+  const asked = newHeader('create_subshell_request', 'client');
+  kernel.runtime.send('control', messageOf({ header: asked }));
+  const { content } = await kernel.until(({ type }) => type === 'create_subshell_reply');
+  const header = { ...newHeader('comm_open', 'client'), subshell_id: content['subshell_id'] };
+  const opened = { comm_id: 'a', target_name: 'train', data: {} };
+  kernel.runtime.send('shell', messageOf({ header, content: opened }));
+  await kernel.until(({ type }) => type === 'comm_close');
+  const meanwhile = await kernel.runtime.collect();
+  writeFileSync(join(kernel.folder, 'go'), '');
+  await kernel.until(
+    ({ parent, content }) => parent === header.msg_id && content['execution_state'] === 'idle',
+  );
+  assert.ok((await changedNames()).includes('model'));
+  assert.equal(meanwhile?.pinned, [
+    'a callback of a widget is running',
+    'asyncio task later is pending',
+  ]);
+});
+
+testWithPart(test, MISSING_PYTHON, "Tornado's timers are known as the user's", async () => {
+  const { delta } = await kernel.run(`import os
+from tornado.ioloop import IOLoop, PeriodicCallback
+def tick():
+    global ticked
+    if os.path.exists('tick'): ticked = print('ticked', flush=True)
+PeriodicCallback(tick, 20).start()
+IOLoop.current().call_later(3600, tick);`);
+  await kernel.runtime.collect();
+  writeFileSync(join(kernel.folder, 'tick'), '');
+  await kernel.until(({ type }) => type === 'stream');
+  assert.ok((await changedNames()).includes('ticked'));
+  assert.is(delta?.pinned.filter((why) => why === 'an asyncio timer is pending').length, 2);
+});
+
+test.run();
