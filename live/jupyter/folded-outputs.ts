@@ -26,6 +26,14 @@ interface Shown {
   bytes: number;
 }
 
+interface Update {
+  data: Record<string, unknown>;
+  metadata: Record<string, unknown>;
+  bytes: number;
+  /** how many outputs were there before it: later displays keep their own content */
+  shownBefore: number;
+}
+
 /** Most bytes of a cell's outputs that are kept; what comes later is left out, and said. */
 const MAX_BYTES = 32 * 1024 * 1024;
 const KINDS = new Set([
@@ -44,6 +52,8 @@ const KINDS = new Set([
  */
 export class FoldedOutputs {
   #shown: Shown[] = [];
+  /** by display id: the latest update that is not applied yet */
+  readonly #updates = new Map<string, Update>();
   #clearOnNext = false;
   #bytes = 0;
   #leftOut = 0;
@@ -95,8 +105,15 @@ export class FoldedOutputs {
     const data = objectOf(content['data']);
     const metadata = objectOf(content['metadata']);
     const bytes = sizeOf(data) + sizeOf(metadata);
-    for (const shown of this.#shown) {
-      if (shown.displayId !== id || !('data' in shown.output)) continue;
+    this.#updates.set(id, { data, metadata, bytes, shownBefore: this.#shown.length });
+  }
+
+  /** In one pass: a search through all displays for each update could take minutes. */
+  #applyUpdates(): void {
+    for (const [at, shown] of this.#shown.entries()) {
+      const update = this.#updates.get(shown.displayId);
+      if (update === undefined || at >= update.shownBefore || !('data' in shown.output)) continue;
+      const { data, metadata, bytes } = update;
       // One update may change thousands of displays, and each is written out with all of it.
       const more = bytes - shown.bytes;
       if (this.#bytes + more > MAX_BYTES) {
@@ -106,10 +123,12 @@ export class FoldedOutputs {
       this.#bytes += more;
       Object.assign(shown, { bytes, output: { ...shown.output, data, metadata } });
     }
+    this.#updates.clear();
   }
 
   /** The outputs so far, oldest first. */
   outputs(): NotebookOutput[] {
+    this.#applyUpdates();
     const all = this.#shown.map(({ output, text }) =>
       output.output_type === 'stream' && text !== undefined
         ? { ...output, text: text.toString() }
@@ -123,6 +142,7 @@ export class FoldedOutputs {
   #clear(): void {
     this.#clearOnNext = false;
     this.#shown = [];
+    this.#updates.clear();
     this.#bytes = 0;
     this.#leftOut = 0;
   }

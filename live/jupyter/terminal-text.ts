@@ -1,3 +1,5 @@
+const PLAIN_LINES = /[^\r\b]*\n/y;
+
 /**
  * Text as a terminal would show it: \r goes back to the start of the line and what follows writes
  * over it, \b goes back by one. Lines that are done are kept as one text; the open line lies in a
@@ -18,6 +20,7 @@ export class TerminalText {
   write(text: string): void {
     let at = 0;
     while (at < text.length) {
+      if (this.#lineLength === 0) at += this.#plainLines(text, at);
       const next = nextControl(text, at);
       if (next > at) this.#over(text.slice(at, next));
       if (next >= text.length) return;
@@ -27,6 +30,15 @@ export class TerminalText {
       else this.#column = Math.max(0, this.#column - 1);
       at = next + 1;
     }
+  }
+
+  /** Takes whole lines without \r and \b at once, since there may be millions. Returns their length. */
+  #plainLines(text: string, from: number): number {
+    PLAIN_LINES.lastIndex = from;
+    const lines = PLAIN_LINES.exec(text)?.[0] ?? '';
+    if (lines !== '') this.#done.push(lines);
+    this.#doneLength += lines.length;
+    return lines.length;
   }
 
   #over(piece: string): void {

@@ -21,6 +21,18 @@ test('one update of many displays does not become gigabytes', () => {
   );
 });
 
+test('many updates of many displays take no time to speak of', () => {
+  const folded = new FoldedOutputs();
+  const say = (type: string, text: string): void =>
+    folded.addOutput(type, { data: { 'text/plain': text }, transient: { display_id: 'same' } });
+  // Changing each display for each update would take ten billion steps.
+  for (const type of ['display_data', 'update_display_data'])
+    for (let at = 0; at < 100_000; at++) say(type, `${at}`);
+  say('display_data', 'later');
+  const texts = folded.outputs().map((each) => 'data' in each && each.data['text/plain']);
+  assert.equal([...new Set(texts)], ['99999', 'later']);
+});
+
 test('a long line that is written over and over takes no time to speak of', () => {
   const folded = new FoldedOutputs();
   const say = (text: string): void => folded.addOutput('stream', { name: 'stdout', text });
