@@ -32,7 +32,7 @@ const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback
  */
 export class WithoutProcess {
   readonly #delivery: Delivery;
-  /** what processes have said that they are, by kernelspec */
+  /** what processes have said that they are, by user and kernelspec: a user's code can forge it */
   readonly #infos = new Map<string, JupyterMessage>();
 
   constructor(delivery: Delivery) {
@@ -40,8 +40,8 @@ export class WithoutProcess {
   }
 
   /** A process of the kernel has answered a kernel_info_request. */
-  learn({ meta }: LiveKernel, info: JupyterMessage): void {
-    this.#infos.set(meta.spec, info);
+  learn(kernel: LiveKernel, info: JupyterMessage): void {
+    this.#infos.set(keyOf(kernel), info);
   }
 
   take(
@@ -53,7 +53,7 @@ export class WithoutProcess {
   ): void {
     if (!type.endsWith(REQUEST)) return;
     const { id } = kernel;
-    const known = type === 'kernel_info_request' ? this.#infos.get(kernel.meta.spec) : undefined;
+    const known = type === 'kernel_info_request' ? this.#infos.get(keyOf(kernel)) : undefined;
     const content = ANSWERS[type]?.(parseObject(asked) ?? {}, kernel) ?? REFUSAL;
     const name = `${type.slice(0, -REQUEST.length)}_reply`;
     const reply = answerOf(name, id, header, JSON.stringify(content));
@@ -68,6 +68,10 @@ export class WithoutProcess {
     const [first] = kernel.cells.values();
     if (first !== undefined) link.client.send('iopub', statusMessage(id, 'busy', headerOf(first)));
   }
+}
+
+function keyOf({ meta }: LiveKernel): string {
+  return `${meta.userId} ${meta.spec}`;
 }
 
 function numberOf(value: unknown): number {

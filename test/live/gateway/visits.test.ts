@@ -92,6 +92,17 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
     kit.brain.loop.core.check();
   });
 
+  test(`${name}: what one user's kernel says of itself is not told to another user`, async () => {
+    start(policy);
+    const { client, live } = await notebook();
+    live.meta = { ...live.meta, userId: 'ben' };
+    await client.reply(client.run('print 1'));
+    await until(() => live.info !== undefined, 'its process has told what it is');
+    const other = (await notebook('other')).client;
+    const info = await other.reply(other.ask('kernel_info_request', {}), 'kernel_info_reply');
+    assert.is(info['implementation'], 'ipython');
+  });
+
   test(`${name}: kernel_info and the like before the first cell`, async () => {
     start(policy);
     const { client, live } = await notebook();
