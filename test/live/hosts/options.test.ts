@@ -66,6 +66,13 @@ test('a system moves every cell until it is told to stop', async () => {
   assert.is(ended.moveEveryCell, false);
 });
 
+test('faults stay enabled until they are switched off', async () => {
+  const folder = join(data, 'faults');
+  writeCluster(folder, await describedCluster({ 'enable-faults': true }, folder));
+  assert.is((await describedCluster({}, folder)).enableFaults, true);
+  assert.is((await describedCluster({ 'enable-faults': false }, folder)).enableFaults, false);
+});
+
 test('a data directory remembers containers and who may join', async () => {
   const given = {
     docker: '',
