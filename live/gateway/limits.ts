@@ -73,7 +73,7 @@ const GATEWAY = {
   kernelQueueBytes: [8 * MIB, 'most code of the cells of one kernel that wait'],
   cellHeaderBytes: [
     2_048,
-    "largest Jupyter header of a cell; hosts remember thousands of cells' ids",
+    'largest Jupyter header of a cell or another request; thousands of their ids are remembered',
     { min: 512 },
   ],
   kernelsPerUser: [1_000, 'most kernels of one user; 0: no limit, as for the next three', OR_ZERO],

@@ -14,10 +14,13 @@ export interface JupyterMessage {
   readonly buffers: readonly Uint8Array[];
 }
 
+/** What a buffer takes in memory beside its bytes: a message may have thousands of empty ones. */
+export const BUFFER_BYTES = 200;
+
 /** Bytes of all parts. */
 export function sizeOf({ header, parent, metadata, content, buffers }: JupyterMessage): number {
   const parts = header.length + parent.length + metadata.length + content.length;
-  return buffers.reduce((sum, buffer) => sum + buffer.length, parts);
+  return buffers.reduce((sum, buffer) => sum + buffer.length + BUFFER_BYTES, parts);
 }
 
 /** The fields of a header that we read; others pass through. */

@@ -3,8 +3,6 @@ import type { JupyterMessage } from './message.ts';
 
 const DELIMITER = Buffer.from('<IDS|MSG>');
 const EMPTY = Buffer.alloc(0);
-/** Most frames of routing and of buffers that a message may have. */
-const MAX_FRAMES = 10_000;
 
 /** A message as it comes from a ZMQ socket: frames before the delimiter tell whom to answer. */
 export interface ZmqMessage {
@@ -51,7 +49,6 @@ export function signatureOf(message: JupyterMessage, key: string): string {
  * of a private directory can reach. Never throws. The parts are not parsed, nothing is copied.
  */
 export function parseZmqFrames(frames: readonly Uint8Array[], key = ''): ZmqMessage | undefined {
-  if (frames.length > MAX_FRAMES) return undefined;
   const at = frames.findIndex((frame) => isDelimiter(frame));
   if (at < 0 || frames.length < at + 6) return undefined;
   const message: JupyterMessage = {

@@ -20,8 +20,9 @@ export function withinLimits(
   const bytes = sizeOf(message);
   // The helper's answers must pass, however little output is allowed.
   const isLong = bytes > (channel === 'iopub' ? outputBytes : Math.max(outputBytes, recordBytes));
-  if (!isLong && buffers.length <= outputBuffers) return message;
-  const size = isLong ? `${(bytes / 1e6).toFixed(1)} MB` : `${buffers.length} buffers`;
+  const hasMany = buffers.length > outputBuffers;
+  if (!isLong && !hasMany) return message;
+  const size = hasMany ? `${buffers.length} buffers` : `${(bytes / 1e6).toFixed(1)} MB`;
   const why = `of ${size} was left out: it is too large to be sent.`;
   if (channel === 'iopub') return streamNote(`[nbos] An output ${why}\n`, parent, 'nbos');
   // The reply of a cell says how the cell ended. The replica shortens it for the log.

@@ -4,7 +4,7 @@ import {
   vectorForGpus,
   ZERO,
 } from '../../../core/books/resources.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
+import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 
 /** What the parts of an execute_request, as JSON text, ask of the gateway. */
@@ -51,7 +51,8 @@ export function isCounted(submit: SubmitEntry): boolean {
 /** Of all parts of a request, about. */
 export function requestBytes(request: SubmitEntry | JupyterMessage): number {
   const { header, metadata, content, buffers } = request;
-  return [header, metadata, content, ...buffers].reduce((sum, { length }) => sum + length, 0);
+  const parts = [header, metadata, content, ...buffers];
+  return parts.reduce((sum, { length }) => sum + length, buffers.length * BUFFER_BYTES);
 }
 
 /** Whether cells behind this one are not run when it fails. */

@@ -117,7 +117,7 @@ export class Delivery {
       if (known !== undefined) known.inputShown = true;
     }
     const isAsked = type === 'nbos_output';
-    for (const each of isAsked ? shownAgain(kernel, message) : [message])
+    for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
   }
 

@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
-import { type InboxLimits, isFull, refusalOf } from '../../jupyter/inbox.ts';
+import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -11,6 +11,7 @@ import type { Intake } from '../cells/intake.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { WithoutProcess } from '../kernels/without-process.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 import { answerOf, statusMessage } from './answers.ts';
 import type { Delivery } from './delivery.ts';
@@ -23,7 +24,7 @@ export interface RouterOptions {
   cells: Cells;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
-  limits: InboxLimits;
+  limits: GatewayLimits;
   log: Logger;
   /** a message waits for the kernel's process, and there may be none */
   onNeeded: (kernel: LiveKernel) => void;
@@ -126,6 +127,10 @@ export class Router {
     id: string,
     message: JupyterMessage,
   ): void {
+    // The id stays here until the answer comes, and a widget's message never gets one.
+    const most = this.#options.limits.cellHeaderBytes;
+    if (message.header.length > most)
+      throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
     kernel.asked.set(id, { link, channel });
     if (kernel.asked.size > ASKED_MOST) kernel.asked.delete(kernel.asked.keys().next().value!);
     this.#forward(kernel, link, channel, message);

@@ -13,12 +13,23 @@ export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly Note
   return folded.outputs();
 }
 
+/** By cell: the number of the latest cell under which its outputs were shown again. */
+const shownUnder = new WeakMap<Cell, number>();
+
 /** What `nbos.output(n)` in a running cell shows: outputs of an earlier one, in its own name. */
-export function shownAgain(kernel: LiveKernel, asked: JupyterMessage): JupyterMessage[] {
+export function shownAgain(
+  kernel: LiveKernel,
+  asked: JupyterMessage,
+  by: number,
+): JupyterMessage[] {
   const count = parseObject(asked.content)?.['count'];
   const cell = [...kernel.known.values()].find((each) => each.count === count);
   const note = (text: string): JupyterMessage => streamNote(text, asked.parent, kernel.id);
   if (cell === undefined) return [note(`NotebookOS: the output of cell ${count} is not kept.\n`)];
+  // Each call may cost the gateway's loop megabytes of work, and a cell can call in a loop.
+  if (by <= (shownUnder.get(cell) ?? -1))
+    return [note(`NotebookOS: the output of cell ${count} is shown above.\n`)];
+  shownUnder.set(cell, by);
   const outputs = outputsOfCell(kernel, cell);
   if (outputs.length === 0) return [note(`NotebookOS: cell ${count} had no output.\n`)];
   return outputs.map((output) => messageFor(kernel, output, asked.parent));

@@ -1,7 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { parseObject } from '../../../live/jupyter/fields.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { INBOX_LIMITS, isFull } from '../../../live/jupyter/inbox.ts';
 import { decodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
+import { framesOf } from '../../../live/wire/codec.ts';
 import type { AgentNotice } from '../../../live/wire/messages.ts';
 import { Client, create, startKit, stopKit, until } from '../gateway/brain-kit.ts';
 
@@ -52,6 +55,54 @@ test('the ids of a cell are bounded, because every host of its kernel remembers 
   try {
     const client = new Client('s'.repeat(5_000)).attach(kit.brain, await create(kit));
     assert.match(String((await client.reply(client.run('print 1')))['evalue']), /header has more/);
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('the gateway keeps no huge id of a message that is never answered', async () => {
+  const kit = startKit();
+  try {
+    const id = await create(kit);
+    const client = new Client('s'.repeat(2 ** 20)).attach(kit.brain, id);
+    assert.throws(() => client.ask('comm_msg', {}), /header has more/);
+    assert.is(kit.brain.table.get(id)!.asked.size, 0);
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('empty buffers count against the limits on bytes', async () => {
+  const kit = startKit({ limits: { kernelQueueBytes: 2 ** 21 } });
+  try {
+    const header = newHeader('execute_request', 'a');
+    const buffers = new Array(60_000).fill(new Uint8Array());
+    const message = { ...messageOf({ header, content: { code: 'print 1' } }), buffers };
+    assert.ok(isFull(new Array(10).fill({ message }), INBOX_LIMITS));
+    const client = new Client('a').attach(kit.brain, await create(kit));
+    client.attachment!.receive('shell', message);
+    assert.is((await client.reply(header.msg_id))['ename'], 'CellRejected');
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('a cell that calls nbos.output() in a loop has the gateway do the work once', async () => {
+  const kit = startKit();
+  try {
+    const kernel = await create(kit);
+    const client = new Client('a').attach(kit.brain, kernel);
+    await client.reply(client.run('print 1'));
+    const asking = client.run('hang');
+    await until(() => client.of(asking, 'execute_input').length > 0, 'it runs');
+    const { executor: member, running, streams } = kit.brain.table.get(kernel)!;
+    const [header, parent] = [newHeader('nbos_output', 'k'), { msg_id: asking }];
+    const frames = framesOf(messageOf({ header, parent, content: { count: 1 } }));
+    for (let call = 0; call < 2; call++) {
+      const numbers = { member, cell: running!.cell, attempt: 1, after: streams.last };
+      kit.brain.notice('h1', { t: 'output', kernel, ...numbers, seq: streams.last + 1 }, frames);
+    }
+    assert.is(client.text(asking), '0\nNotebookOS: the output of cell 1 is shown above.\n');
   } finally {
     stopKit(kit);
   }

@@ -40,11 +40,11 @@ kernelTest('the agent holds the limits when a cell goes around the helper', asyn
 publish(header('comm_msg'), parent, {}, {}, after=${buffers})`)}, {})`,
     );
   await publish('[bytes(3_000_000)]');
-  await publish("[b'x'] * 11");
+  await publish("[b'x'] * 10_001");
   const { reply } = await publish('[bytes(9_000_000)]');
   assert.is(contentOf(reply)['status'], 'ok');
   await kernel.run("print('next')");
-  assert.match(kernel.printed(), /^.* 3\.0 MB .*\n.* 11 buffers .*\n.* were lost .*\nnext\n$/);
+  assert.match(kernel.printed(), /^.* 3\.0 MB .*\n.* 10001 buffers .*\n.* were lost .*\nnext\n$/);
 });
 
 kernelTest('a huge error costs no variable, and a huge answer becomes an error', async (kernel) => {
