@@ -10,7 +10,7 @@ import type { KernelDevices } from './gpu/device-guard.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
-import type { Blobs, LogStore, Peers, Replica, Tell } from './ports.ts';
+import type { Blobs, LogStore, Peers, Replica, Room, Tell } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 
 /** Who belongs to the system, and whose keys were shut out of it. */
@@ -53,6 +53,7 @@ export interface ReplicaParts {
   peers: Peers;
   blobs: Blobs;
   tell: Tell;
+  room: Room;
   log: Logger;
   niced: boolean;
   /** the kernel slept before this host restarted: start its process only when the gateway asks */

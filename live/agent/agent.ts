@@ -122,6 +122,7 @@ class RunningAgent implements Agent {
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
       ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },
+      room: () => this.#link?.window.room(),
     });
     this.#replicas = replicas;
     this.#restarts = new Restarts(replicas, folder, log, now, this.#limits);
@@ -228,7 +229,7 @@ class RunningAgent implements Agent {
 
   #greet(replicas: Replicas, processes: Processes, following: Following): void {
     const { gateway, keys, log, nearby, workspace } = this.#options;
-    const { heldNotices, heldBytes } = this.#limits;
+    const { heldNotices, heldBytes, outputWindowBytes } = this.#limits;
     const dispatcher = new Dispatcher({
       workspace,
       ...{ replicas, processes, following, log },
@@ -243,7 +244,7 @@ class RunningAgent implements Agent {
     });
     this.#dispatcher = dispatcher;
     this.#link = new GatewayLink({
-      ...{ gateway, keys, log, nearby, heldNotices, heldBytes },
+      ...{ gateway, keys, log, nearby, heldNotices, heldBytes, outputWindowBytes },
       faults: this.#faults,
       hello: () => this.#hello(replicas, processes),
       onRefused: this.#options.onRefused,

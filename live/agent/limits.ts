@@ -14,6 +14,10 @@ const HOST = {
   orphanMs: [15_000, "a kernel's process ends itself after so long without its host's agent"],
   heldNotices: [10_000, 'messages that a host keeps while it does not reach the gateway'],
   heldBytes: [64 * 2 ** 20, '… and how much they may take'],
+  outputWindowBytes: [
+    2 ** 20,
+    'outputs on their way from a host to the gateway; more wait with their kernels',
+  ],
   handOverMs: [
     0,
     'an agent that is asked to end lets cells finish and kernels move for so long; 0: ends at once',

@@ -113,7 +113,8 @@ export interface Replica {
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void>;
   toKernel(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   interrupt(): Promise<void>;
-  resendOutputs(from: number): void;
+  /** Resolves when all outputs from that number on have left. */
+  resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;
   /** Of a kernel that visits: it goes on from here. Starts its process, where there is none. */
   wake(): void;
@@ -133,3 +134,6 @@ export interface Replica {
 
 /** A notice to the gateway with its binary frames; kept until there is a link, in order. */
 export type Tell = (notice: AgentNotice, frames?: readonly Uint8Array[]) => void;
+
+/** Undefined while the link to the gateway has room for outputs; else resolves when it has. */
+export type Room = () => Promise<void> | undefined;

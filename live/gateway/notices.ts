@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { LAST_WORDS } from '../doctor/exit-diagnosis.ts';
+import { sizeOf } from '../jupyter/message.ts';
 import { jupyterOf } from '../wire/codec.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { CellLimits } from './cells/cell-limits.ts';
@@ -96,7 +97,7 @@ export class Notices {
     if (message === undefined) return;
     const { cellLimits, delivery, router } = this.#options;
     if (notice.t === 'output') {
-      cellLimits.output(kernel, message.content.length);
+      cellLimits.output(kernel, sizeOf(message));
       delivery.output(kernel, notice, message);
     } else router.fromKernel(kernel, notice.member, notice.channel, message);
   }

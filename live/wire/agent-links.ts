@@ -89,6 +89,10 @@ export class AgentLinks {
       onMessage: (connection, head, frames) => {
         const host = hosts.get(connection);
         if (host === undefined) return;
+        if (head.t === 'output-mark') {
+          server.send(connection, head);
+          return;
+        }
         options.onHeard?.(host);
         for (const notice of noticesOf(head))
           try {
@@ -173,6 +177,7 @@ function noticesOf(head: Head): AgentNotice[] {
   const { notices } = head as unknown as ManyNotices;
   if (!Array.isArray(notices)) return [];
   return notices.filter(
-    (each) => !['many', 'hello', 'answer'].includes(agentWords.check(each)?.t ?? 'many'),
+    (each) =>
+      !['many', 'hello', 'answer', 'output-mark'].includes(agentWords.check(each)?.t ?? 'many'),
   );
 }

@@ -177,6 +177,9 @@ export interface ManyNotices {
   notices: readonly AgentNotice[];
 }
 
+/** So many bytes of outputs were sent before this message. The gateway sends it back as it is. */
+export type OutputMark = { t: 'output-mark'; bytes: number };
+
 /** How an agent and its machine are. */
 export interface HostVitals {
   /** where its logs and files are; -1: not known */

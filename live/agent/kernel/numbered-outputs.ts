@@ -24,6 +24,8 @@ interface Segment {
   bytes: number;
   /** highest cell that has an output in it, -1 for none */
   cell: number;
+  /** header of the request that the last of them belongs to: a note of their loss goes there */
+  parent: Uint8Array;
   /** undefined once they are in the file */
   outputs: NumberedOutput[] | undefined;
   writing: boolean;
@@ -95,6 +97,7 @@ export class KernelOutputs {
       last.outputs.push(output);
       last.last = output.seq;
       last.bytes += bytes;
+      last.parent = message.parent;
       last.cell = Math.max(last.cell, cell);
     } else this.#segments.push(newSegment(output, bytes));
     this.#memoryBytes += bytes;
@@ -116,27 +119,26 @@ export class KernelOutputs {
     this.#forget();
   }
 
+  /** Whether `read` has anything from that number on. */
+  has(from: number): boolean {
+    return from <= Math.max(this.#lastLost, this.#segments.at(-1)?.last ?? -1);
+  }
+
   /**
-   * Hands over the outputs from number `from` on, in order, also those that are added meanwhile. In
-   * place of lost ones comes one note with the number of the last of them.
+   * The next outputs from number `from` on, about a megabyte at most. In place of lost ones comes one
+   * note with the number of the last of them.
    */
-  async resend(from: number, send: (output: SentOutput) => void): Promise<void> {
-    let at = from;
-    const sendFrom = (output: NumberedOutput): void => {
-      send({ ...output, after: at - 1 });
-      at = output.seq + 1;
-    };
-    if (at <= this.#lastLost) sendFrom(this.#gapBefore(at));
-    for (;;) {
-      const segment = this.#segments.find((each) => each.last >= at);
-      if (segment === undefined) return;
-      const outputs = segment.outputs ?? (await this.#read(segment));
-      if (outputs === undefined) {
-        this.#lose(segment);
-        sendFrom(this.#gapBefore(at));
-      } else for (const output of outputs) if (output.seq >= at) sendFrom(output);
-      at = Math.max(at, segment.last + 1);
+  async read(from: number): Promise<SentOutput[]> {
+    if (from <= this.#lastLost) return [{ ...this.#gapBefore(from), after: from - 1 }];
+    const segment = this.#segments.find((each) => each.last >= from);
+    if (segment === undefined) return [];
+    const outputs = segment.outputs ?? (await this.#read(segment));
+    if (outputs === undefined) {
+      this.#lose(segment);
+      return this.read(from);
     }
+    const wanted = outputs.filter(({ seq }) => seq >= from);
+    return wanted.map((output, at) => ({ ...output, after: wanted[at - 1]?.seq ?? from - 1 }));
   }
 
   /** Resolves when what has to go to files is there. */
@@ -213,8 +215,7 @@ export class KernelOutputs {
 
   /** Gives up a segment and, since a gap is said once, all before it. */
   #lose(segment: Segment): void {
-    const parent = segment.outputs?.at(-1)?.message.parent;
-    if (parent !== undefined) this.#lostParent = parent;
+    this.#lostParent = segment.parent;
     this.#lastLost = Math.max(this.#lastLost, segment.last);
     while (this.#segments.length > 0 && this.#segments[0]!.first <= segment.first) {
       const oldest = this.#segments.shift()!;
@@ -231,6 +232,6 @@ export class KernelOutputs {
 
 function newSegment(output: NumberedOutput, bytes: number): Segment {
   const { seq, cell } = output;
-  const range = { first: seq, last: seq, bytes, cell };
+  const range = { first: seq, last: seq, bytes, cell, parent: output.message.parent };
   return { ...range, outputs: [output], writing: false, lost: false };
 }

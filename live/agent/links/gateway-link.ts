@@ -2,10 +2,11 @@ import type { Logger } from 'pino';
 import type { Head } from '../../wire/codec.ts';
 import type { KeyPair } from '../../wire/keys.ts';
 import { LinkClient } from '../../wire/link-client.ts';
-import type { AgentHello, AgentNotice, ManyNotices } from '../../wire/messages.ts';
+import type { AgentHello, AgentNotice, ManyNotices, OutputMark } from '../../wire/messages.ts';
 import type { Nearby } from '../../wire/nearby.ts';
 import { gatewayWords } from '../../wire/vocabularies.ts';
 import type { LinkFaults } from './faults.ts';
+import { OutputWindow } from './output-window.ts';
 
 export interface GatewayLinkOptions {
   gateway: GatewayPlace;
@@ -16,6 +17,7 @@ export interface GatewayLinkOptions {
   /** most notices, and bytes of their frames, that wait for a link */
   heldNotices: number;
   heldBytes: number;
+  outputWindowBytes: number;
   hello(): AgentHello;
   onRefused?: ((why: string) => void) | undefined;
   onMessage(head: Head, frames: readonly Buffer[]): void;
@@ -41,6 +43,7 @@ interface Held {
 export class GatewayLink {
   readonly #options: GatewayLinkOptions;
   readonly #client: LinkClient;
+  readonly window: OutputWindow;
   /** said in this turn of the loop */
   #turn: AgentNotice[] = [];
   #held: Held[] = [];
@@ -56,6 +59,9 @@ export class GatewayLink {
     this.#options = options;
     const { gateway, keys, log } = options;
     this.#endpoints = [gateway.endpoint, ...(gateway.others ?? [])];
+    this.window = new OutputWindow(options.outputWindowBytes, (bytes) =>
+      options.faults.pass(() => void this.#client.send({ t: 'output-mark', bytes })),
+    );
     this.#client = new LinkClient({
       endpoint: gateway.endpoint,
       serverKey: gateway.key,
@@ -65,7 +71,10 @@ export class GatewayLink {
       nearby: options.nearby,
       hello: () => options.hello(),
       onUp: () => this.#up(),
-      onDown: () => log.warn('the link to the gateway is lost'),
+      onDown: () => {
+        log.warn('the link to the gateway is lost');
+        this.window.confirm(undefined);
+      },
       onRefused: options.onRefused,
       onMessage: (head, frames) => this.#hear(head, frames),
     });
@@ -77,6 +86,7 @@ export class GatewayLink {
 
   /** Never waits; see Tell. What has no frames leaves with all else of this turn. */
   tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
+    if (notice.t === 'agent-beat') this.window.beat();
     if (frames.length === 0) {
       // A tick that a microtask asks for comes after all microtasks, and so after any answer.
       if (this.#turn.push(notice) === 1)
@@ -85,6 +95,7 @@ export class GatewayLink {
     }
     this.#endTurn();
     this.#say(notice, frames);
+    if (notice.t === 'output') this.window.sent(frames);
   }
 
   #endTurn(): void {
@@ -137,6 +148,7 @@ export class GatewayLink {
     this.#held = [];
     this.#heldBytes = 0;
     for (const { notice, frames } of held) this.#client.send(notice, frames);
+    this.window.mark();
     this.#options.log.info({ held: held.length }, 'linked to the gateway');
   }
 
@@ -159,8 +171,12 @@ export class GatewayLink {
   #hear(head: Head, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     const take = (): void => {
-      this.heardAt = performance.now();
-      this.#options.onMessage(head, frames);
+      // A gateway that stands by returns marks too, so they do not count as its word.
+      if (head.t === 'output-mark') this.window.confirm((head as OutputMark).bytes);
+      else {
+        this.heardAt = performance.now();
+        this.#options.onMessage(head, frames);
+      }
     };
     if (faults.none) take();
     else faults.pass(take);

@@ -48,7 +48,8 @@ export interface ReplicaOutputs {
   add(cell: number, attempt: number, message: JupyterMessage): Numbered;
   outputsSeen(seq: number): void;
   decided(cell: number): void;
-  resend(from: number, send: (output: Numbered) => void): Promise<void>;
+  has(from: number): boolean;
+  read(from: number): Promise<Numbered[]>;
   close(): Promise<void>;
 }
 

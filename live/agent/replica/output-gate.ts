@@ -1,8 +1,10 @@
+import { inBackground } from '../../background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import { framesOf } from '../../wire/codec.ts';
-import type { Tell } from '../ports.ts';
+import type { Room, Tell } from '../ports.ts';
+import type { Logger } from '../raft/options.ts';
 import type { Numbered, ReplicaOutputs } from './options.ts';
 
 /** Cells of this replica whose later outputs are known by their parent: threads print on. */
@@ -13,6 +15,8 @@ export interface OutputsOf {
   readonly member: number;
   readonly outputs: ReplicaOutputs;
   readonly tell: Tell;
+  readonly room: Room;
+  readonly log: Logger;
 }
 
 interface KnownCell {
@@ -22,7 +26,10 @@ interface KnownCell {
 
 const NO_CELL: KnownCell = { cell: -1, attempt: 0 };
 
-/** What the kernel prints on this host, on its way to the gateway: numbered, by cell. */
+/**
+ * What the kernel prints on this host, on its way to the gateway: numbered, by cell. While the link
+ * has no room, outputs are only kept, and follow in batches.
+ */
 export class OutputGate {
   readonly #of: OutputsOf;
   readonly #cells = new Map<string, KnownCell>();
@@ -30,6 +37,10 @@ export class OutputGate {
   #lastOfCell = -1;
   #parent: Uint8Array = new Uint8Array();
   #parentCell = NO_CELL;
+  /** undefined while each output leaves as it comes */
+  #catchingUp: Promise<void> | undefined;
+  /** number of the output that leaves next while the gate catches up */
+  #from = 0;
 
   constructor(of: OutputsOf) {
     this.#of = of;
@@ -50,10 +61,13 @@ export class OutputGate {
   }
 
   add(message: JupyterMessage): void {
+    const { kernel, outputs, room, log } = this.#of;
     const known = this.#cellOf(message.parent);
-    const output = this.#of.outputs.add(known.cell, known.attempt, message);
+    const output = outputs.add(known.cell, known.attempt, message);
     if (known === this.#latest) this.#lastOfCell = output.seq;
-    this.#tell(output);
+    if (this.#catchingUp !== undefined) return;
+    if (room() === undefined) this.#tell(output);
+    else inBackground(log, 'outputs were not sent', this.sendFrom(output.after + 1), { kernel });
   }
 
   /** Outputs of one cell come with the same parent, byte by byte. */
@@ -69,7 +83,29 @@ export class OutputGate {
     tell({ t: 'output', kernel, member, ...numbers }, framesOf(message));
   }
 
-  resend(from: number): Promise<void> {
-    return this.#of.outputs.resend(from, (output) => this.#tell(output));
+  /** Sends the outputs from that number on, also those that come meanwhile. */
+  sendFrom(from: number): Promise<void> {
+    this.#from = from;
+    this.#catchingUp ??= this.#catchUp();
+    return this.#catchingUp;
+  }
+
+  async #catchUp(): Promise<void> {
+    const { outputs, room } = this.#of;
+    try {
+      do {
+        await room();
+        const from = this.#from;
+        const batch = await outputs.read(from);
+        // The gateway has asked for other outputs meanwhile.
+        if (from !== this.#from) continue;
+        for (const output of batch) {
+          this.#from = output.seq + 1;
+          this.#tell(output);
+        }
+      } while (outputs.has(this.#from));
+    } finally {
+      this.#catchingUp = undefined;
+    }
   }
 }

@@ -88,7 +88,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#group = group;
     this.#ticks = ticks;
     this.#cellOf = { ...of, devices };
-    this.#outputs = new OutputGate({ kernel, member: group.member, outputs, tell });
+    this.#outputs = new OutputGate({ ...options, member: group.member });
     this.#changes = new Changes(of);
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
@@ -351,8 +351,8 @@ export class KernelReplica implements Replica, GroupMachine {
     if (this.#cell?.interruptEarly() !== true) await this.#process.interrupt();
   }
 
-  resendOutputs(from: number): void {
-    this.#inBackground('outputs were not sent again', this.#outputs.resend(from));
+  resendOutputs(from: number): Promise<void> {
+    return this.#outputs.sendFrom(from);
   }
 
   outputsSeen(upTo: number): void {

@@ -15,7 +15,7 @@ import type { PeerBlobs } from '../blobs/blobs.ts';
 import type { DeviceGuard } from '../gpu/device-guard.ts';
 import type { PeerLinks } from '../links/peers.ts';
 import type { Processes } from '../pool.ts';
-import type { Replica, Tell } from '../ports.ts';
+import type { Replica, Room, Tell } from '../ports.ts';
 import type { LevelStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
 import { type Ground, restoreGroup } from '../raft/restore.ts';
@@ -31,6 +31,7 @@ export interface ReplicasOf {
   saver: Saver | undefined;
   guard: DeviceGuard;
   tell: Tell;
+  room: Room;
 }
 
 /** A replica that is to come to this host, or to go. */
@@ -318,13 +319,13 @@ export class Replicas {
     pooled: string,
     fresh: FreshReplica | undefined,
   ): Promise<void> {
-    const { options, store, peers, blobs, processes, saver, guard, tell } = this.#of;
+    const { options, store, peers, blobs, processes, saver, guard, tell, room } = this.#of;
     await blobs.prepare(kernel);
     const directory = blobs.directory(kernel);
     this.#pooled.set(kernel, pooled);
     const replica = await options.openReplica(
       {
-        ...{ kernel, store, peers, blobs, niced, saver, devices: guard.devicesOf(kernel) },
+        ...{ kernel, store, peers, blobs, niced, saver, room, devices: guard.devicesOf(kernel) },
         rests: this.#resting.has(kernel),
         tell: (notice, frames) => {
           if (notice.t === 'replica-failed') this.#heardFailure(kernel, notice);

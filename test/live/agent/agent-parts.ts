@@ -113,7 +113,7 @@ export class PaperReplica implements Replica {
   async interrupt(): Promise<void> {
     this.said.push('interrupt');
   }
-  resendOutputs(from: number): void {
+  async resendOutputs(from: number): Promise<void> {
     this.said.push(`resend ${from}`);
   }
   outputsSeen(upTo: number): void {

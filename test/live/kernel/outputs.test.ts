@@ -28,7 +28,8 @@ function print(outputs: KernelOutputs, cell: number, text: string): SentOutput {
 
 async function resent(outputs: KernelOutputs, from: number): Promise<SentOutput[]> {
   const all: SentOutput[] = [];
-  await outputs.resend(from, (output) => all.push(output));
+  for (let at = from; outputs.has(at); at = all.at(-1)!.seq + 1)
+    all.push(...(await outputs.read(at)));
   return all;
 }
 

@@ -226,8 +226,12 @@ export class FakeOutputs implements ReplicaOutputs {
 
   decided(): void {}
 
-  async resend(from: number, send: (output: Numbered) => void): Promise<void> {
-    for (const output of this.kept) if (output.seq >= from) send(output);
+  has(from: number): boolean {
+    return this.kept.some(({ seq }) => seq >= from);
+  }
+
+  async read(from: number): Promise<Numbered[]> {
+    return this.kept.filter(({ seq }) => seq >= from);
   }
 
   async close(): Promise<void> {}

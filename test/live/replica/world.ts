@@ -254,6 +254,7 @@ export class Host {
       blobs: new FakeBlobs(this),
       outputs: new FakeOutputs(),
       devices: this.devices,
+      room: () => undefined,
       tell: (notice) => {
         if (!alive()) return;
         world.told.push({ host: this.name, notice });

@@ -363,7 +363,7 @@ bothWays('an answer takes the notices of its turn along, but not to an older gat
   };
   const link = new GatewayLink({
     gateway: { endpoint: links.endpoint, key: gatewayKeys.publicKey },
-    ...{ keys: agentKeys, log, nearby, heldNotices: 10, heldBytes: 10 },
+    ...{ keys: agentKeys, log, nearby, heldNotices: 10, heldBytes: 10, outputWindowBytes: 10 },
     faults: new LinkFaults(() => undefined),
     hello: () => hello('h1'),
     onMessage: (request) => void respond(request),

@@ -1,0 +1,54 @@
+/** What a message costs the gateway beside its bytes, so that many small ones count too. */
+const MESSAGE_BYTES = 500;
+const MARKS_A_WINDOW = 4;
+
+/**
+ * Flow control of outputs on the link to the gateway, which all kernels of a host share. The agent
+ * puts marks between the outputs, and the gateway sends each mark back. While a window's worth of
+ * bytes is not confirmed, outputs wait with their kernels. So other messages never queue behind more
+ * than about a window and one batch of each kernel that prints.
+ */
+export class OutputWindow {
+  readonly #windowBytes: number;
+  readonly #mark: (bytes: number) => void;
+  #sent = 0;
+  #marked = 0;
+  /** undefined until this connection has returned a mark: an older gateway returns none */
+  #confirmed: number | undefined;
+  #waiting: (() => void)[] = [];
+
+  constructor(windowBytes: number, mark: (bytes: number) => void) {
+    this.#windowBytes = windowBytes;
+    this.#mark = mark;
+  }
+
+  /** Undefined while there is room; else resolves when there is. */
+  room(): Promise<void> | undefined {
+    return this.#isFull ? new Promise((go) => this.#waiting.push(go)) : undefined;
+  }
+
+  get #isFull(): boolean {
+    return this.#confirmed !== undefined && this.#sent - this.#confirmed >= this.#windowBytes;
+  }
+
+  sent(frames: readonly Uint8Array[]): void {
+    this.#sent += frames.reduce((sum, frame) => sum + frame.byteLength, MESSAGE_BYTES);
+    if (this.#sent - this.#marked >= this.#windowBytes / MARKS_A_WINDOW) this.mark();
+  }
+
+  mark(): void {
+    this.#marked = this.#sent;
+    this.#mark(this.#sent);
+  }
+
+  /** A mark can get lost, so a full window asks again with each beat. */
+  beat(): void {
+    if (this.#isFull) this.mark();
+  }
+
+  /** The gateway has taken all outputs up to this mark. Undefined: the connection has ended. */
+  confirm(bytes: number | undefined): void {
+    this.#confirmed = bytes;
+    if (!this.#isFull) for (const go of this.#waiting.splice(0)) go();
+  }
+}
