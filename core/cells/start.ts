@@ -94,7 +94,8 @@ function refuseAll(state: State, session: Session): void {
 /** Whether the kernel can run cells now; else it is opened or repaired, and the execution waits. */
 function kernelServes(state: State, session: Session, execution: Execution): boolean {
   if (execution.state === 'new') {
-    if (!couldEverFit(state, session.need, execution.gpuType)) {
+    const { need, gpuType } = execution;
+    if (!couldEverFit(state, session.need, gpuType) || !couldEverFit(state, need, gpuType)) {
       reject(state, execution, 'rejected-too-large');
       return false;
     }
