@@ -26,6 +26,7 @@ import type {
 } from './runtime.ts';
 import type { StartTurns } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
+import { forMainShell, Subshells } from './subshells.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
@@ -70,6 +71,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** A client's request or a callback may be ahead of the next cell: only the kernel can tell. */
   #mayBeBusy = false;
   readonly #mark = new BegunMark();
+  readonly #subshells = new Subshells();
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
   #stopping = false;
@@ -185,7 +187,8 @@ export class ProcessRuntime implements KernelRuntime {
 
   async run(cell: CellRun): Promise<CellResult> {
     const kernel = this.#usable('run a cell');
-    const header = bytesOf(cell.request.header);
+    // Cells run one after the other anyway, and the helper records only those of the main shell.
+    const header = forMainShell(bytesOf(cell.request.header));
     const record = `cell-${cell.cell}-${cell.attempt}-${randomUUID().slice(0, 8)}`;
     const startedAt = performance.now();
     const ended = new Promise<void>((done, fail) => {
@@ -208,10 +211,9 @@ export class ProcessRuntime implements KernelRuntime {
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       kernel.process?.headStart?.(this.#limits.headStartMs);
-      const isOfMainShell = !readField(header, 'subshell_id');
-      const mayAnnounce = this.#skipsAnnouncement && isOfMainShell && !this.#mayBeBusy;
+      const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
       const request = requestOf(cell, header, asked, mayAnnounce);
-      if (isOfMainShell) this.#mayBeBusy = false;
+      this.#mayBeBusy = false;
       kernel.send('shell', request.message);
       for (const each of request.announcement(this.#options.meta.kernel))
         events.message('iopub', each);
@@ -310,12 +312,13 @@ export class ProcessRuntime implements KernelRuntime {
     this.#mayBeBusy = true;
     if (this.#kernel?.hasRoom(channel) === false)
       events.message(...refusalOf(channel, message, meta.kernel));
-    else this.#kernel?.send(channel, message);
+    else this.#kernel?.send(channel, this.#subshells.addressed(message));
   }
 
   #message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void {
     // What a kernel says while it starts (warnings of its debugger, a welcome) is not for clients.
     if (this.#state === 'starting') return;
+    if (channel === 'control') this.#subshells.learn(message);
     const running = this.#running;
     const ofCell = running !== undefined && parent.msgId === running.msgId;
     if (!ofCell || !this.#keeps(channel, message, running))

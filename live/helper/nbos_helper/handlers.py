@@ -119,7 +119,7 @@ def wrap_execute_request(original):
         metadata = parent.get('metadata') or {}
         cell = metadata.get('nbos')
         if not isinstance(cell, dict) or not on_main_thread():
-            # Of a subshell, or not of a cell: found when the kernel is idle.
+            # Not sent by the agent as a cell: found when the kernel is idle.
             HELPER.verified, HELPER.foreign = False, True
             await finished(original(stream, ident, parent))
             return

@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
-import { MISSING_PYTHON, TestKernel } from './kernel-kit.ts';
+import { cellOf, MISSING_PYTHON, TestKernel } from './kernel-kit.ts';
 
 ownCache();
 
@@ -52,6 +52,22 @@ comm.get_comm_manager().register_target('train', train)`);
     'a callback of a widget is running',
     'asyncio task later is pending',
   ]);
+});
+
+testWithPart(test, MISSING_PYTHON, 'a subshell of an earlier process is still served', async () => {
+  const subshell_id = 'made by a process that has ended';
+  const code = `import comm
+comm.get_comm_manager().register_target('greet', lambda opened, _: opened.close({'said': 'hello'}))
+greets = True`;
+  const { request } = cellOf(0, code, kernel.options.meta);
+  const ofCell = JSON.stringify({ ...JSON.parse(request.header), subshell_id });
+  const { delta } = await kernel.run('', { request: { ...request, header: ofCell } });
+  assert.ok(delta?.units.some(({ names }) => names.includes('greets')));
+  const header = { ...newHeader('comm_open', 'client'), subshell_id };
+  const opened = { comm_id: 'b', target_name: 'greet', data: {} };
+  kernel.runtime.send('shell', messageOf({ header, content: opened }));
+  const { content } = await kernel.until(({ content }) => content['comm_id'] === 'b');
+  assert.equal(content['data'], { said: 'hello' });
 });
 
 testWithPart(test, MISSING_PYTHON, "Tornado's timers are known as the user's", async () => {
