@@ -53,16 +53,11 @@ test('traces take only data types from core', () => {
   assert.equal(wrong, []);
 });
 
-/** Where files that are made with each other's interfaces still name them in circles. */
-const MAY_MEET_BY_TYPE = /^live\/(?!agent\/)/;
-
 test('no file imports itself by way of others, types included', () => {
   const graph = new Map(
     ALL.filter((source) => !isIn('test')(source)).map((source) => [
       source.path,
-      importsOf(source).flatMap((each) =>
-        each.ours && !(each.typeOnly && MAY_MEET_BY_TYPE.test(source.path)) ? [each.target] : [],
-      ),
+      importsOf(source).flatMap((each) => (each.ours ? [each.target] : [])),
     ]),
   );
   const done = new Set<string>();

@@ -1,10 +1,10 @@
 import type { Logger } from 'pino';
 import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
+import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 import { DiskForecast } from './disk-forecast.ts';
-import type { OutOfUse } from './unfit-gpus.ts';
 
 export interface HostsOptions
   extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
@@ -21,6 +21,12 @@ export interface HostsOptions
   /** public keys of hosts that were shut out: the others are told */
   revoked: () => readonly string[];
   events: HostEvents;
+}
+
+/** A GPU that the agent of its host finds unfit. */
+interface OutOfUse extends UnfitGpu {
+  /** the device that was taken out of core's books for it; -1 while cells have all devices */
+  readonly device: number;
 }
 
 /** A host with its agent. `number` is core's; -1 while it is not in core's books. */

@@ -5,12 +5,6 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { LiveHost } from './hosts.ts';
 
-/** A GPU that the agent of its host finds unfit. */
-export interface OutOfUse extends UnfitGpu {
-  /** what core's books have one less of for it; -1 while cells have all of them */
-  readonly device: number;
-}
-
 /**
  * Takes GPUs that agents find unfit out of core's books, and puts them back. The books say how many
  * GPUs a cell has, and the agent chooses which. So the gateway can take any free GPU of the host
