@@ -31,6 +31,7 @@ const AT_LEAST = [
   ['hostGoneMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
   ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
   ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
+  ['patienceLeastMs', 2, 'tickMs', 'a host that is cut off would pause its cells too late'],
   ['patienceMostMs', 1, 'patienceLeastMs', 'no time lies between them'],
   ['mostEntryBytes', 2, 'entryBytes', 'the results of cells would be refused'],
   ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
