@@ -27,7 +27,6 @@ import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
-import type { Agents } from './links.ts';
 import type { OpenIdSettings } from './openid/provider.ts';
 import { quotasFile } from './quotas.ts';
 import { cellLog } from './record/cell-log.ts';
@@ -156,22 +155,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder);
   const keys = await keyPair(keysFolder, 'gateway');
-  const relay = new Relay();
-  const { brain, recording } = brainOf(options, config, limits, relay);
-  const closeRest = async (links?: AgentLinks): Promise<void> => {
-    brain.close();
-    links?.close();
-    await recording.close();
-  };
-  const giveUp = async (error: unknown, links?: AgentLinks): Promise<never> => {
-    await closeRest(links);
-    throw error;
-  };
   const allowed = new AllowList(keysFolder);
   const known = new Set(options.hosts);
-  const links = await AgentLinks.listen({
+  const links: AgentLinks = new AgentLinks({
     endpoint: `tcp://${options.linkHost ?? '127.0.0.1'}:${options.linkPort}`,
-    ...{ keys, allowed, log, nearby: options.nearby, answerMs: brain.limits.hostAnswerMs },
+    ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||
       brain.hosts.rivalOf(hello) ||
@@ -184,8 +172,19 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     onNotice: (host, notice, frames) => brain.notice(host, notice, frames),
     onHeard: (host) => brain.hosts.heard(host),
     onLost: (host) => brain.gone(host),
-  }).catch(giveUp);
-  relay.links = options.leadership?.serves(links) ?? links;
+  });
+  const { brain, recording } = brainOf(options, config, limits, links);
+  const closeRest = async (): Promise<void> => {
+    brain.close();
+    links.close();
+    await recording.close();
+  };
+  const giveUp = async (error: unknown): Promise<never> => {
+    await closeRest();
+    throw error;
+  };
+  await links.open().catch(giveUp);
+  options.leadership?.serves(links);
   let http: HttpServer | undefined;
   const admin = new Admin({
     ...{ brain, links, policyName, version, limits },
@@ -200,7 +199,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ metrics: recording.registry, workspace: options.workspace },
     ...{ enableFaults: options.enableFaults, leadership: options.leadership },
     limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
-  }).catch((error) => giveUp(error, links));
+  }).catch(giveUp);
   const server = http;
   return {
     ...{ url: server.url, port: server.port },
@@ -213,7 +212,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       if (graceful) await admin.drain();
       await server.close(graceful);
       await recording.writeRun();
-      await closeRest(links);
+      await closeRest();
     },
   };
 }
@@ -251,13 +250,13 @@ function brainOf(
   options: GatewayOptions,
   config: Config,
   limits: GatewayLimits,
-  links: Relay,
+  links: AgentLinks,
 ): { brain: Brain; recording: Recording } {
   const { policy, hosts, specs, workspace, elastic, log } = options;
   const folder = join(options.data, 'gateway');
   let recording!: Recording;
   const witness = (parts: Brain): Recording => {
-    recording = recordingOf(parts, options, () => links.links?.counts.refused ?? 0);
+    recording = recordingOf(parts, options, () => links.counts.refused);
     return recording;
   };
   const brain = new Brain({
@@ -367,16 +366,4 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
       await journal.close();
     },
   };
-}
-
-/** The links, which need the parts that need the links. */
-class Relay implements Agents {
-  links: AgentLinks | undefined;
-
-  request: Agents['request'] = (host, request, timeoutMs) => {
-    if (this.links !== undefined) return this.links.request(host, request, timeoutMs);
-    return Promise.reject(new NbosError('link-lost', `there is no link to ${host} yet`));
-  };
-
-  tell: Agents['tell'] = (host, notice, frames) => this.links?.tell(host, notice, frames) ?? false;
 }

@@ -38,92 +38,80 @@ export interface AgentLinksOptions {
 
 /** The gateway's links to all agents, by host. */
 export class AgentLinks {
-  readonly #server: LinkServer;
-  readonly #answerMs: number;
-  readonly #requests: Requests;
-  readonly #connections: Map<string, string>;
+  readonly #options: AgentLinksOptions;
+  readonly #requests = new Requests();
+  /** by host */
+  readonly #connections = new Map<string, string>();
+  /** by connection */
+  readonly #hosts = new Map<string, string>();
+  #server: LinkServer | undefined;
 
-  private constructor(
-    server: LinkServer,
-    requests: Requests,
-    connections: Map<string, string>,
-    answerMs = HOST_ANSWER_MS,
-  ) {
-    this.#answerMs = answerMs;
-    this.#server = server;
-    this.#requests = requests;
-    this.#connections = connections;
+  /** No host is linked before `open`. */
+  constructor(options: AgentLinksOptions) {
+    this.#options = options;
   }
 
   /** Throws `port-taken`. */
-  static async listen(options: AgentLinksOptions): Promise<AgentLinks> {
-    const requests = new Requests();
-    const connections = new Map<string, string>();
-    const hosts = new Map<string, string>();
-    const server = await LinkServer.listen({
-      endpoint: options.endpoint,
-      keys: options.keys,
-      allowed: options.allowed,
-      words: agentWords,
-      log: options.log,
-      nearby: options.nearby,
-      onHello: (connection, head) => {
-        if (head.t !== 'hello') return false;
-        const hello = head as unknown as AgentHello;
-        const refusal = options.refusal?.(hello) ?? '';
-        if (refusal !== '') {
-          server.refuse(connection, 'key-invalid', refusal);
-          return false;
-        }
-        const before = connections.get(hello.host);
-        if (before !== undefined && before !== connection) {
-          hosts.delete(before);
-          requests.failAll(hello.host);
-          server.forget(before);
-        }
-        connections.set(hello.host, connection);
-        hosts.set(connection, hello.host);
-        options.onHello(hello.host, hello);
-        return true;
-      },
-      onMessage: (connection, head, frames) => {
-        const host = hosts.get(connection);
-        if (host === undefined) return;
-        if (head.t === 'output-mark') {
-          server.send(connection, head);
-          return;
-        }
-        options.onHeard?.(host);
-        for (const notice of noticesOf(head))
-          try {
-            options.onNotice(host, notice, frames);
-          } catch (error) {
-            // The notices behind this one may be about other kernels.
-            options.log.error(
-              { err: error, host, notice: notice.t },
-              'a notice could not be handled',
-            );
-          }
-        if (head.t === 'answer') requests.settle(host, head as Answer);
-      },
-      onGone: (connection) => {
-        const host = hosts.get(connection);
-        hosts.delete(connection);
-        if (host === undefined || connections.get(host) !== connection) return;
-        connections.delete(host);
-        requests.failAll(host);
-        options.onLost(host);
-      },
+  async open(): Promise<this> {
+    const { endpoint, keys, allowed, log, nearby } = this.#options;
+    this.#server = await LinkServer.listen({
+      ...{ endpoint, keys, allowed, log, nearby, words: agentWords },
+      onHello: (connection, head) =>
+        head.t === 'hello' && this.#hello(connection, head as unknown as AgentHello),
+      onMessage: (connection, head, frames) => this.#message(connection, head, frames),
+      onGone: (connection) => this.#gone(connection),
     });
-    return new AgentLinks(server, requests, connections, options.answerMs);
+    return this;
+  }
+
+  #hello(connection: string, hello: AgentHello): boolean {
+    const { host } = hello;
+    const refusal = this.#options.refusal?.(hello) ?? '';
+    if (refusal !== '') {
+      this.#server?.refuse(connection, 'key-invalid', refusal);
+      return false;
+    }
+    if (this.#connections.get(host) !== connection) this.drop(host);
+    this.#connections.set(host, connection);
+    this.#hosts.set(connection, host);
+    this.#options.onHello(host, hello);
+    return true;
+  }
+
+  #message(connection: string, head: Head, frames: readonly Buffer[]): void {
+    const host = this.#hosts.get(connection);
+    if (host === undefined) return;
+    if (head.t === 'output-mark') {
+      this.#send(host, head);
+      return;
+    }
+    const { onHeard, onNotice, log } = this.#options;
+    onHeard?.(host);
+    for (const notice of noticesOf(head))
+      try {
+        onNotice(host, notice, frames);
+      } catch (error) {
+        // The notices behind this one may be about other kernels.
+        log.error({ err: error, host, notice: notice.t }, 'a notice could not be handled');
+      }
+    if (head.t === 'answer') this.#requests.settle(host, head as Answer);
+  }
+
+  #gone(connection: string): void {
+    const host = this.#hosts.get(connection);
+    if (host === undefined) return;
+    this.#hosts.delete(connection);
+    this.#connections.delete(host);
+    this.#requests.failAll(host);
+    this.#options.onLost(host);
   }
 
   get endpoint(): string {
-    return this.#server.endpoint;
+    return this.#server?.endpoint ?? this.#options.endpoint;
   }
 
   get counts(): LinkCounts {
-    return this.#server.counts;
+    return this.#server?.counts ?? { refused: 0, dropped: 0 };
   }
 
   /** Hosts that said hello and are not known to be gone. */
@@ -139,7 +127,11 @@ export class AgentLinks {
    * Resolves with the answer's value: KernelReport[] of `report`, nothing of the others. Rejects
    * with what the agent refused it for, `link-timeout` or `link-lost`.
    */
-  request(host: string, request: GatewayRequest, timeoutMs = this.#answerMs): Promise<unknown> {
+  request(
+    host: string,
+    request: GatewayRequest,
+    timeoutMs = this.#options.answerMs ?? HOST_ANSWER_MS,
+  ): Promise<unknown> {
     const asked = { ...request, takesNotices: true } as const;
     return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
   }
@@ -154,19 +146,20 @@ export class AgentLinks {
     const connection = this.#connections.get(host);
     if (connection === undefined) return;
     this.#connections.delete(host);
-    this.#server.forget(connection);
+    this.#hosts.delete(connection);
+    this.#server?.forget(connection);
     this.#requests.failAll(host);
   }
 
   close(): void {
     for (const host of this.#connections.keys()) this.#requests.failAll(host);
-    this.#server.close();
+    this.#server?.close();
   }
 
   #send(host: string, head: Head, frames: readonly Uint8Array[] = []): boolean {
     const connection = this.#connections.get(host);
     if (connection === undefined) return false;
-    this.#server.send(connection, head, frames);
+    this.#server?.send(connection, head, frames);
     return true;
   }
 }

@@ -120,9 +120,8 @@ export class Leadership {
   }
 
   /** The gateway serves, by way of these links. */
-  serves<L extends Links>(links: L): L {
+  serves(links: Links): void {
     this.#links = links;
-    return links;
   }
 
   get leads(): boolean {

@@ -36,14 +36,14 @@ export class Standby {
     const allowed = new AllowList(join(data, 'keys'));
     const server = await refusing(http, refusal);
     try {
-      const links = await AgentLinks.listen({
+      const links = await new AgentLinks({
         ...{ endpoint, keys, allowed, log },
         refusal: (hello) => refusalOf(hello, keys, allowed, 'agent'),
         onHello,
         // Hosts say all that counts again when a gateway leads.
         onNotice: () => undefined,
         onLost: () => undefined,
-      });
+      }).open();
       return new Standby(links, server);
     } catch (error) {
       server.close();

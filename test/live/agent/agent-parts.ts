@@ -207,7 +207,7 @@ export class PaperSystem {
   }
 
   async startGateway(): Promise<void> {
-    this.links = await AgentLinks.listen({
+    this.links = await new AgentLinks({
       endpoint: this.endpoint,
       keys: await keyPair(this.folder, 'gateway'),
       allowed: new AllowList(this.folder),
@@ -223,7 +223,7 @@ export class PaperSystem {
       },
       onNotice: (host, notice, frames) => this.notices.push({ host, notice, frames }),
       onLost: () => undefined,
-    });
+    }).open();
     this.endpoint = this.links.endpoint;
   }
 

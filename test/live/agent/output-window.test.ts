@@ -39,7 +39,7 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
     const folder = await mkdtemp(join(tmpdir(), 'nbos-window-'));
     const keys = newKeyPair();
     const got: Host['got'] = [];
-    const links = await AgentLinks.listen({
+    const links = await new AgentLinks({
       ...{ endpoint: 'tcp://127.0.0.1:0', keys, allowed: { nameOf: () => 'h1' }, log },
       ...{ onHello: () => undefined, onLost: () => undefined },
       onNotice: (_host, notice, frames) => {
@@ -47,7 +47,7 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
         const { content, parent } = jupyterOf(frames)!;
         got.push({ ...notice, content: textOf(content), parent: textOf(parent) });
       },
-    });
+    }).open();
     const faults = new LinkFaults(() => undefined);
     const link: GatewayLink = new GatewayLink({
       gateway: { endpoint: links.endpoint, key: keys.publicKey },

@@ -191,13 +191,13 @@ test('a gateway lets in whose key it knows, and is not told anything', async () 
   const known = newKeyPair();
   await allow(keys, 'h9', known.publicKey);
   const hellos: string[] = [];
-  const links = await AgentLinks.listen({
+  const links = await new AgentLinks({
     ...{ endpoint: 'tcp://127.0.0.1:0', keys: own, allowed: new AllowList(keys) },
     log: pino({ level: 'silent' }),
     onHello: (host) => hellos.push(host),
     onNotice: () => undefined,
     onLost: () => undefined,
-  });
+  }).open();
   const joining = (file: string): ReturnType<typeof findingsOf> =>
     findingsOf(subjectWith({ join: links.endpoint, keys: file }), 'keys', 'join');
   try {

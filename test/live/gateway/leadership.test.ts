@@ -102,12 +102,13 @@ class Parts {
     const gained = await leadership.gained({ endpoint, http: { host: '127.0.0.1', port: 0 } });
     const allowed = new AllowList(join(data, 'keys'));
     const links = await untilFree(() =>
-      AgentLinks.listen({
+      new AgentLinks({
         ...{ endpoint, keys: this.#pair, allowed, log },
         ...{ onHello: () => undefined, onNotice: () => undefined, onLost: () => undefined },
-      }),
+      }).open(),
     );
-    this.#links.set(leadership, leadership.serves(links));
+    leadership.serves(links);
+    this.#links.set(leadership, links);
     this.#open.push(links);
     await eventually(() => links.hosts().length === gained.hosts.length);
     return gained;

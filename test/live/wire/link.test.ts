@@ -78,7 +78,7 @@ interface Side {
 
 async function gateway(endpoint = 'tcp://127.0.0.1:0'): Promise<Side> {
   const side: Omit<Side, 'links'> = { hellos: [], notices: [], lost: [] };
-  const links = await AgentLinks.listen({
+  const links = await new AgentLinks({
     endpoint,
     keys: gatewayKeys,
     allowed: new AllowList(folder),
@@ -87,7 +87,7 @@ async function gateway(endpoint = 'tcp://127.0.0.1:0'): Promise<Side> {
     onHello: (host) => side.hellos.push(host),
     onNotice: (_, notice, frames) => side.notices.push({ notice, frames }),
     onLost: (host) => side.lost.push(host),
-  });
+  }).open();
   return { ...side, links };
 }
 
@@ -324,7 +324,7 @@ bothWays('an agent that comes anew replaces its old link; one that left is notic
 
 test('a notice that fails does not take those behind it; an answer is a sign of life', async () => {
   const seen: string[] = [];
-  const links = await AgentLinks.listen({
+  const links = await new AgentLinks({
     ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder), log },
     onHello: () => undefined,
     onLost: () => undefined,
@@ -333,7 +333,7 @@ test('a notice that fails does not take those behind it; an answer is a sign of 
       seen.push('notice');
       throw new Error('a fault in the gateway');
     },
-  });
+  }).open();
   const { client } = agent(links.endpoint);
   try {
     await eventually(() => links.connected('h1') && client.up);
@@ -350,12 +350,12 @@ test('a notice that fails does not take those behind it; an answer is a sign of 
 bothWays('an answer takes the notices of its turn along, but not to an older gateway', async () => {
   const seen: string[] = [];
   let isOlder = false;
-  const links = await AgentLinks.listen({
+  const links = await new AgentLinks({
     ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder) },
     ...{ log, nearby, onHello: () => undefined, onLost: () => undefined },
     onHeard: () => seen.push('message'),
     onNotice: () => seen.push('notice'),
-  });
+  }).open();
   const respond = async (request: Head): Promise<void> => {
     for (const pooled of ['a', 'b']) link.tell({ t: 'pooled-ready', pooled });
     await Promise.resolve();
