@@ -125,8 +125,8 @@ export class KernelOutputs {
   }
 
   /**
-   * The next outputs from number `from` on, about a megabyte at most. In place of lost ones comes one
-   * note with the number of the last of them.
+   * The next outputs from number `from` on, about a megabyte at most. In place of lost ones comes
+   * one note with the number of the last of them.
    */
   async read(from: number): Promise<SentOutput[]> {
     if (from <= this.#lastLost) return [{ ...this.#gapBefore(from), after: from - 1 }];

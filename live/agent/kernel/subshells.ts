@@ -6,9 +6,9 @@ const MOST_IDS = 1_000;
 const MOST_ID_CHARS = 100;
 
 /**
- * The subshells that one process has created. JupyterLab sends the messages of widgets to a subshell
- * and keeps its id, also when the kernel has another process after a sleep or a move. That process
- * would drop them, so they go to its main shell.
+ * The subshells that one process has created. JupyterLab sends the messages of widgets to a
+ * subshell and keeps its id, also when the kernel has another process after a sleep or a move. That
+ * process would drop them, so they go to its main shell.
  */
 export class Subshells {
   readonly #ids = new Set<string>();

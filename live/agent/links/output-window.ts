@@ -5,8 +5,8 @@ const MARKS_A_WINDOW = 4;
 /**
  * Flow control of outputs on the link to the gateway, which all kernels of a host share. The agent
  * puts marks between the outputs, and the gateway sends each mark back. While a window's worth of
- * bytes is not confirmed, outputs wait with their kernels. So other messages never queue behind more
- * than about a window and one batch of each kernel that prints.
+ * bytes is not confirmed, outputs wait with their kernels. So other messages never queue behind
+ * more than about a window and one batch of each kernel that prints.
  */
 export class OutputWindow {
   readonly #windowBytes: number;
