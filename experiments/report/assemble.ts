@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { CsvWriter } from '../../traces/files/csv.ts';
 import { writeWholeFile } from '../../traces/files/output.ts';
 import type { Study } from '../builtin/study.ts';
@@ -42,7 +42,9 @@ export function writeAssembled(
 }
 
 function writeResults(path: string, rows: readonly ResultRow[]): string {
-  const columns = SUMMARY_COLUMNS.filter(({ name }) => name !== 'seed').map(({ name }) => name);
+  const columns = columnsInFile('summary.csv')
+    .filter(({ name }) => name !== 'seed')
+    .map(({ name }) => name);
   const csv = CsvWriter.open(path, ['run', ...PARAMETER_COLUMNS, ...columns]);
   for (const row of rows) {
     const values = columns.map((name) => csvValue(row.summary[name]));

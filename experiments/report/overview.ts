@@ -130,7 +130,7 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
 export function differingOptions(rows: readonly ResultRow[]): Table | undefined {
   const byPolicy = new Map(rows.map(({ policy, config }) => [policy.label, config]));
   const configs = [...byPolicy.values()];
-  const texts = (name: OptionName) => configs.map((config) => JSON.stringify(config[name]));
+  const texts = (name: OptionName) => configs.map((config) => JSON.stringify(config[name]) ?? NONE);
   const differing = (Object.keys(OPTIONS) as OptionName[])
     .filter((name) => !name.toLowerCase().endsWith('seed'))
     .map((name) => [name, ...texts(name).map((text) => text.replaceAll('"', ''))])

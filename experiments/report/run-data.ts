@@ -2,9 +2,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
-import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts';
-import { RUN_VERSION, type RunRecord, readReport, readRun } from '../../traces/files/run-folder.ts';
+import { type RunRecord, readReport, readRun } from '../../traces/files/run-folder.ts';
 import type { RunColumns, TimelineColumns } from '../figures/data.ts';
 
 /** A run folder as the figures want it. */
@@ -15,16 +14,10 @@ export interface LoadedRun extends RunColumns {
 
 /**
  * Reads a finished run folder; reports that the run did not keep come back empty. `label` is for
- * legends, by default the policy. Throws `format-version`, and what `readRun` and `readReport` throw.
+ * legends, by default the policy. Throws what `readRun` and `readReport` throw.
  */
 export async function loadRun(folder: string, label?: string): Promise<LoadedRun> {
   const record = readRun(folder);
-  if (record.version < RUN_VERSION)
-    throw new NbosError(
-      'format-version',
-      `${folder}: an earlier version wrote it, whose columns mean something else`,
-      'Run it again.',
-    );
   const config = record['config'] as Config;
   const policy = String(record['policy']);
   const has = (name: string) =>
@@ -34,8 +27,8 @@ export async function loadRun(folder: string, label?: string): Promise<LoadedRun
     : { delaysMs: new Float64Array(0), tctsMs: new Float64Array(0) };
   const type = hostTypesOf(config)[0]!;
   const summary = has('summary.csv') ? await readSummary(folder) : {};
-  const doneMs = summary['done_ms'];
-  const untilMs = typeof doneMs === 'number' ? doneMs : Number.POSITIVE_INFINITY;
+  const summedUntilMs = summary[record.version === 1 ? 'trace_end_ms' : 'done_ms'];
+  const untilMs = typeof summedUntilMs === 'number' ? summedUntilMs : Number.POSITIVE_INFINITY;
   return {
     label: label ?? policy,
     policy,
@@ -67,7 +60,7 @@ async function readDelays(
   };
 }
 
-/** Until the work was done: what comes after it is in no sum of GPU-hours or money. */
+/** The samples up to `untilMs`, the moment up to which GPU-hours and money are summed. */
 async function readTimeline(folder: string, untilMs: number): Promise<TimelineColumns> {
   const names = TIMELINE_COLUMNS.map((column) => column.name);
   const table = await readReport(folder, 'timeline.csv', names);

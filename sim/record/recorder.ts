@@ -9,6 +9,7 @@ import type { CsvWriter } from '../../traces/files/csv.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import type { Observer } from '../engine.ts';
 import { CellStatistics } from './cell-statistics.ts';
+import { horizonOf } from './deprecated.ts';
 import type { Timeline } from './timeline.ts';
 
 export interface RecorderTargets {
@@ -39,6 +40,9 @@ export class Recorder implements Observer {
   busyGpuMsAtTraceEnd = 0;
   /** totals when the trace ends; undefined until then */
   atTraceEnd: Totals | undefined;
+  /** for deprecated columns: a moment at or before the end of the trace, and the totals then */
+  readonly horizonMs: number;
+  atHorizon: Totals | undefined;
   /** totals when every cell is answered and every session closed; undefined until then */
   atDone: Totals | undefined;
   /** submission of the first cell; infinite without one */
@@ -67,6 +71,7 @@ export class Recorder implements Observer {
     this.trace = trace;
     this.config = config;
     this.traceEndMs = traceEndMs;
+    this.horizonMs = horizonOf(trace, traceEndMs);
     this.targets = targets;
     const { count } = trace.sessions;
     this.completedCells = new Uint32Array(count);
@@ -98,6 +103,7 @@ export class Recorder implements Observer {
   }
 
   before(at: number): void {
+    if (at > this.horizonMs) this.atHorizon ??= this.totalsAt(this.horizonMs);
     if (at > this.traceEndMs) this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
     this.targets.timeline?.before(at, this.state);
   }
@@ -139,6 +145,7 @@ export class Recorder implements Observer {
 
   /** Takes the totals at the end of the trace, if the run ended before it. */
   finish(): void {
+    this.atHorizon ??= this.totalsAt(this.horizonMs);
     this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
     this.targets.timeline?.finish(this.state);
   }

@@ -1,7 +1,8 @@
 import type { State } from '../../core/books/state.ts';
-import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { withDeprecated } from './deprecated.ts';
 import type { Recorder } from './recorder.ts';
 import type { Summary } from './summary.ts';
 
@@ -29,7 +30,7 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
     const gpuMillis = shapes[sessions.shape[id]!]!.gpuMillis;
     const demanded = (gpuMillis * openMs) / GPU_MS_PER_HOUR;
     const busy = recorder.busyGpuMsOf[id]! / GPU_MS_PER_HOUR;
-    writer.row([
+    const row = [
       sessions.ids[id]!,
       users[sessions.user[id]!]!,
       session.openedAt,
@@ -45,7 +46,8 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
       recorder.delayMax[id]!,
       recorder.tctSum[id]!,
       recorder.lostSum[id]!,
-    ]);
+    ];
+    writer.row(withDeprecated('sessions.csv', state.policy, row));
   }
   writer.close();
 }
@@ -60,7 +62,7 @@ export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: Ende
     const provisioned = (host.spec.gpuMillis * upMs) / GPU_MS_PER_HOUR;
     const under = gone ? 0 : host.boundGpuMillis * (endMs - host.boundSince);
     const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
-    writer.row([
+    const row = [
       host.id,
       state.hostTypes[host.type]!.name,
       host.spec.gpuMillis / 1000,
@@ -73,7 +75,8 @@ export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: Ende
       provisioned === 0 ? null : bound / provisioned,
       host.executions,
       host.replicasMax,
-    ]);
+    ];
+    writer.row(withDeprecated('hosts.csv', state.policy, row));
   }
   writer.close();
 }
@@ -81,6 +84,6 @@ export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: Ende
 /** Writes summary.csv: one row. */
 export function writeSummary(writer: CsvWriter | undefined, summary: Summary): void {
   if (writer === undefined) return;
-  writer.row(SUMMARY_COLUMNS.map(({ name }) => summary[name] ?? null));
+  writer.row(columnsInFile('summary.csv').map(({ name }) => summary[name] ?? null));
   writer.close();
 }

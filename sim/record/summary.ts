@@ -6,6 +6,7 @@ import type { Totals } from '../../core/record/totals.ts';
 import type { Oracle } from '../../traces/inspect/oracle.ts';
 import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { deprecatedSummary } from './deprecated.ts';
 import type { Recorder } from './recorder.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
@@ -78,7 +79,8 @@ export function summarize(input: SummaryInput): Summary {
   };
   const summary: Record<string, string | number> = {};
   for (const { name } of SUMMARY_COLUMNS) summary[name] = measures[name] ?? '';
-  return summary;
+  const { horizonMs, atHorizon = done } = recorder;
+  return { ...summary, ...deprecatedSummary(summary, policy, horizonMs, atHorizon) };
 }
 
 function share(part: number, whole: number): number | null {

@@ -2,6 +2,7 @@ import type { State } from '../../core/books/state.ts';
 import { subscriptionRatio } from '../../core/record/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
+import { withDeprecated } from './deprecated.ts';
 
 /** Writes timeline.csv: a row at each multiple of the interval, the state before that moment. */
 export class Timeline {
@@ -42,7 +43,7 @@ export class Timeline {
     const { totals, config } = state;
     const oracle = this.oracleGpuMillis(at);
     const gpus = Math.max(1, state.hostTypes[0]!.gpus);
-    this.writer.row([
+    const row = [
       at,
       totals.hosts,
       state.pending.length,
@@ -60,6 +61,7 @@ export class Timeline {
       totals.poolContainers,
       oracle / 1000,
       wholeHostGpus(oracle, gpus) / gpus,
-    ]);
+    ];
+    this.writer.row(withDeprecated('timeline.csv', state.policy, row));
   }
 }

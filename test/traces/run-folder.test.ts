@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CELL_COLUMNS, HOST_COLUMNS, SESSION_COLUMNS } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { RUN_VERSION, RunFolder, readReport, readRun } from '../../traces/files/run-folder.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
@@ -30,18 +30,37 @@ function writeRun(path: string): RunFolder {
   };
   // Cells end in another order than they are submitted.
   cells.row(
-    row(CELL_COLUMNS, { ...cell, cell_index: 1, submit_ms: 900, duration_ms: 50, delay_ms: 7 }),
+    row(columnsInFile('cells.csv'), {
+      ...cell,
+      cell_index: 1,
+      submit_ms: 900,
+      duration_ms: 50,
+      delay_ms: 7,
+    }),
   );
-  cells.row(row(CELL_COLUMNS, { ...cell, cell_index: 0, submit_ms: 100, duration_ms: 80 }));
   cells.row(
-    row(CELL_COLUMNS, { ...cell, session_id: 'b', cell_index: 0, submit_ms: 500, duration_ms: 9 }),
+    row(columnsInFile('cells.csv'), { ...cell, cell_index: 0, submit_ms: 100, duration_ms: 80 }),
+  );
+  cells.row(
+    row(columnsInFile('cells.csv'), {
+      ...cell,
+      session_id: 'b',
+      cell_index: 0,
+      submit_ms: 500,
+      duration_ms: 9,
+    }),
   );
   cells.close();
   const sessions = run.csv('sessions.csv');
   sessions.row(
-    row(SESSION_COLUMNS, { session_id: 'a', user_id: 'ann', start_ms: 50, end_ms: 2_000 }),
+    row(columnsInFile('sessions.csv'), {
+      session_id: 'a',
+      user_id: 'ann',
+      start_ms: 50,
+      end_ms: 2_000,
+    }),
   );
-  sessions.row(row(SESSION_COLUMNS, { session_id: 'b', start_ms: 60 }));
+  sessions.row(row(columnsInFile('sessions.csv'), { session_id: 'b', start_ms: 60 }));
   sessions.close();
   return run;
 }
@@ -99,7 +118,7 @@ test('a cells.csv alone is a trace whose sessions follow from its cells', async 
 test('a folder is cleared of an unfinished run, kept with a finished one, left alone otherwise', async () => {
   const path = join(folder, 'again');
   const first = writeRun(path);
-  first.csv('hosts.csv').row(row(HOST_COLUMNS, {}));
+  first.csv('hosts.csv').row(row(columnsInFile('hosts.csv'), {}));
   assert.ok(readdirSync(path).some((name) => name.startsWith('hosts.csv.tmp-')));
   const second = RunFolder.create(path);
   assert.equal(readdirSync(path), []);
@@ -124,7 +143,7 @@ test('a run.json that is not ours or newer is refused', async () => {
   put(file, '{');
   await refuses(() => readRun(path), 'file-corrupt', /run\.json cannot be read/);
   put(file, '{"format":"x"}');
-  await refuses(() => readRun(path), 'file-corrupt', /is not that of a run/);
+  await refuses(() => readRun(path), 'file-corrupt', /is not a file of format nbos-run/);
   put(file, '{"format":"nbos-run","version":3}');
   await refuses(() => readRun(path), 'format-version', /version 3/);
   await refuses(() => readRun(file), 'file-not-found', /is not a folder/);

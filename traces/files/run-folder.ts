@@ -1,13 +1,17 @@
-import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { tablePath } from '../native/header.ts';
-import { readTable } from '../tables/table.ts';
+import { headersIn, readHead } from '../tables/header.ts';
+import { readTable, type TableRow } from '../tables/table.ts';
 import { CsvWriter } from './csv.ts';
 import { floats } from './growable.ts';
 import { kindOf, type OnProgress } from './input.ts';
 import { makeFolder, OutputFile, unwritable, writeWholeFile } from './output.ts';
+import { COLUMNS_FROM_VERSION_1, runFromVersion1, withDeprecatedSource } from './run-version-1.ts';
+import { readVersioned } from './versioned.ts';
 
 /** Written last: a folder without it is a run that did not finish. */
 export const RUN_FILE = 'run.json';
@@ -76,7 +80,7 @@ export class RunFolder {
 
   /** A writer with the columns of that report. @throws NbosError file-unwritable */
   csv(name: ReportName): CsvWriter {
-    const writer = CsvWriter.open(join(this.path, name), REPORTS[name]);
+    const writer = CsvWriter.open(join(this.path, name), columnsInFile(name));
     this.#open.push(writer);
     return writer;
   }
@@ -95,7 +99,7 @@ export class RunFolder {
 
   /** Writes run.json: the run is complete. Close all writers before. */
   finish(run: Readonly<Record<string, unknown>>): void {
-    const record: RunRecord = { format: RUN_FORMAT, version: RUN_VERSION, ...run };
+    const record = { format: RUN_FORMAT, version: RUN_VERSION, ...withDeprecatedSource(run) };
     writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
   }
 
@@ -119,7 +123,8 @@ function isOfRun(name: string): boolean {
 }
 
 /**
- * Reads run.json of a run folder.
+ * Reads run.json of a run folder of any version, with its members in their present form. `version`
+ * and `config` stay as stored, so `config` lacks the options that were added after the run.
  * @throws NbosError file-not-found, run-incomplete, file-corrupt, format-version
  */
 export function readRun(path: string): RunRecord {
@@ -132,26 +137,9 @@ export function readRun(path: string): RunRecord {
       `${path} has no ${RUN_FILE}: the run did not finish`,
       'Run it again.',
     );
-  let run: unknown;
-  try {
-    run = JSON.parse(readFileSync(file, 'utf8'));
-  } catch (error) {
-    throw new NbosError(
-      'file-corrupt',
-      `${file} cannot be read: ${(error as Error).message}`,
-      'Run it again.',
-    );
-  }
-  const { format, version } = (run ?? {}) as Partial<RunRecord>;
-  if (format !== RUN_FORMAT || typeof version !== 'number')
-    throw new NbosError('file-corrupt', `${file} is not that of a run`, 'Check the path.');
-  if (version > RUN_VERSION)
-    throw new NbosError(
-      'format-version',
-      `${file}: version ${version}; this program reads up to ${RUN_VERSION}`,
-      'Update NotebookOS.',
-    );
-  return run as RunRecord;
+  const expected = { format: RUN_FORMAT, version: RUN_VERSION };
+  const run = readVersioned(file, expected, { hint: 'Check the path, or run it again.' });
+  return (run.version === 1 ? runFromVersion1(run) : run) as RunRecord;
 }
 
 /** A report read back, as columns of equal length. */
@@ -185,8 +173,9 @@ export class ReportTable {
 }
 
 /**
- * Reads a report (packed or not) of a run folder as columns; only those named, when any are.
- * @throws NbosError file-not-found, trace-bad-header, trace-bad-value
+ * Reads a report (packed or not) of a run folder of any version as columns; only those named, when
+ * any are. All present columns can be read, and the deprecated ones that the file has.
+ * @throws NbosError file-not-found, file-corrupt, format-version, trace-bad-header, trace-bad-value
  */
 export async function readReport(
   folder: string,
@@ -194,22 +183,32 @@ export async function readReport(
   only?: readonly string[],
   onProgress?: OnProgress,
 ): Promise<ReportTable> {
-  const columns = REPORTS[name].filter((column) => only?.includes(column.name) ?? true);
+  const path = tablePath(folder, name);
+  const isVersion1 = existsSync(join(folder, RUN_FILE)) && readRun(folder).version === 1;
+  const migrated = isVersion1 ? COLUMNS_FROM_VERSION_1[name] : {};
+  const inFile = headersIn(await readHead(path))[0]?.names ?? [];
+  const columns = columnsInFile(name)
+    .filter((column) => only?.includes(column.name) ?? true)
+    .filter((column) => REPORTS[name].includes(column) || inFile.includes(column.name));
+  const sources = columns.map((column) => migrated[column.name] ?? [column.name]);
+  const required = [...new Set(sources.flat())];
+  const fields = sources.map((names) => names.map((source) => required.indexOf(source)));
   const numbers = columns.map((column) => (column.kind === 'text' ? undefined : floats()));
   const texts = columns.map((column) => (column.kind === 'text' ? ([] as string[]) : undefined));
   // Equal texts share one string: a report repeats few of them many times.
   const interned = new Map<string, string>();
   const { rows } = await readTable(
-    tablePath(folder, name),
-    { required: columns.map((column) => column.name) },
+    path,
+    { required },
     (row) => {
       for (let c = 0; c < columns.length; c++) {
         const list = texts[c];
         if (list === undefined) {
-          numbers[c]!.push(row.isEmpty(c) ? Number.NaN : row.number(c));
+          numbers[c]!.push(largestIn(row, fields[c]!));
           continue;
         }
-        const text = row.text(c);
+        const field = fields[c]![0];
+        const text = field === undefined ? '' : row.text(field);
         const known = interned.get(text);
         if (known === undefined) interned.set(text, text);
         list.push(known ?? text);
@@ -224,4 +223,15 @@ export async function readReport(
     else textColumns.set(column.name, texts[c]!);
   });
   return new ReportTable(rows, numberColumns, textColumns);
+}
+
+/** The largest number in these fields of a row; NaN when all are empty. */
+function largestIn(row: TableRow, fields: readonly number[]): number {
+  let largest = Number.NaN;
+  for (const field of fields) {
+    if (row.isEmpty(field)) continue;
+    const value = row.number(field);
+    if (Number.isNaN(largest) || value > largest) largest = value;
+  }
+  return largest;
 }

@@ -1,0 +1,112 @@
+import type { ReportName } from '../../core/record/columns.ts';
+
+/**
+ * How run folders of version 1 differ from the present ones. Readers get the present names in
+ * addition to the stored ones; a stored value never changes. In version 1 the sums of summary.csv
+ * count until the trace ends, and events.csv calls its events reserve, unreserve, commit and release.
+ */
+
+/**
+ * The stored columns that give a column which version 1 lacks: its value is the largest of theirs.
+ * Without any, version 1 did not record the column, and it reads as empty.
+ *
+ * A policy either reserved all GPUs that it allocated, or reserved none and allocated only what it
+ * committed. So the larger of the two is exactly what was allocated.
+ */
+export const COLUMNS_FROM_VERSION_1: Readonly<
+  Record<ReportName, Readonly<Record<string, readonly string[]>>>
+> = {
+  'cells.csv': { user_id: [], job_id: [] },
+  'sessions.csv': { moves: ['migrations'], demanded_gpu_hours: ['reserved_gpu_hours'] },
+  'hosts.csv': { bound_gpu_hours: ['committed_gpu_hours'] },
+  'timeline.csv': {
+    allocated_gpus: ['reserved_gpus', 'committed_gpus'],
+    bound_gpus: ['committed_gpus'],
+  },
+  'events.csv': {},
+  'summary.csv': {
+    trace_end_ms: ['horizon_ms'],
+    done_ms: [],
+    makespan_ms: [],
+    allocated_gpu_hours: ['reserved_gpu_hours', 'committed_gpu_hours'],
+    bound_gpu_hours: ['committed_gpu_hours'],
+    trace_end_provisioned_gpu_hours: ['provisioned_gpu_hours'],
+    trace_end_busy_gpu_hours: ['busy_gpu_hours'],
+    trace_end_cost: ['cost'],
+  },
+};
+
+type Members = Readonly<Record<string, unknown>>;
+
+/** `source` in a run.json of version 1: where the trace came from. */
+interface Version1Source {
+  readonly path?: string | undefined;
+  readonly import?: Members | undefined;
+  readonly window?:
+    | {
+        readonly windowMs?: number | undefined;
+        readonly fromMs?: number | undefined;
+        readonly peakGpus?: number | undefined;
+        readonly seed: number;
+      }
+    | undefined;
+  /** Seed with which the sessions were drawn anew. */
+  readonly resample?: number | undefined;
+}
+
+/** `source.trace` in the present run.json, for a trace that was read from a file. */
+interface TraceFile {
+  readonly path: string;
+  readonly format?: unknown;
+  readonly import?: Members;
+  readonly windowHours?: number | undefined;
+  readonly fromHours?: number | undefined;
+  readonly peakGpus?: number | undefined;
+  readonly windowSeed?: number | undefined;
+}
+
+const HOUR_MS = 3_600_000;
+
+/** The present description of the trace that a source of version 1 names, if it names a file. */
+export function traceOfVersion1(source: Version1Source): TraceFile | undefined {
+  if (typeof source.path !== 'string') return undefined;
+  const { format, ...options } = source.import ?? {};
+  const { windowMs, fromMs, peakGpus, seed } = source.window ?? {};
+  return {
+    path: source.path,
+    format,
+    import: options,
+    ...(windowMs !== undefined && { windowHours: windowMs / HOUR_MS }),
+    ...(fromMs !== undefined && { fromHours: fromMs / HOUR_MS }),
+    ...(peakGpus !== undefined && { peakGpus }),
+    ...(seed !== undefined && { windowSeed: seed }),
+  };
+}
+
+/** A run.json of version 1 with `source` in the present form. */
+export function runFromVersion1<Run extends Members>(run: Run): Run {
+  const source = (run['source'] ?? {}) as Version1Source;
+  const trace = traceOfVersion1(source);
+  if (trace === undefined) return run;
+  const seed = source.resample ?? (run['config'] as Members | undefined)?.['seed'];
+  return { ...run, source: { ...source, trace, seed, resample: source.resample !== undefined } };
+}
+
+/** The members of `source` that run.json keeps for programs written against version 1. */
+export const DEPRECATED_RUN_FIELDS = [
+  { name: 'source.path', use: 'source.trace.path' },
+  { name: 'source.import', use: 'source.trace.format and source.trace.import' },
+  { name: 'source.window', use: 'source.trace.windowHours, fromHours, peakGpus and windowSeed' },
+] as const;
+
+/** A run.json to be written, with `DEPRECATED_RUN_FIELDS` where its trace came from a file. */
+export function withDeprecatedSource(run: Members): Members {
+  const source = run['source'] as { readonly trace?: TraceFile } | undefined;
+  if (source?.trace?.path === undefined) return run;
+  const { path, format = 'auto', windowHours, fromHours, peakGpus, windowSeed = 1 } = source.trace;
+  const ms = (hours?: number) => (hours === undefined ? undefined : Math.round(hours * HOUR_MS));
+  const isCut = windowHours !== undefined || peakGpus !== undefined;
+  const window = { windowMs: ms(windowHours), fromMs: ms(fromHours), peakGpus, seed: windowSeed };
+  const options = { ...source.trace.import, format };
+  return { ...run, source: { ...source, path, import: options, ...(isCut && { window }) } };
+}
