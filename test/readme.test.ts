@@ -13,7 +13,7 @@ import { FOLDERS } from './source-files.ts';
 const PAGES = new Map(
   [
     'README.md',
-    ...FOLDERS.flatMap((folder) =>
+    ...[...FOLDERS, 'docs'].flatMap((folder) =>
       (readdirSync(join(PROJECT_ROOT, folder), { recursive: true }) as string[])
         .filter((file) => file.endsWith('.md'))
         .map((file) => join(folder, file)),
@@ -21,24 +21,36 @@ const PAGES = new Map(
   ].map((path) => [path, readFileSync(join(PROJECT_ROOT, path), 'utf8')]),
 );
 const README = PAGES.get('README.md')!;
+const POLICY_PAGE = PAGES.get('docs/policies.md')!;
 const FIGURE = 'experiments/examples/demo.svg';
 
-test('the README is read in five minutes, and names every policy', () => {
+test('the README is read in five minutes, and links every page of the manual', () => {
   assert.ok(README.trimEnd().split('\n').length <= 130);
-  for (const policy of Object.keys(POLICIES)) assert.match(README, `\n* \`${policy}\`: `);
+  for (const page of PAGES.keys()) if (page.startsWith('docs/')) assert.match(README, `](${page})`);
 });
 
-test('its figure is what the demonstration draws; `npm run figure` writes it anew', () =>
+test('the manual names every policy', () => {
+  for (const policy of Object.keys(POLICIES)) assert.match(POLICY_PAGE, `\n| \`${policy}\` | `);
+});
+
+test('its figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
   inFolder((dir) => {
-    works(['demo', '--quiet', '--out', 'demo'], dir);
+    const plain = savedPercent(works(['demo', '--out', 'demo'], dir));
+    const comparison = 'compare --trace demo/working-day --hosts 30 --set reclamation=adobe';
+    const words = [...comparison.split(' '), '--policies', 'reservation,notebookos'];
+    const reclaimed = savedPercent(works(words, dir));
+    for (const percent of [plain, reclaimed]) {
+      assert.match(README, `saves ${Math.round(percent)} %`);
+      assert.match(PAGES.get('docs/performance.md')!, `| ${percent.toFixed(1)} % |`);
+    }
     const drawn = readFileSync(join(dir, 'demo/figures/overview.svg'), 'utf8');
     assert.match(README, `src="${FIGURE}"`);
     assert.is(readFileSync(join(PROJECT_ROOT, FIGURE), 'utf8'), drawn);
   }));
 
-test('its example of a policy passes the suite that every policy passes', () =>
+test('the example of a policy passes the suite that every policy passes', () =>
   inFolder((dir) => {
-    const example = /```ts\n([\s\S]*?)```/.exec(README)?.[1];
+    const example = /```ts\n([\s\S]*?)```/.exec(POLICY_PAGE)?.[1];
     assert.ok(example);
     writeFileSync(join(dir, 'shortest-first.ts'), example);
     assert.match(
@@ -81,6 +93,11 @@ test('links and pictures of pages lead somewhere', () => {
   );
   assert.equal(wrong, []);
 });
+
+/** What the second policy of a printed comparison saves. */
+function savedPercent(table: string): number {
+  return Number(/GPU-hours saved, share +- +([\d.]+) %/.exec(table)?.[1]);
+}
 
 function leadsSomewhere(page: string, target: string): boolean {
   const [file, heading] = target.split('#') as [string, string | undefined];

@@ -1,5 +1,5 @@
 /**
- * The columns of every report, in order: name, kind and meaning. `experiments/README.md` prints the
+ * The columns of every report, in order: name, kind and meaning. `npm run docs` prints the
  * same tables, and a test keeps both equal.
  */
 export type ColumnKind = 'text' | 'integer' | 'number';

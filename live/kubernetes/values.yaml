@@ -24,7 +24,7 @@ secrets:
   keys: ""
   # Environment variables for the store of state, such as AWS_ACCESS_KEY_ID.
   store: ""
-  # With openid.json, which names the provider with which people sign in: see OPERATING.md.
+  # With openid.json, which names the provider with which people sign in: see docs/deploying.md.
   openid: ""
 
 gateway:

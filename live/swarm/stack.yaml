@@ -24,7 +24,7 @@
 # processes of its node either, so nothing stops a kernel that uses a GPU which others hold.
 #
 # A second gateway on another manager takes over when the first is lost. Three or five nodes decide
-# which of them serves. live/OPERATING.md says more, also how clients find the one that serves.
+# which of them serves. docs/deploying.md says more, also how clients find the one that serves.
 #   export NBOS_VOTERS=node1,node2,node3 NBOS_SECOND=1
 #   export NBOS_JOIN=tcp://gateway:7400,tcp://second:7400
 version: "3.8"

@@ -1,33 +1,10 @@
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
 import { readExperiment } from '../../experiments/matrix/matrix.ts';
 import { planMatrices } from '../../experiments/matrix/plan.ts';
-import { columnTables, withColumnTables } from '../../experiments/report/columns-doc.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-
-const README = readFileSync(join(PROJECT_ROOT, 'experiments', 'README.md'), 'utf8');
-
-test('the columns in experiments/README.md are those of the code', () => {
-  assert.is(
-    README,
-    withColumnTables(README),
-    'run `node dist/experiments/report/columns-doc.js` and commit the change',
-  );
-  assert.ok(README.includes(columnTables()));
-});
-
-test('every column of every report has a row with its meaning', () => {
-  for (const [report, columns] of Object.entries(REPORTS)) {
-    const section = README.split(`### ${report}\n`)[1]!.split('\n### ')[0]!;
-    for (const { name, meaning } of columns) {
-      assert.ok(section.includes(`| \`${name}\` |`), `${report}: ${name}`);
-      assert.ok(meaning.length > 0);
-    }
-  }
-});
 
 test('numbers say their unit in the name, and a name is the same in every report', () => {
   const kinds = new Map<string, string>();

@@ -44,7 +44,7 @@ export function writeSteps(steps: readonly Step[]): string {
 
 type Command = (words: readonly string[]) => void;
 
-/** Runs the commands of one scenario; the README of this folder lists them. */
+/** Runs the commands of one scenario; `#commands` lists them. */
 export class Scenario {
   #group = new Group();
   readonly #commands: Readonly<Record<string, Command>> = {

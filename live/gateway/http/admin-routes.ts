@@ -61,7 +61,7 @@ export interface AdminParts {
   dropUser: (user: string) => void;
 }
 
-/** /nbos: what the commands use; the map is in this folder's README. */
+/** /nbos: the admin API, which the commands use. */
 export function adminRoutes(parts: AdminParts): Route[] {
   const { admin, limits } = parts;
   return [
