@@ -15,14 +15,16 @@ export { resample, type SampleRequest, sample } from '../traces/native/sample.ts
 export { type SynthesisRequest, synthesize, synthesizeDemo } from '../traces/synthesize/index.ts';
 export { type Study, studyOf } from './builtin/study.ts';
 export { type Matrix, parseExperiment, readExperiment } from './matrix/matrix.ts';
-export type { ComparedMeasure, ComparedPolicy, Comparison } from './report/comparison.ts';
 export { writeReport } from './report/report.ts';
 export { type Verdict, verdictsOf } from './report/verdict.ts';
+export type { ComparedRun } from './run/compare.ts';
 export {
+  type ComparedMeasure,
   type ComparedPolicies,
-  type ComparedRun,
+  type ComparedPolicies as Comparison,
+  type ComparedPolicy,
   type CompareOptions,
   compare,
-} from './run/compare.ts';
+} from './run/deprecated.ts';
 export { type ExperimentOptions, type ExperimentOutcome, runExperiment } from './run/runner.ts';
 export { type SimulateRequest, simulate } from './run/simulate.ts';

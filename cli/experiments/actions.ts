@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { POLICIES } from '../../core/policies/index.ts';
-import { unitOf } from '../../core/record/columns.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import type { Study } from '../../experiments/builtin/study.ts';
 import { pointCount } from '../../experiments/matrix/matrix.ts';
@@ -12,7 +11,8 @@ import {
   type ComparedPolicies,
   type CompareOptions,
   compare,
-} from '../../experiments/run/compare.ts';
+  withoutDeprecatedMeasures,
+} from '../../experiments/run/deprecated.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
@@ -28,6 +28,7 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
+import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../simulate/run-flags.ts';
 import { comparisonText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
@@ -51,11 +52,12 @@ export async function comparePolicies(given: Arguments): Promise<void> {
     out,
     reports: reportsAsked(given),
     replace: isSet(given, 'replace'),
+    check: isSet(given, 'check'),
     jobs: numberOf(given, 'jobs'),
     command: `nbos ${process.argv.slice(2).join(' ')}`,
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
-  const text = comparisonText(compared, compared.differingOptions);
+  const text = comparisonText(withoutDeprecatedMeasures(compared), compared.differingOptions);
   printResult(given, text + where, plainComparison(compared));
 }
 
@@ -78,18 +80,21 @@ async function withBar(given: Arguments, options: CompareOptions): Promise<Compa
 }
 
 function plainComparison({ policies, runs, ...compared }: ComparedPolicies): unknown {
-  const { baseline, seeds, varies, differingOptions: options } = compared;
+  const { baseline, seeds, varies, warnings, differingOptions: options } = compared;
   return {
     baseline,
     seeds,
     varies,
     policies: policies.map(({ measures, ...policy }) => ({
       ...policy,
-      measures: measures.map(({ measure: { name, label }, value, difference }) => {
-        return { name, label, unit: unitOf(name), value, difference };
+      measures: measures.map((measured) => {
+        const { name, label, unit } = measured.measure;
+        const { value, difference } = measured;
+        return { name, label, unit, value, difference, ...deprecatedMeasureFields(measured) };
       }),
     })),
     runs,
+    warnings,
     differingOptions: options?.rows ?? [],
   };
 }
@@ -203,7 +208,7 @@ export async function demonstrate(given: Arguments): Promise<void> {
     given,
     `${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells in ` +
       `${shortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs\n\n` +
-      `${comparisonText(compared)}\n${seconds} s; CSV files and figures: ${report}\n` +
+      `${comparisonText(withoutDeprecatedMeasures(compared))}\n${seconds} s; CSV files and figures: ${report}\n` +
       `policies there are: ${names}; your own trace: npx nbos simulate --trace PATH`,
     { out, ...(plainComparison(compared) as object) },
   );

@@ -9,6 +9,7 @@ import {
   type Program,
   word,
 } from '../arguments.ts';
+import { DEPRECATED_COMPARE_FLAGS } from '../deprecated.ts';
 import { RUN_FLAGS } from '../simulate/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
@@ -57,6 +58,7 @@ export function addExperimentCommands(program: Program): void {
       out: word('folder of results: CSV files, report.html and a folder for each run'),
       replace: flag('take the place of earlier results in that folder'),
       events: flag('write events.csv too'),
+      ...DEPRECATED_COMPARE_FLAGS,
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
     },

@@ -16,6 +16,12 @@ export interface CheckOrder {
   readonly check: string;
 }
 
+export interface CheckAnswer {
+  /** name of the policy; only the worker loads its file */
+  readonly policy: string;
+  readonly outcome: SuiteOutcome;
+}
+
 /** After so many checks without an end, more of them would tell nothing new. */
 const MOST_ENDLESS = 2;
 
@@ -33,10 +39,11 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     const line = fault === '' ? `ok    ${check}` : `FAIL  ${check}: ${fault}`;
     if (isShown) process.stdout.write(`${line}\n`);
   };
+  let policy: string | undefined;
   let endless = 0;
   let unusable: NbosError | undefined;
   const orders = policyChecks().map((check): CheckOrder => ({ file, check }));
-  await runPool<CheckOrder, SuiteOutcome>(orders, {
+  await runPool<CheckOrder, CheckAnswer>(orders, {
     jobs: 1,
     timeoutMs: numberOf(given, 'timeout')!,
     worker: new URL(
@@ -45,7 +52,10 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     ),
     signal: interruption.signal,
     orderOf: (order) => order,
-    onDone: (_, outcome) => tell(outcome),
+    onDone: (_, answer) => {
+      policy = answer.policy;
+      tell(answer.outcome);
+    },
     onFailure: ({ check }, error) => {
       unusable = loadingError(error);
       if (unusable !== undefined) return false;
@@ -54,7 +64,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     },
   });
   if (unusable !== undefined) throw unusable;
-  report(given, file, outcomes, orders.length);
+  report(given, file, policy, outcomes, orders.length);
 }
 
 /** A policy that cannot even be loaded fails with an error of its own, not with a check. */
@@ -66,6 +76,7 @@ function loadingError({ code, message, hint }: PlainError): NbosError | undefine
 function report(
   given: Arguments,
   file: string,
+  policy: string | undefined,
   outcomes: readonly SuiteOutcome[],
   checks: number,
 ): void {
@@ -73,7 +84,11 @@ function report(
   const passed = outcomes.length - failed.length;
   const left = checks - outcomes.length;
   const rest = left > 0 ? `; ${left} were left out, because the policy does not return` : '';
-  printResult(given, `${file}: ${passed} of ${checks} checks passed${rest}`, { file, outcomes });
+  printResult(given, `${file}: ${passed} of ${checks} checks passed${rest}`, {
+    file,
+    policy,
+    outcomes,
+  });
   if (failed.length > 0)
     throw new NbosError(
       'policy-invalid',

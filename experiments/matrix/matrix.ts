@@ -46,6 +46,8 @@ export interface Matrix {
   readonly cells: KeepCells;
   /** reports that runs of the first seed keep; default as `cells` says */
   readonly reports?: readonly ReportName[] | undefined;
+  /** check the invariants after every step of every run (slow) */
+  readonly check?: boolean | undefined;
 }
 
 /** One point of the product, before its policy is loaded. */

@@ -24,6 +24,8 @@ export interface PlannedRun {
   readonly seed: number;
   readonly resample: boolean;
   readonly reports: readonly ReportName[];
+  /** check the invariants after every step */
+  readonly check: boolean;
 }
 
 /** A point of a matrix and the run that gives its result. */
@@ -32,7 +34,7 @@ export interface PlannedPoint extends MatrixPoint {
 }
 
 /** Bump when the stored form of a result changes. */
-const FORMAT = 3;
+const FORMAT = 4;
 const HASH_LENGTH = 16;
 
 /**
@@ -48,7 +50,7 @@ export async function planMatrices(matrices: readonly Matrix[]): Promise<Planned
       const named = point.policy.policy;
       let policy = policies.get(named);
       if (policy === undefined) policies.set(named, (policy = await resolved(named)));
-      planned.push({ ...point, run: await planRun(point, policy) });
+      planned.push({ ...point, run: await planRun(point, policy, matrix.check ?? false) });
     }
   }
   return planned;
@@ -63,7 +65,11 @@ async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}`, file: '' };
 }
 
-async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<PlannedRun> {
+async function planRun(
+  point: MatrixPoint,
+  resolved: ResolvedPolicy,
+  check: boolean,
+): Promise<PlannedRun> {
   const { trace, seed, resample, reports } = point;
   const title = titleOf(point);
   const layers: PartialConfig[] = [point.cluster.config, point.policy.config, point.options.config];
@@ -85,6 +91,8 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
     seed,
     resample,
     reports,
+    // A stored result that was not checked must not stand in for a checked one.
+    check,
   });
   const hash = createHash('sha256').update(identity).digest('hex').slice(0, HASH_LENGTH);
   const policyName = resolved.policy.name;
@@ -99,6 +107,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
     seed,
     resample,
     reports,
+    check,
   };
 }
 

@@ -57,9 +57,12 @@ export interface TraceAtHand extends TraceChanges {
 
 export class TraceInMemory {
   readonly trace: Trace;
+  /** the file that the script read it from, if it says so */
+  readonly origin: FileTrace | undefined;
 
-  constructor(trace: Trace) {
+  constructor(trace: Trace, origin?: FileTrace) {
     this.trace = trace;
+    this.origin = origin;
   }
 
   /** What identifies it in keys and reports. */

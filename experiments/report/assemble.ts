@@ -1,16 +1,18 @@
 import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
-import { CsvWriter } from '../../traces/files/csv.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
 import type { Study } from '../builtin/study.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../run/result.ts';
-import { ASSEMBLED, type AssembledReport, writePage } from './files.ts';
-import type { Findings, Table } from './findings.ts';
+import { writeCsv } from './csv.ts';
+import { withDeprecatedCells } from './deprecated-tables.ts';
+import { writePage } from './files.ts';
+import type { Findings } from './findings.ts';
 import type { Page } from './page.ts';
+import { removeListed, writeReportIndex } from './report-index.ts';
 
 /**
  * Writes results.csv (one row a run, in matrix order), the tables of an experiment as CSV, figures
- * and report.html. Each file appears whole; writing them twice, or from two processes at once,
+ * and report.html, and removes the tables and figures that only an earlier report had.
+ * Each file appears whole; writing them twice, or from two processes at once,
  * changes nothing.
  */
 export function writeAssembled(
@@ -21,7 +23,10 @@ export function writeAssembled(
 ): string[] {
   const { tables, figures, verdicts = [], remarks } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
-  for (const table of tables) if (!table.isForPeople) files.push(writeTable(out, table));
+  for (const table of tables.filter(({ isForPeople }) => !isForPeople)) {
+    const inFile = withDeprecatedCells(table, rows);
+    files.push(writeCsv(join(out, `${table.name}.csv`), inFile.columns, inFile.rows));
+  }
   const page: Page = {
     title: study.title,
     verdicts,
@@ -33,36 +38,19 @@ export function writeAssembled(
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),
     ],
   };
-  const report: AssembledReport = {
-    ...page,
-    figures: figures.map(({ draw: _, ...words }) => words),
-  };
-  writeWholeFile(join(out, ASSEMBLED), `${JSON.stringify(report)}\n`);
-  return [...files, ...writePage(out, page)];
+  files.push(...writePage(out, page));
+  removeListed(out, files);
+  writeReportIndex(out, page);
+  return files;
 }
 
 function writeResults(path: string, rows: readonly ResultRow[]): string {
   const columns = columnsInFile('summary.csv')
-    .filter(({ name }) => name !== 'seed')
-    .map(({ name }) => name);
-  const csv = CsvWriter.open(path, ['run', ...PARAMETER_COLUMNS, ...columns]);
-  for (const row of rows) {
-    const values = columns.map((name) => csvValue(row.summary[name]));
-    csv.row([row.key, ...parametersOf(row), ...values]);
-  }
-  csv.close();
-  return path;
-}
-
-/** A result that is not a number (a percentile of no cells) is an empty field. */
-function csvValue(value: string | number | undefined | null): string | number {
-  return typeof value === 'number' && !Number.isFinite(value) ? '' : (value ?? '');
-}
-
-function writeTable(out: string, table: Table): string {
-  const path = join(out, `${table.name}.csv`);
-  const csv = CsvWriter.open(path, table.columns);
-  for (const row of table.rows) csv.row(row.map(csvValue));
-  csv.close();
-  return path;
+    .map(({ name }) => name)
+    .filter((name) => name !== 'seed');
+  return writeCsv(
+    path,
+    ['run', ...PARAMETER_COLUMNS, ...columns],
+    rows.map((row) => [row.key, ...parametersOf(row), ...columns.map((name) => row.summary[name])]),
+  );
 }

@@ -1,44 +1,44 @@
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import { drawFigures, type Figure } from '../figures/index.ts';
+import { deprecatedNamesOf } from '../figures/deprecated.ts';
+import { drawFigures } from '../figures/index.ts';
 import { type Page, reportPage } from './page.ts';
-
-/** Written with the report of an experiment: what its page shows, figures by name. */
-export const ASSEMBLED = 'report.json';
-
-export interface AssembledReport extends Omit<Page, 'figures'> {
-  readonly figures: readonly Omit<Figure, 'draw'>[];
-}
 
 /** Writes figures/*.svg and report.html, the page last; returns their paths. */
 export function writePage(folder: string, page: Page): string[] {
   makeFolder(join(folder, 'figures'));
   const drawn = drawFigures(page.figures);
-  const files = drawn.figures.flatMap(({ name, panels }) =>
-    panels.map((svg, i) => {
-      const path = panelPath(folder, name, i);
-      writeWholeFile(path, svg);
-      return path;
-    }),
-  );
-  for (const name of readdirSync(join(folder, 'figures'))) {
-    const path = join(folder, 'figures', name);
-    if (name.endsWith('.svg') && !files.includes(path)) rmSync(path, { force: true });
+  const files: string[] = [];
+  const write = (path: string, content: string): void => {
+    writeWholeFile(path, content);
+    files.push(path);
+  };
+  for (const { name, panels } of drawn.figures) {
+    for (const [at, svg] of panels.entries()) write(panelPath(folder, name, at), svg);
+    for (const earlier of deprecatedNamesOf(name)) write(panelPath(folder, earlier, 0), panels[0]!);
   }
-  const path = join(folder, 'report.html');
-  writeWholeFile(path, reportPage(page, drawn));
-  return [...files, path];
+  write(join(folder, 'report.html'), reportPage(page, drawn));
+  return files;
 }
 
 function panelPath(folder: string, figure: string, panel: number): string {
   return join(folder, 'figures', `${figure}${panel === 0 ? '' : `-${panel + 1}`}.svg`);
 }
 
+function panelsOf(folder: string, figure: string): string[] {
+  const paths: string[] = [];
+  while (existsSync(panelPath(folder, figure, paths.length)))
+    paths.push(panelPath(folder, figure, paths.length));
+  return paths;
+}
+
+/** The files that `writePage` wrote for a figure. */
+export function figureFiles(folder: string, figure: string): string[] {
+  return [figure, ...deprecatedNamesOf(figure)].flatMap((name) => panelsOf(folder, name));
+}
+
 /** The panels of a figure that `writePage` wrote before. */
 export function readPanels(folder: string, figure: string): string[] {
-  const panels: string[] = [];
-  while (existsSync(panelPath(folder, figure, panels.length)))
-    panels.push(readFileSync(panelPath(folder, figure, panels.length), 'utf8'));
-  return panels;
+  return panelsOf(folder, figure).map((path) => readFileSync(path, 'utf8'));
 }

@@ -106,16 +106,19 @@ export function traceNotesOf(comparisons: readonly Comparison[]): string[] {
   return [...new Set(notes)];
 }
 
+export function sameWorkNote(baseline: string): string {
+  return (
+    'GPU-hours and money count until every cell is answered and every session closed (or until ' +
+    `--until), so that policies are compared for the same work; "saved" is against ${baseline}.`
+  );
+}
+
 /** What a reader must know to read the tables of a comparison right. */
 export function notesOf({ policies, baseline, seeds, varies }: Comparison): string[] {
   const notes: string[] = [];
   if (policies.some(({ isSameWork }) => !isSameWork))
     notes.push(`* Not for the same work as ${baseline}'s.`);
-  if (policies.length > 1)
-    notes.push(
-      'GPU-hours and money count until every cell is answered and every session closed (or until ' +
-        `--until), so that policies are compared for the same work; "saved" is against ${baseline}.`,
-    );
+  if (policies.length > 1) notes.push(sameWorkNote(baseline));
   if (seeds > 1)
     notes.push(
       `Means over ${seeds} seeds with 95 % intervals. ` +

@@ -1,21 +1,23 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { readJson } from '../../traces/files/config.ts';
-import { RUN_FILE } from '../../traces/files/run-folder.ts';
+import { RUN_FILE, readRun, removeRunFigures } from '../../traces/files/run-folder.ts';
 import { noteText } from '../../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
 import type { ResultRow } from '../run/result.ts';
 import { comparePolicies } from './conclude.ts';
-import { ASSEMBLED, type AssembledReport, readPanels, writePage } from './files.ts';
+import { type ComparisonIndex, readComparisonIndex } from './deprecated-files.ts';
+import { readPanels, writePage } from './files.ts';
+import { sameWorkNote } from './overview.ts';
+import { type ReportIndex, readReportIndex } from './report-index.ts';
 import { loadRun } from './run-data.ts';
 
 /**
  * Writes report.html and figures/*.svg into a run folder, a folder of run folders or that of an
  * experiment; returns their paths. Throws `run-incomplete`, `file-not-found`, `file-corrupt`,
- * `file-unwritable`.
+ * `format-version`, `file-unwritable`.
  */
 export async function writeReport(folder: string): Promise<string[]> {
   if (!existsSync(folder))
@@ -26,11 +28,14 @@ export async function writeReport(folder: string): Promise<string[]> {
       `${folder} is a file; expected a folder of results`,
       'Name the folder that simulate, compare or experiment run wrote.',
     );
-  if (existsSync(join(folder, ASSEMBLED))) return rewriteAssembled(folder);
+  const index = readReportIndex(folder);
+  if (index !== undefined) return rewriteIndexed(folder, index);
   if (existsSync(join(folder, RUN_FILE))) return writeRunsReport(folder, [await rowOf(folder)]);
   const rows: ResultRow[] = [];
-  for (const name of runFoldersIn(folder)) rows.push(await rowOf(join(folder, name), name));
-  if (rows.length > 0) return writeRunsReport(folder, rows);
+  const comparison = readComparisonIndex(folder);
+  const names = comparison?.runs.map((run) => run.folder) ?? runFoldersIn(folder);
+  for (const name of names) rows.push(await rowOf(join(folder, name), name));
+  if (rows.length > 0) return writeRunsReport(folder, rows, comparison);
   throw new NbosError(
     'run-incomplete',
     `${folder} holds neither a finished run, nor folders of runs, nor a finished experiment`,
@@ -67,21 +72,28 @@ async function rowOf(folder: string, label?: string): Promise<ResultRow> {
     config,
     summary,
     notes: ((record['notes'] ?? []) as ImportNote[]).map(noteText),
+    warnings: (record['warnings'] ?? []) as string[],
     timings: {},
     folder,
   };
 }
 
-async function writeRunsReport(folder: string, rows: readonly ResultRow[]): Promise<string[]> {
+async function writeRunsReport(
+  folder: string,
+  rows: readonly ResultRow[],
+  comparison?: ComparisonIndex,
+): Promise<string[]> {
   const { tables, figures, verdicts = [], remarks } = await comparePolicies(rows);
   const { trace } = rows[0]!;
+  removeRunFigures(folder);
   return writePage(folder, {
     title: `${rows.map(({ policy }) => policy.label).join(', ')} on ${trace.label}`,
     verdicts,
-    remarks,
+    remarks: [...(comparison?.remarks ?? []), ...withVersionRemark(remarks, rows)],
     tables: tables.filter(({ isForPeople }) => isForPeople),
     figures,
     settings: [
+      ...(comparison?.settings ?? []),
       ['trace', `${trace.label} (SHA-256 ${(trace.spec as { path: string }).path || 'unknown'})`],
       ...rows.map(({ policy, config }): [string, string] => [
         `options of ${policy.label}`,
@@ -91,8 +103,24 @@ async function writeRunsReport(folder: string, rows: readonly ResultRow[]): Prom
   });
 }
 
-function rewriteAssembled(folder: string): string[] {
-  const report = readJson(join(folder, ASSEMBLED)) as AssembledReport;
+/** The remarks of a report, corrected for runs of version 1, whose sums end with the trace. */
+function withVersionRemark(
+  remarks: readonly string[],
+  rows: readonly ResultRow[],
+): readonly string[] {
+  const earlier = rows.filter(({ folder }) => readRun(folder).version === 1);
+  if (earlier.length === 0) return remarks;
+  const names = earlier.map(({ policy }) => policy.label).join(', ');
+  const baseline = rows[0]!.policy.label;
+  return [
+    `${names}: stored in version 1 of the run format, in which GPU-hours and money count until ` +
+      'the trace ends. Later runs count until all work is done, so compare them by the rows ' +
+      `"when the trace ends".${rows.length > 1 ? ` "Saved" is against ${baseline}.` : ''}`,
+    ...remarks.filter((remark) => remark !== sameWorkNote(baseline)),
+  ];
+}
+
+function rewriteIndexed(folder: string, report: ReportIndex): string[] {
   const figures = report.figures.map((figure): Figure => {
     const panels = readPanels(folder, figure.name);
     return { ...figure, draw: () => panels };

@@ -10,9 +10,10 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
-import { ASSEMBLED } from '../report/files.ts';
+import { readComparisonIndex, writeComparisonFiles } from '../report/deprecated-files.ts';
 import type { Table } from '../report/findings.ts';
 import { differingOptions } from '../report/overview.ts';
+import { REPORT_INDEX } from '../report/report-index.ts';
 import { runExperiment } from './runner.ts';
 
 export interface CompareOptions {
@@ -32,6 +33,8 @@ export interface CompareOptions {
   readonly reports?: readonly ReportName[] | undefined;
   /** take the place of what lies in `out` */
   readonly replace?: boolean | undefined;
+  /** @deprecated Use `simulate({ check })`. Checks the invariants after every step (slow). */
+  readonly check?: boolean | undefined;
   /** worker processes; default 0: all runs in this process */
   readonly jobs?: number | undefined;
   /** what repeats it, for the report */
@@ -55,6 +58,8 @@ export interface ComparedPolicies extends Comparison {
   readonly runs: readonly ComparedRun[];
   /** options that are not the same for all policies, which may explain why they differ */
   readonly differingOptions: Table | undefined;
+  /** about overload and work that could not finish, each with its policy */
+  readonly warnings: readonly string[];
   readonly files: readonly string[];
 }
 
@@ -65,7 +70,7 @@ export interface ComparedPolicies extends Comparison {
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
   const matrix = matrixOf(options);
-  if (out !== undefined && !replace && existsSync(join(out, ASSEMBLED)))
+  if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(
       'file-exists',
       `${out} holds a comparison or an experiment`,
@@ -78,27 +83,51 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     command: options.command ?? 'compare() of the package notebookos',
     takesOnly: false,
   };
-  const told = new Set<string>();
+  const warnings = new Set<string>();
+  const warn = (warning: string): void => {
+    if (!warnings.has(warning)) options.onWarning?.(warning);
+    warnings.add(warning);
+  };
+  // With `resample` each seed has sessions of its own, and so may have warnings of its own.
+  const warnOfRun = (policy: string, seed: number, text: string): void =>
+    warn(`${policy}${options.resample ? `, seed ${seed}` : ''}: ${text}`);
   const { rows, files } = await runExperiment(study, {
     out,
     replace,
     jobs,
     signal,
     onProgress,
-    onWarning: ({ policyName, seed }, text) => {
-      // Each seed has sessions of its own then, and so may have warnings of its own.
-      const whole = `${policyName}${options.resample ? `, seed ${seed}` : ''}: ${text}`;
-      if (!told.has(whole)) options.onWarning?.(whole);
-      told.add(whole);
-    },
+    onWarning: ({ policyName, seed }, text) => warnOfRun(policyName, seed, text),
   });
+  // Runs that were found in the folder have not warned yet.
+  for (const row of rows)
+    for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
+  const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);
   const runs = rows.map(({ policy, seed, summary, folder }) => {
     return { policy: policy.label, seed, summary, folder };
   });
-  return { ...comparisonsOf(rows)[0]!, runs, differingOptions: differingOptions(rows), files };
+  return {
+    ...comparisonsOf(rows)[0]!,
+    runs,
+    differingOptions: differingOptions(rows),
+    warnings: [...warnings],
+    files: [...deprecated, ...files],
+  };
 }
 
-function matrixOf({ trace, policies, config = {}, seeds, resample, reports }: CompareOptions) {
+function holdsResults(out: string): boolean {
+  return readComparisonIndex(out) !== undefined || existsSync(join(out, REPORT_INDEX));
+}
+
+function matrixOf({
+  trace,
+  policies,
+  config = {},
+  seeds,
+  resample,
+  reports,
+  check,
+}: CompareOptions) {
   const spec = 'sessions' in trace ? { atHand: new TraceInMemory(trace) } : trace;
   const { hosts, gpusPerHost, fixed } = config;
   const matrix: Matrix = {
@@ -114,6 +143,7 @@ function matrixOf({ trace, policies, config = {}, seeds, resample, reports }: Co
     resample: resample ?? false,
     cells: 'first-seed',
     reports: reports ?? DEFAULT_REPORTS,
+    check,
   };
   checkPolicies(matrix.policies.map(({ label }) => label));
   return matrix;

@@ -23,6 +23,7 @@ export interface RunOutcome {
   readonly summary: Summary;
   /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
   readonly notes: readonly string[];
+  readonly warnings: readonly string[];
   /** measured times, which differ from one execution to the next; never part of a report's rows */
   readonly timings: Readonly<Record<string, number>>;
 }
@@ -35,18 +36,20 @@ export interface RunOrder {
 
 /** Performs a planned run with the simulator. */
 export async function performRun({ run, folder }: RunOrder, news: RunNews): Promise<RunOutcome> {
-  const { config, reports, seed, resample, policyHash } = run;
+  const { config, reports, seed, resample, policyHash, check } = run;
+  const trace = ('atHand' in run.trace && run.trace.atHand.origin) || run.trace;
   const read = 'path' in run.trace ? (await loadFile(run.trace)).notes : [];
-  const { summary, notes, timings } = await simulate({
+  const { summary, notes, warnings, timings } = await simulate({
     trace: await buildTrace(run.trace, seed, resample),
     policy: await policyOf(run.policy),
     config,
     out: folder === '' ? undefined : folder,
     reports,
-    provenance: { source: { trace: run.trace, seed, resample, policy: run.policy, policyHash } },
+    check,
+    provenance: { source: { trace, seed, resample, policy: run.policy, policyHash } },
     ...news,
   });
-  return { summary, notes: [...read, ...notes].map(noteText), timings };
+  return { summary, notes: [...read, ...notes].map(noteText), warnings, timings };
 }
 
 async function policyOf(policy: string | Policy): Promise<Policy> {

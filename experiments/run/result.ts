@@ -10,6 +10,7 @@ export interface ResultRow extends MatrixPoint {
   readonly summary: Summary;
   /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
   readonly notes: readonly string[];
+  readonly warnings: readonly string[];
   readonly timings: Readonly<Record<string, number>>;
   /** run folder with the reports it kept; '' where nothing was written */
   readonly folder: string;

@@ -1,13 +1,12 @@
-import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
 import type { Study } from '../builtin/study.ts';
 import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
-import { canonicalJson } from '../matrix/trace-source.ts';
 import { writeAssembled } from '../report/assemble.ts';
 import { comparePolicies } from '../report/conclude.ts';
+import { removeComparisonFiles } from '../report/deprecated-files.ts';
+import { readReportIndex } from '../report/report-index.ts';
 import { type RunOutcome, runHere } from './execute.ts';
+import { checkMark, writeMark } from './mark.ts';
 import { type PoolOptions, runPool } from './pool.ts';
 import type { ResultRow } from './result.ts';
 import { type Shard, shareOf } from './shard.ts';
@@ -53,14 +52,13 @@ export interface ExperimentOutcome {
 const HOUR_MS = 3_600_000;
 /** So many failures end an experiment: more of the same would only take time. */
 const MOST_FAILURES = 5;
-const MARK = 'experiment.json';
 
 /**
  * Performs the runs of an experiment that the store lacks and, when none is missing any more,
  * writes results.csv, tables, figures and report.html from the stored results alone. Whatever the
  * number of jobs, shards and interruptions, these files are equal byte for byte.
  * Throws `experiment-failed` (with the command that repeats the run), `interrupted`,
- * `run-mismatch`, `file-unwritable` and what planning throws.
+ * `run-mismatch`, `file-corrupt`, `format-version`, `file-unwritable` and what planning throws.
  */
 export async function runExperiment(
   study: Study,
@@ -68,10 +66,13 @@ export async function runExperiment(
 ): Promise<ExperimentOutcome> {
   const points = await planMatrices(study.matrices);
   const runs = runsOf(points);
-  checkMark(study, points, options);
-  const { out } = options;
+  const { out, resume = false } = options;
+  const mark = { name: study.name, runs: points.map((point) => point.run.key) };
+  if (out !== undefined || resume) checkMark(out ?? '', mark, resume);
+  // A report that this program must not overwrite is refused now, and not after all runs.
+  if (out !== undefined) readReportIndex(out);
   const store = out === undefined ? new MemoryStore() : new FolderStore(out);
-  if (out !== undefined) writeMark(study, points, out);
+  if (out !== undefined) writeMark(out, mark);
   try {
     const share = options.only ? chosen(runs, options.only) : shareOf(runs, options.shard);
     const lacking = share.filter((run) => !store.has(run.key));
@@ -86,8 +87,10 @@ export async function runExperiment(
     if (missing > 0) return { ...counts, files: [], rows: [], remarks: [] };
     const rows = points.map((point) => rowOf(point, store));
     const findings = await (study.conclude ?? comparePolicies)(rows);
-    if (options.replace && store instanceof FolderStore)
+    if (options.replace && store instanceof FolderStore) {
       store.keepOnly(new Set(runs.map(({ key }) => key)));
+      removeComparisonFiles(out!);
+    }
     const files = out === undefined ? [] : writeAssembled(study, rows, findings, out);
     const remarks = [...(findings.lines ?? []), ...findings.remarks];
     return { ...counts, files, rows, remarks };
@@ -97,9 +100,9 @@ export async function runExperiment(
 }
 
 function rowOf({ run, ...point }: PlannedPoint, store: ResultStore): ResultRow {
-  const { summary, notes, timings } = store.read(run.key);
+  const { summary, notes, warnings, timings } = store.read(run.key);
   const { key, config } = run;
-  return { ...point, key, config, summary, notes, timings, folder: store.folder(key) };
+  return { ...point, key, config, summary, notes, warnings, timings, folder: store.folder(key) };
 }
 
 async function perform(
@@ -169,33 +172,4 @@ function chosen(runs: readonly PlannedRun[], key: string): PlannedRun[] {
     `--only ${key}: ${found.length} runs of the experiment have such a key`,
     '`nbos experiment show` lists the keys.',
   );
-}
-
-function markOf(study: Study, points: readonly PlannedPoint[]): string {
-  return canonicalJson({ name: study.name, runs: points.map((point) => point.run.key) });
-}
-
-function checkMark(
-  study: Study,
-  points: readonly PlannedPoint[],
-  { out, resume }: ExperimentOptions,
-): void {
-  if (!resume) return;
-  const path = join(out ?? '', MARK);
-  if (!existsSync(path))
-    throw new NbosError(
-      'run-mismatch',
-      `${path} does not exist: there is no experiment to resume`,
-      'Leave --resume out to begin it.',
-    );
-  if (readFileSync(path, 'utf8').trimEnd() === markOf(study, points)) return;
-  throw new NbosError(
-    'run-mismatch',
-    `${path}: the experiment, its traces, a policy or the program changed since it began`,
-    'Leave --resume out: results that still hold are used again.',
-  );
-}
-
-function writeMark(study: Study, points: readonly PlannedPoint[], out: string): void {
-  writeWholeFile(join(out, MARK), `${markOf(study, points)}\n`);
 }

@@ -1,8 +1,10 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { makeFolder, unwritable, writeWholeFile } from '../../traces/files/output.ts';
+import { removeRun } from '../../traces/files/run-folder.ts';
+import { readVersioned } from '../../traces/files/versioned.ts';
 import type { RunOutcome } from './execute.ts';
 
 export interface StoredResult extends RunOutcome {
@@ -52,7 +54,9 @@ export class MemoryStore implements ResultStore {
   }
 }
 
-const RESULT = 'result.json';
+export const RESULT = 'result.json';
+/** 1: no `format`, no `warnings`. */
+export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
 let stores = 0;
 
 /**
@@ -94,39 +98,45 @@ export class FolderStore implements ResultStore {
     const to = this.folder(result.key);
     try {
       mkdirSync(from, { recursive: true });
-      writeWholeFile(join(from, RESULT), `${JSON.stringify(result)}\n`);
-      renameSync(from, to);
+      writeWholeFile(join(from, RESULT), `${JSON.stringify({ ...RESULT_FORMAT, ...result })}\n`);
+      if (existsSync(to) && !this.has(result.key)) moveFiles(from, to);
+      else renameSync(from, to);
     } catch (error) {
       if (!this.has(result.key)) throw unwritable(to, error);
       rmSync(from, { recursive: true, force: true });
     }
   }
 
-  /** @throws NbosError run-incomplete, file-corrupt */
+  /** @throws NbosError run-incomplete, file-corrupt, format-version */
   read(key: string): StoredResult {
     const path = join(this.#runs, key, RESULT);
     if (!existsSync(path))
       throw new NbosError('run-incomplete', `${path}: there is no such result`, 'Run it first.');
-    try {
-      return JSON.parse(readFileSync(path, 'utf8')) as StoredResult;
-    } catch {
-      throw new NbosError(
-        'file-corrupt',
-        `${path}: not a result`,
-        `Remove the folder ${this.folder(key)} and run the experiment again.`,
-      );
-    }
+    const stored = readVersioned(path, RESULT_FORMAT, {
+      hint: `Remove the folder ${this.folder(key)} and run the experiment again.`,
+      hasShape: ({ summary }) => typeof summary === 'object',
+    });
+    return { notes: [], warnings: [], ...stored } as unknown as StoredResult;
   }
 
-  /** Removes the results of all other runs. */
+  /** Removes the results of all other runs. Files of the user stay. */
   keepOnly(keys: ReadonlySet<string>): void {
-    for (const key of readdirSync(this.#runs))
-      if (!keys.has(key)) rmSync(join(this.#runs, key), { recursive: true, force: true });
+    for (const key of readdirSync(this.#runs)) {
+      if (keys.has(key) || !this.has(key)) continue;
+      rmSync(join(this.folder(key), RESULT));
+      removeRun(this.folder(key));
+    }
   }
 
   dispose(): void {
     rmSync(this.#temporary, { recursive: true, force: true });
   }
+}
+
+/** For a folder that `keepOnly` left with files of the user. result.json comes last and completes it. */
+function moveFiles(from: string, to: string): void {
+  for (const name of [...readdirSync(from).filter((each) => each !== RESULT), RESULT])
+    renameSync(join(from, name), join(to, name));
 }
 
 /** Removes what processes of this machine left behind when they were killed. */

@@ -24,5 +24,10 @@ serveOrders(async ({ run, folder }: RunOrder, { onProgress }) => {
     if (kind === 'text') return [name, 'fake'];
     return [name, Number.parseInt(hash.slice(i % 10, (i % 10) + 6), 16) / 7];
   });
-  return { summary: Object.fromEntries(entries), notes: [], timings: { engineMs: Math.random() } };
+  return {
+    summary: Object.fromEntries(entries),
+    notes: [],
+    warnings: [],
+    timings: { engineMs: Math.random() },
+  };
 });

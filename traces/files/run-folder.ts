@@ -69,9 +69,7 @@ export class RunFolder {
         'Name another folder, or remove this one first.',
       );
     try {
-      // run.json first: from here on the folder is no finished run.
-      rmSync(join(path, RUN_FILE), { force: true });
-      for (const name of names) rmSync(join(path, name), { recursive: true, force: true });
+      removeFilesOfRun(path);
     } catch (error) {
       throw unwritable(path, error);
     }
@@ -120,6 +118,37 @@ const OTHER_FILES = new Set([RUN_FILE, 'report.html', 'journal.ndjson', 'figures
 function isOfRun(name: string): boolean {
   const base = name.replace(/\.tmp-\d+-\d+$/, '');
   return base in REPORTS || OTHER_FILES.has(base);
+}
+
+/** The files in figures/ that the report of a run, or of a folder of runs, may have written. */
+const RUN_FIGURE =
+  /^(overview|gpus|gpu-hours|delay-cdf|tct-cdf|steps|subscription(-ratio)?|cost)(-\d)?\.svg$/;
+
+/** Removes the figures of a run's report, and no other file in figures/. */
+export function removeRunFigures(path: string): void {
+  const figures = join(path, 'figures');
+  if (!existsSync(figures)) return;
+  for (const name of readdirSync(figures)) if (RUN_FIGURE.test(name)) rmSync(join(figures, name));
+  removeIfEmpty(figures);
+}
+
+function removeFilesOfRun(path: string): void {
+  // run.json first: from here on the folder is no finished run.
+  rmSync(join(path, RUN_FILE), { force: true });
+  removeRunFigures(path);
+  for (const name of readdirSync(path))
+    if (isOfRun(name) && name !== 'figures') rmSync(join(path, name), { force: true });
+}
+
+/** Removes a run. Files that the user put into its folder stay, and the folder with them. */
+export function removeRun(path: string): void {
+  if (!existsSync(path)) return;
+  removeFilesOfRun(path);
+  removeIfEmpty(path);
+}
+
+function removeIfEmpty(folder: string): void {
+  if (readdirSync(folder).length === 0) rmdirSync(folder);
 }
 
 /**

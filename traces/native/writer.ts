@@ -96,7 +96,14 @@ function refuseOccupied(path: string, target: string, replace: boolean): void {
     );
 }
 
-/** Replaces what is there; the old folder steps aside first, so that there is never half of each. */
+const FILES_OF_TRACE = [HEADER_FILE, COLUMNS_FILE].concat(
+  [SESSIONS_FILE, CELLS_FILE].flatMap((table) => [table, `${table}.gz`]),
+);
+
+/**
+ * Replaces the trace that is there. The old folder steps aside first, so that there is never half
+ * of each trace. Other files in it are the user's, and move to the new folder.
+ */
 function moveIntoPlace(folder: string, target: string): void {
   const old = temporaryName(target);
   const existed = existsSync(target);
@@ -107,7 +114,10 @@ function moveIntoPlace(folder: string, target: string): void {
     if (existed) renameSync(old, target);
     throw error;
   }
-  if (existed) rmSync(old, { recursive: true, force: true });
+  if (!existed) return;
+  for (const name of readdirSync(old))
+    if (!FILES_OF_TRACE.includes(name)) renameSync(join(old, name), join(target, name));
+  rmSync(old, { recursive: true, force: true });
 }
 
 function writeTable(

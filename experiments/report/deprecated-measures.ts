@@ -1,0 +1,102 @@
+import { unitOf } from '../../core/record/columns.ts';
+import { type Measure, measureNamed, summaryValue } from '../../sim/record/measures.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import type { ComparedMeasure } from './comparison.ts';
+import { bootstrapInterval, tInterval } from './statistics.ts';
+
+/** Measures that results still have under these names, because programs of users read them. */
+export const DEPRECATED_MEASURES = [
+  { name: 'committed_gpu_hours', use: 'bound_gpu_hours' },
+  { name: 'saved_pct', use: 'saved_share' },
+  { name: 'cost_lower_pct', use: 'saved_cost_share' },
+  { name: 'not_completed_pct', use: 'not_completed_share' },
+] as const;
+
+/** Deprecated savings are against this policy wherever it stands, and unknown without it. */
+export const RESERVATION = 'reservation';
+
+/** A measure in seconds and percent, the units of the deprecated results. */
+export interface MeasureWithUnit extends Measure {
+  readonly unit: string;
+}
+
+/** The measure `name`, which is `present` in seconds instead of ms, or percent instead of a share. */
+function converted(name: string, present: Measure): MeasureWithUnit {
+  const own = unitOf(present.name);
+  const [unit, factor] = own === 'ms' ? ['s', 1e-3] : own === 'share' ? ['%', 100] : [own, 1];
+  return { ...present, name, unit, of: (run, baseline) => factor * present.of(run, baseline) };
+}
+
+const COMMITTED: MeasureWithUnit = {
+  name: 'committed_gpu_hours',
+  label: 'GPU-hours committed',
+  unit: 'GPU-hours',
+  of: (run) => summaryValue(run, 'committed_gpu_hours'),
+};
+const SAVED_PCT = converted('saved_pct', measureNamed('saved_share'));
+const COST_LOWER_PCT = converted('cost_lower_pct', measureNamed('saved_cost_share'));
+
+/** The deprecated measures of every comparison. */
+export const COMPARED: readonly MeasureWithUnit[] = [COMMITTED, SAVED_PCT, COST_LOWER_PCT];
+
+/** The measures of differences.csv, in the order of its rows. */
+export const IN_DIFFERENCES: readonly MeasureWithUnit[] = [
+  'provisioned_gpu_hours',
+  COMMITTED,
+  'saved_gpu_hours',
+  SAVED_PCT,
+  'delay_p50_ms',
+  'delay_p95_ms',
+  'delay_p99_ms',
+  'tct_p50_ms',
+  'tct_p95_ms',
+  'tct_p99_ms',
+  'immediate_share',
+  'reuse_share',
+  'migrations',
+  'cold_starts',
+  'utilization',
+  'subscription_ratio_max',
+  'cost',
+  'revenue',
+  'margin',
+  COST_LOWER_PCT,
+].map((each) => (typeof each === 'string' ? converted(each, measureNamed(each)) : each));
+
+export interface SeededRun {
+  readonly policy: string;
+  readonly summary: Summary;
+}
+
+export interface Measured extends Omit<ComparedMeasure, 'measure'> {
+  /** of a saving: with some seed, the work done differs from reservation's by more than 1 % */
+  readonly workDiffers: boolean;
+}
+
+const SAME_WORK = 0.01;
+
+/** A measure of one policy over its seeds. `runs` are in order of policies, then seeds. */
+export function measuredAgainstReservation(
+  measure: Measure,
+  policy: string,
+  runs: readonly SeededRun[],
+): Measured {
+  const summariesOf = (wanted: string) =>
+    runs.filter((run) => run.policy === wanted).map(({ summary }) => summary);
+  const reserved = summariesOf(RESERVATION);
+  const valuesOf = (wanted: string) =>
+    summariesOf(wanted).map((summary, seed) => measure.of(summary, reserved[seed]));
+  const [values, first] = [valuesOf(policy), valuesOf(runs[0]!.policy)];
+  const differs = (summary: Summary, seed: number): boolean => {
+    const work = summaryValue(reserved[seed], 'busy_gpu_hours');
+    return Math.abs(summaryValue(summary, 'busy_gpu_hours') - work) > SAME_WORK * work;
+  };
+  return {
+    t: tInterval(values),
+    value: bootstrapInterval(values),
+    difference: bootstrapInterval(values.map((value, seed) => value - first[seed]!)),
+    min: Math.min(...values),
+    max: Math.max(...values),
+    workDiffers: measure.needsSameWork === true && summariesOf(policy).some(differs),
+  };
+}

@@ -1,0 +1,73 @@
+import type { ResultRow } from '../run/result.ts';
+import { comparisonsOf } from './comparison.ts';
+import { intervalTable } from './conclude.ts';
+import { COMPARED, DEPRECATED_MEASURES, RESERVATION } from './deprecated-measures.ts';
+import type { Table } from './findings.ts';
+
+/** Columns that intervals.csv still has, because programs of users read them. */
+export const DEPRECATED_INTERVAL_COLUMNS = [
+  { name: 'bootstrap_low', use: 'low' },
+  { name: 'bootstrap_high', use: 'high' },
+] as const;
+
+type Row = Table['rows'][number];
+
+/** Columns of the experiments' tables whose numbers are in the unit of the row's measure. */
+const IN_UNIT_OF_MEASURE = /^(mean|min|max|change|with_defaults|difference|(\w+_)?(low|high))$/;
+
+/** A table as its CSV file has it: deprecated measures and columns follow the present ones. */
+export function withDeprecatedCells(table: Table, results: readonly ResultRow[]): Table {
+  if (!table.columns.includes('measure')) return table;
+  const rows = [...table.rows, ...inPercent(table)];
+  if (!isIntervals(table)) return { ...table, rows };
+  // The savings of this table are against the first policy, which need not be reservation.
+  const isCompared = (row: Row) => COMPARED.some(({ name }) => row[measureIn(table)] === name);
+  const all = [...rows.filter((row) => !isCompared(row)), ...comparedRows(table, results)];
+  const sources = DEPRECATED_INTERVAL_COLUMNS.map(({ use }) => table.columns.indexOf(use));
+  return {
+    ...table,
+    columns: [...table.columns, ...DEPRECATED_INTERVAL_COLUMNS.map(({ name }) => name)],
+    rows: all.map((row) => [...row, ...sources.map((column) => row[column]!)]),
+  };
+}
+
+/** A study of a user may call a table of its own "intervals", so the columns decide. */
+function isIntervals({ columns }: Table): boolean {
+  return columns.join() === intervalTable([]).columns.join();
+}
+
+function measureIn(table: Table): number {
+  return table.columns.indexOf('measure');
+}
+
+/** The rows of shares that have a deprecated name, under that name and in percent. */
+function inPercent(table: Table): Row[] {
+  return table.rows.flatMap((row) => {
+    const earlier = DEPRECATED_MEASURES.find(({ use }) => use === row[measureIn(table)]);
+    if (earlier === undefined || !earlier.name.endsWith('_pct')) return [];
+    const cells = table.columns.map((column, at) => {
+      if (column === 'measure') return earlier.name;
+      if (column === 'unit') return '%';
+      return IN_UNIT_OF_MEASURE.test(column) ? 100 * Number(row[at]) : row[at]!;
+    });
+    return [cells];
+  });
+}
+
+/** Rows of intervals.csv for the deprecated measures, of the settings and policies in `table`. */
+function comparedRows(table: Table, results: readonly ResultRow[]): Row[] {
+  const isReserved = (row: ResultRow) => row.policy.label === RESERVATION;
+  const placeOf = (row: Row) => JSON.stringify(row.slice(0, measureIn(table)));
+  const shown = new Set(table.rows.map(placeOf));
+  const parts = [...new Set(results.map(({ matrix }) => matrix))];
+  return parts.flatMap((part) => {
+    const own = results.filter(({ matrix }) => matrix === part);
+    const reservedFirst = [...own.filter(isReserved), ...own.filter((row) => !isReserved(row))];
+    const measures = COMPARED.filter((each) => !each.needsSameWork || own.some(isReserved));
+    const unit = table.columns.indexOf('unit');
+    const unitOf = (row: Row) => measures.find(({ name }) => name === row[measureIn(table)])!.unit;
+    return intervalTable(comparisonsOf(reservedFirst, measures))
+      .rows.filter((row) => shown.has(placeOf(row)))
+      .map((row) => row.with(unit, unitOf(row)));
+  });
+}

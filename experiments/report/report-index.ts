@@ -1,0 +1,56 @@
+import { existsSync, rmSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+import { writeWholeFile } from '../../traces/files/output.ts';
+import { readVersioned } from '../../traces/files/versioned.ts';
+import type { Figure } from '../figures/index.ts';
+import { figureFiles } from './files.ts';
+import type { Page } from './page.ts';
+
+/** Written with the report of an experiment or a comparison: what its page shows. */
+export const REPORT_INDEX = 'report.json';
+/** 1: no `format`; verdicts, and captions and policies of figures, may be missing. */
+export const REPORT_FORMAT = { format: 'nbos-report', version: 2 } as const;
+
+/** A page whose figures are files in figures/. */
+export interface ReportIndex extends Omit<Page, 'figures'> {
+  readonly figures: readonly Omit<Figure, 'draw'>[];
+}
+
+export function writeReportIndex(folder: string, page: Page): void {
+  const figures = page.figures.map(({ draw: _, ...words }) => words);
+  const text = JSON.stringify({ ...REPORT_FORMAT, ...page, figures });
+  writeWholeFile(join(folder, REPORT_INDEX), `${text}\n`);
+}
+
+/**
+ * report.json of any version, in the present form; undefined when the folder has none.
+ * @throws NbosError file-corrupt, format-version
+ */
+export function readReportIndex(folder: string): ReportIndex | undefined {
+  const path = join(folder, REPORT_INDEX);
+  if (!existsSync(path)) return undefined;
+  const stored = readVersioned(path, REPORT_FORMAT, {
+    hint: 'Move it away, then run the comparison or experiment again: stored runs are reused.',
+    hasShape: ({ title, remarks, tables, figures, settings }) =>
+      typeof title === 'string' && [remarks, tables, figures, settings].every(Array.isArray),
+  }) as unknown as ReportIndex;
+  // These names become paths of files that are written and removed.
+  for (const { name } of [...stored.tables, ...stored.figures])
+    if (typeof name !== 'string' || basename(name) !== name)
+      throw new NbosError('file-corrupt', `${path}: "${name}" is no file name`, 'Correct it.');
+  const figures = stored.figures.map(({ caption = '', policies = [], ...figure }) => {
+    return { ...figure, caption, policies };
+  });
+  return { ...stored, verdicts: stored.verdicts ?? [], figures };
+}
+
+/** Removes the tables and figures that the folder's report.json lists, except the paths `kept`. */
+export function removeListed(folder: string, kept: readonly string[]): void {
+  const { tables = [], figures = [] } = readReportIndex(folder) ?? {};
+  const listed = [
+    ...tables.filter((table) => !table.isForPeople).map(({ name }) => join(folder, `${name}.csv`)),
+    ...figures.flatMap(({ name }) => figureFiles(folder, name)),
+  ];
+  for (const path of listed) if (!kept.includes(path)) rmSync(path, { force: true });
+}

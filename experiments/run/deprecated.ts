@@ -1,0 +1,94 @@
+import { unitOf } from '../../core/record/columns.ts';
+import { summaryValue } from '../../sim/record/measures.ts';
+import { traceOfVersion1 } from '../../traces/files/run-version-1.ts';
+import { type FileTrace, TraceInMemory } from '../matrix/trace-source.ts';
+import type * as report from '../report/comparison.ts';
+import {
+  COMPARED,
+  type MeasureWithUnit,
+  measuredAgainstReservation,
+} from '../report/deprecated-measures.ts';
+import { tInterval } from '../report/statistics.ts';
+import * as run from './compare.ts';
+
+/** `compare()` as the package exports it: with its deprecated options and fields. */
+
+export const DEPRECATED_LIBRARY_FIELDS = [
+  { name: 'compare({ source })', use: 'compare({ trace: { path } })' },
+  { name: 'compare({ check })', use: 'simulate({ check })' },
+  { name: 'ComparedPolicy.busyGpuHours', use: 'runs[].summary.busy_gpu_hours' },
+  { name: 'ComparedPolicy.busyDifference', use: 'ComparedPolicy.isSameWork' },
+  { name: 'ComparedMeasure.isMarked', use: 'ComparedPolicy.isSameWork' },
+] as const;
+
+export interface CompareOptions extends run.CompareOptions {
+  /** @deprecated Pass `trace: { path }`. The file that a loaded trace came from, for run.json. */
+  readonly source?: Readonly<Record<string, unknown>> | undefined;
+}
+
+export interface ComparedMeasure extends report.ComparedMeasure {
+  /** with the unit of the values beside it */
+  readonly measure: MeasureWithUnit;
+  /** @deprecated Read `isSameWork` of the policy. Whether this saving is for different work. */
+  readonly isMarked: boolean;
+}
+
+export interface ComparedPolicy extends report.ComparedPolicy {
+  /** the present measures, then the deprecated ones */
+  readonly measures: readonly ComparedMeasure[];
+  /** @deprecated Read `busy_gpu_hours` in the summaries of the runs. Their mean over seeds. */
+  readonly busyGpuHours: number;
+  /** @deprecated Read `isSameWork`. Relative difference of `busyGpuHours` to the first policy's. */
+  readonly busyDifference: number;
+}
+
+export interface ComparedPolicies extends run.ComparedPolicies {
+  readonly policies: readonly ComparedPolicy[];
+}
+
+/**
+ * Compares policies on one trace with the same draws: an experiment with one trace, one cluster and
+ * one set of options. Throws what planning and the simulator throw.
+ */
+export async function compare({ source, ...options }: CompareOptions): Promise<ComparedPolicies> {
+  const origin = source && (traceOfVersion1(source) as FileTrace | undefined);
+  const trace =
+    origin !== undefined && 'sessions' in options.trace
+      ? { atHand: new TraceInMemory(options.trace, origin) }
+      : options.trace;
+  const compared = await run.compare({ ...options, trace });
+  return { ...compared, policies: compared.policies.map((each) => withDeprecated(each, compared)) };
+}
+
+/** A comparison as people see it. */
+export function withoutDeprecatedMeasures(compared: ComparedPolicies): report.Comparison {
+  const policies = compared.policies.map((policy) => {
+    return { ...policy, measures: policy.measures.slice(0, -COMPARED.length) };
+  });
+  return { ...compared, policies };
+}
+
+function withDeprecated(
+  compared: report.ComparedPolicy,
+  { runs, baseline }: run.ComparedPolicies,
+): ComparedPolicy {
+  const summariesOf = (policy: string) =>
+    runs.filter((each) => each.policy === policy).map(({ summary }) => summary);
+  const busyOf = (policy: string) =>
+    tInterval(summariesOf(policy).map((summary) => summaryValue(summary, 'busy_gpu_hours'))).mean;
+  const present = compared.measures.map((each) => ({
+    ...each,
+    measure: { ...each.measure, unit: unitOf(each.measure.name) },
+    isMarked: each.measure.needsSameWork === true && !compared.isSameWork,
+  }));
+  const deprecated = COMPARED.map((measure) => {
+    const { workDiffers, ...measured } = measuredAgainstReservation(measure, compared.policy, runs);
+    return { ...measured, measure, isMarked: workDiffers };
+  });
+  return {
+    ...compared,
+    measures: [...present, ...deprecated],
+    busyGpuHours: busyOf(compared.policy),
+    busyDifference: busyOf(compared.policy) / busyOf(baseline) - 1,
+  };
+}

@@ -1,0 +1,56 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+import { writeWholeFile } from '../../traces/files/output.ts';
+import { readVersioned } from '../../traces/files/versioned.ts';
+import { codeVersion } from '../matrix/code-version.ts';
+
+const MARK = 'experiment.json';
+/** 1: no `format`, no `code`. */
+export const MARK_FORMAT = { format: 'nbos-experiment', version: 2 } as const;
+
+/** experiment.json in a folder of results: the experiment that was last begun there. */
+export interface Mark {
+  readonly name: string;
+  /** keys of its runs */
+  readonly runs: readonly string[];
+}
+
+export function writeMark(out: string, mark: Mark): void {
+  const text = JSON.stringify({ ...MARK_FORMAT, code: codeVersion(), ...mark });
+  writeWholeFile(join(out, MARK), `${text}\n`);
+}
+
+/**
+ * Checks that `writeMark` may overwrite the folder's experiment.json and, with `resume`, that the
+ * same build began the same experiment there.
+ * @throws NbosError file-corrupt, format-version, run-mismatch
+ */
+export function checkMark(out: string, mark: Mark, resume: boolean): void {
+  const path = join(out, MARK);
+  if (!existsSync(path)) {
+    if (!resume) return;
+    throw new NbosError(
+      'run-mismatch',
+      `${path} does not exist: there is no experiment to resume`,
+      'Leave --resume out to begin it.',
+    );
+  }
+  const stored = readVersioned(path, MARK_FORMAT, {
+    hint: 'Results would overwrite it. Move it away, or name another folder with --out.',
+    hasShape: ({ runs }) => Array.isArray(runs),
+  });
+  if (!resume) return;
+  if (stored['code'] !== codeVersion())
+    throw new NbosError(
+      'run-mismatch',
+      `${path}: another version of NotebookOS began this experiment, and results of two versions are never mixed`,
+      'Finish it with that version, or leave --resume out to perform all its runs again.',
+    );
+  if (stored['name'] !== mark.name || String(stored['runs']) !== String(mark.runs))
+    throw new NbosError(
+      'run-mismatch',
+      `${path}: the experiment, its traces, a policy or the program changed since it began`,
+      'Leave --resume out: results that still hold are used again.',
+    );
+}
