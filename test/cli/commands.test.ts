@@ -4,7 +4,8 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CELL_COLUMNS, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import { CELL_COLUMNS } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { dataFile } from '../traces/scratch.ts';
 import { works } from './here.ts';
 import { ended, filesBelow, inFolder, nbos, start, TIRESIAS, works as worksAlone } from './nbos.ts';
@@ -90,7 +91,12 @@ test('a run needs neither a folder nor a terminal: --json, --quiet', () =>
     const words = ['simulate', '--trace', 'mine.csv', '--set', 'replicas=1', 'hosts=3'];
     const { summary, out } = JSON.parse(await works([...words, '--json'], dir));
     assert.is(out, null);
-    assert.equal(Object.keys(summary).sort(), SUMMARY_COLUMNS.map(({ name }) => name).sort());
+    assert.equal(
+      Object.keys(summary).sort(),
+      columnsInFile('summary.csv')
+        .map(({ name }) => name)
+        .sort(),
+    );
     assert.is(summary.hosts_max, 3);
     assert.is(await works([...words, '--quiet'], dir), '');
     assert.equal(filesBelow(dir), ['mine.csv']);

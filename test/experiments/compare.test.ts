@@ -5,7 +5,10 @@ import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/books/resources.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
+import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
 import { measured } from '../../experiments/report/comparison.ts';
+import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
+import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { type CompareOptions, compare } from '../../experiments/run/compare.ts';
@@ -196,9 +199,10 @@ const WITHOUT_UNIT = new Set(
 test('a name means one unit in every file, and values are in that unit', async () => {
   const out = join(SCRATCH, 'units');
   const { runs } = await compare({ trace, policies: ['reservation', 'lcp'], config, out });
-  const known = new Set(Object.values(REPORTS).flatMap((columns) => columns.map((c) => c.name)));
+  const columns = [REPORTS, DEPRECATED_COLUMNS].flatMap((reports) => Object.values(reports).flat());
+  const known = new Set([...columns, ...DEPRECATED_INTERVAL_COLUMNS].map(({ name }) => name));
   const files = readdirSync(out, { recursive: true, encoding: 'utf8' });
-  const tables = files.filter((name) => name.endsWith('.csv'));
+  const tables = files.filter((name) => /^(runs\/.*|results|intervals)\.csv$/.test(name));
   assert.is(tables.length, 2 + 2 * 5);
   for (const name of tables)
     for (const column of rowsOf(join(out, name))[0]!)
@@ -208,6 +212,7 @@ test('a name means one unit in every file, and values are in that unit', async (
   let found = 0;
   for (const line of lines) {
     const measure = of(line, 'measure');
+    if (DEPRECATED_MEASURES.some(({ name }) => name === measure)) continue;
     assert.is(of(line, 'unit'), unitOf(measure), measure);
     const { summary } = runs.find(({ policy }) => policy === of(line, 'policy'))!;
     if (!(measure in summary)) continue;

@@ -93,7 +93,15 @@ test('paper prints the figures of the paper beside ours', async () => {
   assert.match(lines.find((line) => line.includes('notebookos,GPU-hours'))!, /,1187\.66,/);
   assert.match(remarks.join('\n'), /notebookos saves .* to .* GPU-hours .* depending on where/);
   const savings = readFileSync(join(out, 'savings.csv'), 'utf8').trimEnd().split('\n');
-  assert.is(savings.length, 1 + 24 * 2 * 3);
+  assert.is(savings.length, 1 + 24 * 2 * (3 + 2), 'three measures and two deprecated ones');
+  const meansOf = (measure: string) =>
+    savings
+      .filter((line) => line.includes(`,${measure},`))
+      .map((line) => Number(line.split(',').at(-5)));
+  assert.equal(
+    meansOf('saved_pct'),
+    meansOf('saved_share').map((share) => 100 * share),
+  );
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {
