@@ -1,6 +1,6 @@
 # The program `nbos`, for stack.yaml, which says how to build it. In it is what `npm pack` takes: what
 # package.json names under "files", and nothing else that may lie in a checkout, such as keys.
-ARG BASE=node:20-bookworm-slim
+ARG BASE=node:24-bookworm-slim
 FROM ${BASE} AS files
 WORKDIR /opt/notebookos
 COPY package.json package-lock.json notebookos-*.tgz ./
