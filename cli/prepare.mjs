@@ -1,7 +1,15 @@
 // npm's `prepare` step, which runs after `npm ci`, before `npm pack`, and in the temporary clone of
 // `npm install git+…`. It is JavaScript because nothing is compiled yet.
 import { execSync } from 'node:child_process';
-import { chmodSync, cpSync, existsSync, mkdirSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs';
 import { join } from 'node:path';
 
 /** @param {string} command */

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { parseStored } from '../format-version.ts';
 import type { HostAddress } from '../wire/messages.ts';
 import { writeWhole } from '../write-whole.ts';
 
@@ -15,15 +16,16 @@ export interface HostMemory {
 
 const NOTHING: HostMemory = { v: 1, peer: '', hosts: [] };
 
-/** What is there; nothing when it is missing or not readable: the gateway knows it too. */
+/**
+ * What is there; nothing when it is missing or not readable: the gateway knows it too.
+ * @throws NbosError format-version
+ */
 export async function recallHost(folder: string): Promise<HostMemory> {
-  try {
-    const memory = JSON.parse(await readFile(join(folder, 'agent.json'), 'utf8')) as HostMemory;
-    if (memory.v !== 1 || typeof memory.peer !== 'string') return NOTHING;
-    return Array.isArray(memory.hosts) ? memory : NOTHING;
-  } catch {
-    return NOTHING;
-  }
+  const path = join(folder, 'agent.json');
+  const text = await readFile(path, 'utf8').catch(() => '');
+  const memory = parseStored(path, text, 1) as HostMemory | undefined;
+  const isWhole = memory?.v === 1 && typeof memory.peer === 'string' && Array.isArray(memory.hosts);
+  return isWhole ? memory : NOTHING;
 }
 
 export async function rememberHost(folder: string, memory: HostMemory): Promise<void> {

@@ -3,6 +3,7 @@ import { lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
+import { refuseNewer } from '../format-version.ts';
 import { succeeds } from '../succeeds.ts';
 import { writeWhole } from '../write-whole.ts';
 
@@ -88,13 +89,8 @@ export async function readBackup(path: string): Promise<Backup> {
   const head = HEAD.safeParse(parsed(text.slice(0, end)));
   if (!head.success)
     throw new NbosError('file-corrupt', `${path} is no backup`, 'nbos backup FILE writes one.');
-  const { v, bytes, sha256 } = head.data;
-  if (v > FORMAT)
-    throw new NbosError(
-      'format-version',
-      `${path} has format ${v}, and this version reads up to ${FORMAT}`,
-      'Restore it with the NotebookOS that wrote it, or a later one.',
-    );
+  refuseNewer(path, head.data, FORMAT);
+  const { bytes, sha256 } = head.data;
   const body = text.slice(end);
   const length = Buffer.byteLength(body);
   const another = 'Take another copy; nothing was changed.';

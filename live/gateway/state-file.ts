@@ -1,9 +1,13 @@
 import { readFileSync } from 'node:fs';
+import { NbosError } from '../../core/errors.ts';
 import { writeWholeFile } from '../../traces/files/output.ts';
+import { refuseNewer } from '../format-version.ts';
+
+const FORMAT = 1;
 
 /** Something that a gateway keeps for the next gateway, because no agent knows it. */
 export interface StateFile<State> {
-  /** undefined when there is no file, or none that can be used */
+  /** undefined when the file is missing or damaged. @throws NbosError format-version */
   read(): State | undefined;
   /** Throws when the file cannot be written. */
   write(state: State): void;
@@ -18,8 +22,11 @@ export function stateFile<State>(
   return {
     read() {
       try {
-        return shape.parse(JSON.parse(readFileSync(path, 'utf8')));
+        const stored: unknown = JSON.parse(readFileSync(path, 'utf8'));
+        refuseNewer(path, stored, FORMAT);
+        return shape.parse(stored);
       } catch (error) {
+        if (error instanceof NbosError) throw error;
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') onUnusable({ err: error, path });
         return undefined;
       }

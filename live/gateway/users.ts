@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { TokenRecord } from '../admin-types.ts';
+import { parseStored } from '../format-version.ts';
 import { writeWhole } from '../write-whole.ts';
 import { exposed } from './exposed.ts';
 import { HTTP_LIMITS } from './http/limits.ts';
@@ -350,19 +351,7 @@ async function readTokens(file: string): Promise<TokensFile | undefined> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw new NbosError('file-not-found', `${file} cannot be read: ${(error as Error).message}`);
   }
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(text);
-  } catch {
-    parsed = undefined;
-  }
-  const version = (parsed as TokensFile | undefined)?.v;
-  if (typeof version === 'number' && version > TOKENS_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `${file} has format ${version}, this version reads ${TOKENS_FORMAT}`,
-      'Use the NotebookOS that wrote it.',
-    );
+  const parsed = parseStored(file, text, TOKENS_FORMAT);
   if (!isTokensFile(parsed))
     throw new NbosError(
       'file-corrupt',

@@ -1,5 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
+import { refuseNewer } from '../format-version.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
 import { parseInTurns, stringifyInTurns } from './json-in-turns.ts';
@@ -45,12 +46,7 @@ export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
 /** Throws as `parseEntry`, for a value that is no text. */
 export function checkEntry(value: unknown): asserts value is LogEntry {
   const v = (value as { v?: unknown } | null)?.v;
-  if (typeof v === 'number' && v > ENTRY_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `an entry of a kernel's log has format version ${v}; this build reads up to ${ENTRY_FORMAT}`,
-      'Start the newer version again, or upgrade this one.',
-    );
+  refuseNewer("an entry of a kernel's log", value, ENTRY_FORMAT);
   if (v !== ENTRY_FORMAT) throw invalid('it has no format version');
   const mistake = firstMistake(value);
   if (mistake !== '') throw invalid(`field ${mistake} is missing or not what it holds`);

@@ -1,4 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
+import { refuseNewer } from '../format-version.ts';
 import type { DecidedCell } from '../wire/messages.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
@@ -50,14 +51,8 @@ const COUNTS = [
 /** Checks what a snapshot holds. Throws `format-version` or `log-corrupt`. */
 export function readState(value: unknown): KernelLogState {
   if (!isObject(value)) throw corrupt('it is no object');
-  const v = value['v'];
-  if (typeof v === 'number' && v > STATE_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `the state of a kernel has format version ${v}; this build reads up to ${STATE_FORMAT}`,
-      'Start the newer version again, or upgrade this one.',
-    );
-  if (v !== STATE_FORMAT) throw corrupt('it has no format version');
+  refuseNewer('the state of a kernel', value, STATE_FORMAT);
+  if (value['v'] !== STATE_FORMAT) throw corrupt('it has no format version');
   for (const name of COUNTS) if (!isCount(value[name])) throw corrupt(`${name} is no count`);
   for (const name of ['resets', 'stateBytes'])
     if (!isCount(value[name])) throw corrupt(`${name} is no count`);

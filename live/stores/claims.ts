@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
+import { refuseNewer } from '../format-version.ts';
 import { contentOf } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';
 import type { Seal } from './seal.ts';
@@ -112,7 +113,9 @@ export class Claims {
     const text = this.#seal.open(key, sealed);
     if (text === undefined)
       throw corrupt(this.#store.name, key, 'it was sealed by another system, or changed');
-    return JSON.parse(text.toString());
+    const said = JSON.parse(text.toString());
+    refuseNewer(`${this.#store.name}: ${key}`, said, 1);
+    return said;
   }
 }
 

@@ -1,7 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
+import { refuseNewer } from '../format-version.ts';
 import type { Blob, Unit } from '../log/entries.ts';
 import { parseInTurns } from '../log/json-in-turns.ts';
-import type { KernelLogState } from '../log/log-state.ts';
+import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';
 import { contentOfFile, PIECE_BYTES, Sum } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';
 import { type Begun, type Claim, Claims, claimsIn } from './claims.ts';
@@ -158,7 +159,9 @@ export class KernelStore {
     if (text === undefined)
       throw corrupt(this.name, key, 'it was sealed by another system, or changed');
     const [head = '{}', ...units] = text.toString().trimEnd().split('\n');
-    return { ...JSON.parse(head), units: (await parseInTurns(`[${units.join()}]`)) as Unit[] };
+    const state = JSON.parse(head);
+    refuseNewer(`${this.name}: ${key}`, state, STATE_FORMAT);
+    return { ...state, units: (await parseInTurns(`[${units.join()}]`)) as Unit[] };
   }
 
   async objects(kernel: string): Promise<SavedObjects> {

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { Redis, RedisOptions } from 'ioredis';
 import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
+import { parseStored } from '../format-version.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
@@ -200,12 +201,8 @@ export class RedisStore implements ObjectStore {
   async #manifest(key: string): Promise<Manifest | undefined> {
     const text = await (await this.#open()).get(this.#key(key));
     if (text === null) return undefined;
-    try {
-      const manifest = JSON.parse(text) as Manifest;
-      if (manifest.v === 1 && manifest.chunkBytes > 0) return manifest;
-    } catch {
-      // As one of a wrong shape.
-    }
+    const manifest = parseStored(`${this.name}: ${key}`, text, 1) as Manifest | undefined;
+    if (manifest?.v === 1 && manifest.chunkBytes > 0) return manifest;
     throw corrupt(this.name, key, 'what is stored is no object of ours');
   }
 

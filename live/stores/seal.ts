@@ -2,6 +2,7 @@ import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { parseStored } from '../format-version.ts';
 import { writeFirst } from '../write-whole.ts';
 
 const FORMAT = 1;
@@ -72,12 +73,8 @@ export async function storeSealKey(folder: string, key: string): Promise<void> {
 }
 
 function keyIn(path: string, text: string): string {
-  try {
-    const { v, key } = JSON.parse(text);
-    if (v === FORMAT && typeof key === 'string' && KEY.test(key)) return key;
-  } catch {
-    // As one of a wrong shape.
-  }
+  const { v, key } = (parseStored(path, text, FORMAT) ?? {}) as Record<string, unknown>;
+  if (v === FORMAT && typeof key === 'string' && KEY.test(key)) return key;
   throw new NbosError(
     'key-invalid',
     `${path} holds no key`,

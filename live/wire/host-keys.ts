@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
+import { parseStored } from '../format-version.ts';
 import type { KeyPair } from './keys.ts';
 
 export const HOST_KEYS_FORMAT = 1;
@@ -50,19 +51,7 @@ export async function readKeysFile<T>(path: string, shape: z.ZodType<T>, whom: s
   // A secret of Docker's lies in a file system of its container: nobody else is in there.
   if ((mode & 0o077) !== 0 && !path.startsWith('/run/secrets/'))
     throw new NbosError('key-invalid', `--keys: others can read ${path}`, `chmod 600 ${path}`);
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    value = undefined;
-  }
-  const { v } = (value ?? {}) as { v?: unknown };
-  if (typeof v === 'number' && v > HOST_KEYS_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `--keys: ${path} has format version ${v}; this build reads up to ${HOST_KEYS_FORMAT}`,
-      'Update NotebookOS here.',
-    );
+  const value = parseStored(`--keys: ${path}`, text, HOST_KEYS_FORMAT);
   const parsed = shape.safeParse(value);
   if (parsed.success) return parsed.data;
   throw new NbosError('key-invalid', `--keys: ${path} holds no keys of ${whom}`, made);

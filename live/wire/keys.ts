@@ -4,6 +4,7 @@ import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { curveKeyPair } from 'zeromq';
 import { NbosError } from '../../core/errors.ts';
+import { parseStored } from '../format-version.ts';
 import { writeFirst, writeWhole } from '../write-whole.ts';
 
 /** A CURVE key pair, Z85 text of 40 characters each. */
@@ -165,19 +166,8 @@ function parsePair(path: string, text: string): KeyPair {
     `${path} does not hold a CURVE key pair`,
     'Remove the file to have a new pair made; what knows the old one must be started again.',
   );
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw damaged;
-  }
-  const { v, publicKey, secretKey } = (value ?? {}) as Record<string, unknown>;
-  if (typeof v === 'number' && v > KEY_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `${path} has format version ${v}; this build reads up to ${KEY_FORMAT}`,
-      'Start the newer version again, or remove the file.',
-    );
+  const value = parseStored(path, text, KEY_FORMAT);
+  const { publicKey, secretKey } = (value ?? {}) as Record<string, unknown>;
   if (typeof publicKey !== 'string' || typeof secretKey !== 'string') throw damaged;
   if (!Z85.test(publicKey) || !Z85.test(secretKey)) throw damaged;
   return { publicKey, secretKey };

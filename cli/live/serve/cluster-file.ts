@@ -6,6 +6,7 @@ import type { PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { runningData } from '../../../live/client/running.ts';
+import { refuseNewer } from '../../../live/format-version.ts';
 import { HeldFile } from '../../../live/held-file.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { readJson } from '../../../traces/files/config.ts';
@@ -94,7 +95,8 @@ const CLUSTER = z.object({
   store: z.string().default(''),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
-  sharedWorkspace: z.boolean().default(false),
+  // The versions that left this out gave every user the whole workspace, so their files lie there.
+  sharedWorkspace: z.boolean().default(true),
   traces: z.array(z.string()).default([]),
   trustUsers: z.boolean().default(false),
   docker: DOCKER_SHAPE.optional(),
@@ -122,13 +124,8 @@ export function readCluster(data: string): ClusterFile | undefined {
   const path = fileOf(data);
   // A gateway that did not start may leave an empty one.
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
-  const value = readJson(path) as { v?: unknown } | null;
-  if (typeof value?.v === 'number' && value.v > CLUSTER_FORMAT)
-    throw new NbosError(
-      'format-version',
-      `${path}: version ${value.v}; this program reads up to ${CLUSTER_FORMAT}`,
-      'Update NotebookOS.',
-    );
+  const value = readJson(path);
+  refuseNewer(path, value, CLUSTER_FORMAT);
   const parsed = CLUSTER.safeParse(value);
   if (parsed.success) return parsed.data as ClusterFile;
   const { path: member, message } = parsed.error.issues[0]!;

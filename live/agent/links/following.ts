@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { parseStored } from '../../format-version.ts';
 import {
   type FollowAnswer,
   isNewer,
@@ -46,7 +47,7 @@ export class Following {
     this.#startedAt = now();
   }
 
-  /** @throws NbosError file-corrupt */
+  /** @throws NbosError file-corrupt, format-version */
   static async open(folder: string, now = () => performance.now()): Promise<Following> {
     const path = join(folder, FILE);
     const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
@@ -54,15 +55,13 @@ export class Following {
       throw error;
     });
     if (text === undefined) return new Following(path, NOTHING, now);
-    try {
-      return new Following(path, MEMORY.parse(JSON.parse(text)), now);
-    } catch {
-      throw new NbosError(
-        'file-corrupt',
-        `${path} does not hold what this host keeps for its gateways`,
-        'Remove it while the other voters run: they keep the same.',
-      );
-    }
+    const memory = MEMORY.safeParse(parseStored(path, text, 1));
+    if (memory.success) return new Following(path, memory.data, now);
+    throw new NbosError(
+      'file-corrupt',
+      `${path} does not hold what this host keeps for its gateways`,
+      'Remove it while the other voters run: they keep the same.',
+    );
   }
 
   follow({ by, forMs }: Ask): FollowAnswer {

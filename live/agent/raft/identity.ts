@@ -6,6 +6,7 @@ import {
   type Payload,
   type Snapshot,
 } from '../../../core/raft/index.ts';
+import { refuseNewer } from '../../format-version.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
 import { parseInTurns, stringifyInTurns } from '../../log/json-in-turns.ts';
@@ -139,13 +140,7 @@ function parse(text: string, what: string): Readonly<Record<string, unknown>> {
 
 function ofKnownFormat(value: unknown, what: string): Readonly<Record<string, unknown>> {
   if (!isObject(value)) throw corrupt(what);
-  const v = value['v'];
-  if (typeof v === 'number' && v > FORMAT)
-    throw new NbosError(
-      'format-version',
-      `${what} has format version ${v}; this build reads up to ${FORMAT}`,
-      'Start the newer version again, or upgrade this one.',
-    );
+  refuseNewer(what, value, FORMAT);
   return value;
 }
 

@@ -1,17 +1,22 @@
-import { appendFileSync, readFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { writeWholeFile } from '../../../traces/files/output.ts';
+import { parseStored } from '../../format-version.ts';
 import type { KernelTable } from './table.ts';
 
 /** Ids that a start keeps of those in the file. */
 const MOST_KEPT = 10_000;
+const FORMAT = 1;
+/** The file's first line. A file without it has version 1. */
+const HEAD = JSON.stringify({ v: FORMAT });
 const UUID = /^[0-9a-f-]{36}$/;
 
 /**
  * Remembers in a file which kernels were shut down, so that a host which was away does not bring
  * them back after a restart of the gateway. Without the file they come back, and nothing is lost.
  * Returns what is to be told of each one.
+ * @throws NbosError format-version
  */
 export function rememberRemoved(
   folder: string,
@@ -19,18 +24,25 @@ export function rememberRemoved(
   log: Logger,
 ): (id: string) => void {
   const path = join(folder, 'removed-kernels');
+  let lines: string[] = [];
   try {
-    const lines = readFileSync(path, 'utf8').split('\n');
-    const ids = lines.filter((line) => UUID.test(line)).slice(-MOST_KEPT);
-    for (const id of ids) table.markRemoved(id);
-    if (lines.length > 2 * MOST_KEPT) writeWholeFile(path, `${ids.join('\n')}\n`);
+    lines = readFileSync(path, 'utf8').split('\n');
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== 'ENOENT') log.warn({ err: error, path }, 'removed kernels are not known');
   }
+  parseStored(path, lines[0] ?? '', FORMAT);
+  const ids = lines.filter((line) => UUID.test(line)).slice(-MOST_KEPT);
+  for (const id of ids) table.markRemoved(id);
+  try {
+    if (lines.length > 2 * MOST_KEPT) writeWholeFile(path, `${[HEAD, ...ids].join('\n')}\n`);
+  } catch (error) {
+    log.warn({ err: error, path }, 'the list of removed kernels was not shortened');
+  }
   return (id) => {
     try {
-      appendFileSync(path, `${id}\n`, { mode: 0o600 });
+      const head = existsSync(path) ? '' : `${HEAD}\n`;
+      appendFileSync(path, `${head}${id}\n`, { mode: 0o600 });
     } catch (error) {
       log.warn({ err: error, path }, 'a removed kernel was not written down');
     }

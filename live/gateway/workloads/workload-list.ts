@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:f
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { writeWholeFile } from '../../../traces/files/output.ts';
+import { refuseNewer } from '../../format-version.ts';
 import type { SessionRow, Workload } from '../../workload-types.ts';
 
 /** A workload as the gateway keeps it. */
@@ -36,8 +37,9 @@ export class Records {
     if (!existsSync(this.#folder)) return [];
     const entries = readdirSync(this.#folder).flatMap((name) => {
       try {
-        const kept = JSON.parse(readFileSync(join(this.#folder, name, FILE), 'utf8'));
-        if (kept.v !== FORMAT) return [];
+        const path = join(this.#folder, name, FILE);
+        const kept = JSON.parse(readFileSync(path, 'utf8'));
+        refuseNewer(path, kept, FORMAT);
         const { workload, rows, isOurs } = kept as Entry;
         return [{ workload, rows, isOurs, heardAt: performance.now() }];
       } catch (error) {
