@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { createHash, randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdir, readFile, readlink, realpath, rename, symlink } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
 import { writeWhole } from '../../write-whole.ts';
@@ -73,7 +74,7 @@ export function packagePlace(
 
 async function makePlace(
   program: string,
-  { reached, packages }: UserPlace,
+  { reached, packages, earlierPackages }: UserPlace,
   outer: Variables,
 ): Promise<PackagePlace | undefined> {
   if (!PYTHON.test(basename(program))) return undefined;
@@ -85,9 +86,17 @@ async function makePlace(
     return { python: program, prefix: base.prefix, bins };
   }
   const prefix = join(packages, 'packages', nameOf(base));
-  await writePlace(prefix, base);
-  const bin = join(prefix, 'bin');
-  return { python: join(bin, 'python'), prefix, bins: base.sites.length > 0 ? [bin, own] : [bin] };
+  const earlier = earlierPackages ? [join(earlierPackages, 'packages', nameOf(base))] : [];
+  const below = earlier.filter((each) => existsSync(each));
+  const sites = [...below.map((each) => sitePackages(each, base)), ...base.sites];
+  await writePlace(prefix, { ...base, sites });
+  const bins = [prefix, ...below].map((each) => join(each, 'bin'));
+  if (base.sites.length > 0) bins.push(own);
+  return { python: join(prefix, 'bin', 'python'), prefix, bins };
+}
+
+function sitePackages(prefix: string, { version }: Base): string {
+  return join(prefix, 'lib', `python${version}`, 'site-packages');
 }
 
 /** One for each interpreter: what is built for one may not run in another. */
@@ -103,7 +112,7 @@ async function liesIn(folder: string, own: string): Promise<boolean> {
 /** Written file by file, each whole or not there: hosts may do the same at the same time. */
 async function writePlace(prefix: string, base: Base): Promise<void> {
   const { version, executable, system, sites, userSite } = base;
-  const packages = join(prefix, 'lib', `python${version}`, 'site-packages');
+  const packages = sitePackages(prefix, base);
   const bin = join(prefix, 'bin');
   await mkdir(packages, { recursive: true });
   await mkdir(bin, { recursive: true });

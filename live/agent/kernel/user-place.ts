@@ -17,12 +17,16 @@ export interface UserPlace {
   readonly reached: readonly string[];
   /** what their kernels install: no other user's kernels load anything from here */
   readonly packages: string;
+  /** where the first release kept the packages of all users; only for those who reach it */
+  readonly earlierPackages?: string;
 }
 
 export function placeOf(workspace: string, { userId, folders }: KernelUser): UserPlace {
   if (workspace === '') return { reached: [''], packages: '' };
-  if (folders === undefined)
-    return { reached: [workspace], packages: join(workspace, '.nbos', userId) };
+  if (folders === undefined) {
+    const ours = join(workspace, '.nbos');
+    return { reached: [workspace], packages: join(ours, userId), earlierPackages: ours };
+  }
   const reached = folders.map((name) => join(workspace, name));
   return { reached, packages: join(reached[0] ?? workspace, '.nbos') };
 }

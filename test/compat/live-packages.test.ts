@@ -1,0 +1,35 @@
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { packagePlace } from '../../live/agent/kernel/packages.ts';
+import { placeOf } from '../../live/agent/kernel/user-place.ts';
+import { missingKernel } from '../live/e2e/parts.ts';
+import { testWithPart } from '../skip.ts';
+import { scratchFolder } from '../traces/scratch.ts';
+
+async function print(place: ReturnType<typeof placeOf>, imports: string, value: string) {
+  const { python } = (await packagePlace('python3', place, process.env))!;
+  const code = `import ${imports}; print(${value})`;
+  return execFileSync(python, ['-c', code], { encoding: 'utf8' }).trim();
+}
+
+testWithPart(
+  test,
+  missingKernel,
+  'packages that the first release installed are found',
+  async () => {
+    const workspace = scratchFolder();
+    mkdirSync(join(workspace, 'bob'));
+    const earlier = { reached: [workspace], packages: join(workspace, '.nbos') };
+    const site = await print(earlier, 'sysconfig', 'sysconfig.get_path("purelib")');
+    writeFileSync(join(site, 'installed.py'), '');
+    const finds = (user: Parameters<typeof placeOf>[1]) =>
+      print(placeOf(workspace, user), 'importlib.util as u', 'bool(u.find_spec("installed"))');
+    assert.is(await finds({ userId: 'ann' }), 'True');
+    assert.is(await finds({ userId: 'bob', folders: ['bob', 'shared'] }), 'False');
+  },
+);
+
+test.run();
