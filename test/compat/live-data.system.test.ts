@@ -1,0 +1,156 @@
+// time-limit: 600 s
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { Following } from '../../live/agent/links/following.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { missingKernel } from '../live/e2e/parts.ts';
+import { PATIENT, System } from '../live/e2e/system.ts';
+import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { CHECK, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
+import { assertOnlyGrows } from './snapshot.ts';
+
+const RELEASES = join(PROJECT_ROOT, 'test', 'data', 'releases');
+
+interface Site extends SiteFacts {
+  folder: string;
+  system: System;
+}
+
+/** Unpacks what a release stored (see record-live.ts). Nothing runs on it yet. */
+async function withSite(release: string, use: (site: Site) => Promise<void>) {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-site-'));
+  const archive = join(RELEASES, release, 'live', 'site.tar.gz');
+  execFileSync('tar', ['-xzf', archive, '--no-same-owner', '-C', folder]);
+  const facts: SiteFacts = JSON.parse(readFileSync(join(folder, 'facts.json'), 'utf8'));
+  const system = System.on(join(folder, 'data'));
+  try {
+    await use({ ...facts, folder, system });
+  } finally {
+    await system.stop();
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+function upWords({ folder }: Site) {
+  const place = ['--port', '0', '--workspace', join(folder, 'workspace')];
+  return ['up', ...place, '--trust-users', '--set', 'forgetAfterDays=0', ...PATIENT];
+}
+
+function get({ system, token }: Site, path: string) {
+  return fetch(system.url + path, { headers: { authorization: `token ${token}` } });
+}
+
+async function assertVariables({ system }: Site, token: string, kernel: string) {
+  const open = () => NotebookClient.open(system.url, token, kernel);
+  const client = await system.until(`kernel ${kernel} is known`, open);
+  const { text, reply } = await client.run(CHECK);
+  client.close(true);
+  assert.is(text, 'whole\n', JSON.stringify(reply));
+}
+
+for (const release of readdirSync(RELEASES).filter((each) =>
+  existsSync(join(RELEASES, each, 'live')),
+)) {
+  testWithPart(test, missingKernel, `the data directory of ${release} opens whole`, () =>
+    withSite(release, async (site) => {
+      const { system, kernels, token } = site;
+      await system.start(upWords(site));
+      await assertVariables(site, system.token, kernels.admin);
+      await assertVariables(site, token, kernels.ann);
+      assert.match(await (await get(site, '/api/sessions')).text(), kernels.ann);
+      assert.is((await get(site, `/api/kernels/${kernels.admin}`)).ok, false);
+      const file = await (await get(site, `/api/contents/${site.file}`)).json();
+      assert.is((file as { content: string }).content, FILE_TEXT);
+      await system.until('h4 is still drained', async () =>
+        (await system.status()).hosts.some(({ id, state }) => id === 'h4' && state === 'drained'),
+      );
+
+      const isSaved = async () => (await system.kernel(kernels.admin)).store?.saved;
+      await system.until('the store has the kernel', isSaved);
+      const surface = new Set(await surfaceOf(system, kernels.admin));
+      const before = readFileSync(join(RELEASES, release, 'live', 'surface.txt'), 'utf8');
+      const gone = before.split('\n').filter((entry) => entry !== '' && !surface.has(entry));
+      assert.equal(gone, []);
+      if (!site.hasUpkeep) return;
+
+      await assertVariables(site, system.token, kernels.archived!);
+      assert.match(await (await get(site, '/nbos/users')).text(), /"kernels":\{[^}]*"most":5/);
+      assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
+      const voter = await Following.open(join(site.folder, 'voter'));
+      assert.equal(voter.kept(), VOTER_STATE);
+    }),
+  );
+
+  testWithPart(test, missingKernel, `the store of ${release} alone brings a kernel back`, () =>
+    withSite(release, async (site) => {
+      const { system, kernels } = site;
+      rmSync(join(system.data, 'hosts'), { recursive: true });
+      if (site.hasUpkeep) {
+        const backup = join(site.folder, 'backup');
+        const restored = await system.nbos(['restore', backup, '--replace', '--data', system.data]);
+        assert.is(restored.status, 0, restored.stderr);
+      }
+      await system.start([...upWords(site), '--store', `file:${join(system.data, 'store')}`]);
+      const recover = () => system.nbos(['recover', kernels.ann, '--from', 'store']);
+      await system.until('the kernel is recovered', async () => (await recover()).status === 0);
+      await assertVariables(site, site.token, kernels.ann);
+    }),
+  );
+}
+
+testWithPart(
+  test,
+  missingKernel,
+  'JSON fields and metrics of a live system only grow',
+  async () => {
+    const system = await System.up(['--hosts', '3', '--trust-users', ...PATIENT]);
+    try {
+      await system.json('/nbos/tokens', { method: 'POST', body: '{"name":"ann"}' });
+      const body = JSON.stringify({
+        path: 'a.ipynb',
+        type: 'notebook',
+        kernel: { name: 'python3' },
+      });
+      const session = { method: 'POST', body };
+      const { kernel } = await system.json<{ kernel: { id: string } }>('/api/sessions', session);
+      await (await system.client(kernel.id)).run('x = 1');
+      await system.until(
+        'the store has it',
+        async () => (await system.kernel(kernel.id)).store?.saved,
+      );
+      assertOnlyGrows('live', await surfaceOf(system, kernel.id));
+    } finally {
+      await system.stop();
+    }
+  },
+);
+
+test('a file of a later version stops the start, and stays as it is', () =>
+  withSite('9af94fa', async (site) => {
+    const { data } = site.system;
+    const files = ['cluster.json', 'keys/store.json', 'keys/tokens.json', 'hosts/h1/agent.json'];
+    for (const name of [
+      'quotas.json',
+      'drained-hosts.json',
+      'stored-kernels.json',
+      'removed-kernels',
+    ])
+      files.push(`gateway/${name}`);
+    for (const name of files) {
+      const path = join(data, name);
+      const before = readFileSync(path, 'utf8');
+      const later = '{"v":99}\n';
+      writeFileSync(path, later);
+      const { status, stderr } = await site.system.nbos([...upWords(site), '--data', data]);
+      assert.match(stderr, `format-version: ${path} has format version 99`);
+      assert.is.not(status, 0);
+      assert.is(readFileSync(path, 'utf8'), later);
+      writeFileSync(path, before);
+    }
+  }));
+
+test.run();

@@ -1,0 +1,114 @@
+// Has a release run a small site, and packs all that it stored for live-data.system.test.ts.
+// Usage: node dist/test/compat/record-live.js BUILT_CHECKOUT COMMIT
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { Following } from '../../live/agent/links/following.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { PATIENT, System } from '../live/e2e/system.ts';
+import { PROJECT_ROOT } from '../skip.ts';
+import { CELLS, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
+
+/** The token must outlive the test that uses it. */
+const TOKEN_DAYS = 36_500;
+
+const [checkout = '', commit = ''] = process.argv.slice(2);
+if (commit === '') throw new Error('usage: record-live.js BUILT_CHECKOUT COMMIT');
+const site = mkdtempSync(join(tmpdir(), 'nbos-site-'));
+const system = System.on(join(site, 'data'));
+const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+system.program = join(checkout, manifest.bin.nbos);
+
+async function nbos(...words: string[]): Promise<string> {
+  const { status, stdout, stderr } = await system.nbos(words, 240_000);
+  if (status !== 0) throw new Error(`nbos ${words.join(' ')}: ${stderr}`);
+  return stdout;
+}
+
+async function send<T>(token: string, method: string, path: string, body: object): Promise<T> {
+  const headers = { authorization: `token ${token}`, 'content-type': 'application/json' };
+  const response = await fetch(system.url + path, { method, headers, body: JSON.stringify(body) });
+  if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
+  return (await response.json()) as T;
+}
+
+/** Opens a notebook, runs the cells and waits until the store has the variables. */
+async function notebook(token: string, path: string): Promise<string> {
+  const session = { path, name: '', type: 'notebook', kernel: { name: 'python3' } };
+  const { kernel } = await send<{ kernel: { id: string } }>(
+    token,
+    'POST',
+    '/api/sessions',
+    session,
+  );
+  const client = await NotebookClient.open(system.url, token, kernel.id);
+  for (const cell of CELLS) {
+    const { reply } = await client.run(cell);
+    if (reply['status'] !== 'ok') throw new Error(JSON.stringify(reply));
+  }
+  client.close(true);
+  await system.until('the store has it', async () => (await system.kernel(kernel.id)).store?.saved);
+  return kernel.id;
+}
+
+/** Fills the formats that came with backups. Returns the id of the archived kernel. */
+async function keepUp(): Promise<string> {
+  await nbos('quota', 'ann', '--kernels', '5');
+  const archived = await notebook(system.token, 'archived.ipynb');
+  await nbos('sleep', archived);
+  const list = join(system.data, 'gateway', 'stored-kernels.json');
+  await system.until('the kernel is archived', async () =>
+    readFileSync(list, 'utf8').includes(archived),
+  );
+  await send(system.token, 'POST', '/nbos/traces/tiny', { sessions: 1, hours: 1, pauses: 1 });
+  const workload = { name: 'played', trace: 'tiny', speed: 600, oversize: 'clip' };
+  await send(system.token, 'POST', '/nbos/workloads', workload);
+  const state = async (): Promise<string> =>
+    (await system.json<{ state: string }>('/nbos/workloads/played')).state;
+  await system.until('the workload is done', async () => (await state()) === 'done', 240_000);
+  await nbos('backup', join(site, 'backup'), '--data', system.data);
+
+  const module = pathToFileURL(join(checkout, 'dist/live/agent/links/following.js')).href;
+  const release: { Following: typeof Following } = await import(module);
+  mkdirSync(join(site, 'voter'));
+  await (await release.Following.open(join(site, 'voter'))).keep(VOTER_STATE);
+  return archived;
+}
+
+try {
+  const hasUpkeep = (await nbos('--help')).includes('nbos backup');
+  mkdirSync(join(site, 'workspace'));
+  const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${TOKEN_DAYS}`];
+  const later = ['--trust-users', ...settings.flatMap((each) => ['--set', each]), ...PATIENT];
+  const gateway = await system.start([
+    ...['up', '--port', '0', '--hosts', '4', '--workspace', join(site, 'workspace')],
+    ...(hasUpkeep ? later : []),
+  ]);
+  const wish = { name: 'ann', ...(hasUpkeep ? { days: TOKEN_DAYS } : {}) };
+  const { token } = await send<{ token: string }>(system.token, 'POST', '/nbos/tokens', wish);
+  await nbos('hosts', 'drain', 'h4');
+  const home = hasUpkeep ? 'ann/' : '';
+  const file = `${home}notes.txt`;
+  const content = { type: 'file', format: 'text', content: FILE_TEXT };
+  await send(token, 'PUT', `/api/contents/${file}`, content);
+  const admin = await notebook(system.token, 'admin.ipynb');
+  const ann = await notebook(token, `${home}ann.ipynb`);
+  const surface = await surfaceOf(system, admin);
+  const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
+  const facts: SiteFacts = { token, file, kernels, hasUpkeep };
+  writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
+  gateway.kill('SIGTERM');
+  await new Promise((ended) => gateway.once('exit', ended));
+
+  const out = join(PROJECT_ROOT, 'test', 'data', 'releases', commit, 'live');
+  mkdirSync(out, { recursive: true });
+  writeFileSync(join(out, 'surface.txt'), `${[...new Set(surface)].sort().join('\n')}\n`);
+  // Diagnostics and virtual environments name the paths of the machine that ran this.
+  const left = ['logs', 'LOG', 'LOG.old', '.nbos'].map((name) => `--exclude=${name}`);
+  execFileSync('tar', ['-czf', join(out, 'site.tar.gz'), ...left, '-C', site, '.']);
+} finally {
+  await system.stop();
+  if (existsSync(site)) rmSync(site, { recursive: true });
+}
