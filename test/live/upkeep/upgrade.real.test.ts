@@ -1,28 +1,25 @@
 // runs-alone
 // time-limit: 600 s
 
-import type { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
-import { testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import type { NotebookClient } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import type { System } from '../e2e/system.ts';
+import { HOSTS, Services } from './services.ts';
 
 /**
- * Another version takes the place of one under notebooks that work all the time: hosts first, one
- * after the other, then the gateway. NBOS_BEFORE names the program (dist/cli/main.js) of the
- * version before; without it both are this one.
+ * This version replaces the last release under notebooks that work all the time: first the agents,
+ * one after the other, then the gateway. NBOS_BEFORE names the program of another release.
  */
 const test = suite('upgrade');
-const HOSTS = ['h1', 'h2', 'h3', 'h4'];
+const BEFORE =
+  process.env['NBOS_BEFORE'] ?? join(PROJECT_ROOT, '.cache', 'release', 'dist', 'cli', 'main.js');
 const NOTEBOOKS = 3;
 const STEP = 'n = globals().get("n", 0) + 1';
 /** between two cells of a notebook */
@@ -30,18 +27,15 @@ const PAUSE_MS = 100;
 
 interface Counted {
   cells: number;
-  slowestMs: number;
 }
 
 /** Counts in a notebook, as a user who comes back when the connection is lost. */
-async function count(system: System, kernel: string, isOver: () => boolean): Promise<Counted> {
+async function count(system: System, kernel: string, counted: Counted, isOver: () => boolean) {
   const options = { session: randomUUID() };
   const connect = (): Promise<NotebookClient> =>
     system.until('a connection', () => system.client(kernel, options));
   let client = await connect();
-  const counted: Counted = { cells: 0, slowestMs: 0 };
   while (!isOver()) {
-    const began = performance.now();
     const { msgId, done } = client.execute(STEP);
     let reply = await done.catch(() => undefined);
     while (reply === undefined) {
@@ -50,99 +44,60 @@ async function count(system: System, kernel: string, isOver: () => boolean): Pro
     }
     assert.is(reply['status'], 'ok', JSON.stringify(reply));
     counted.cells++;
-    counted.slowestMs = Math.max(counted.slowestMs, performance.now() - began);
     await sleep(PAUSE_MS);
   }
   const { text } = await client.run('print(n)');
   assert.is(text, `${counted.cells}\n`, 'each cell has run once');
-  return counted;
 }
 
-/** A gateway and its hosts, as services of machines of their own. */
-class Services {
-  readonly #system: System;
-  readonly #folder: string;
-  readonly #link: string;
-  readonly #port: string;
-  readonly #agents = new Map<string, ChildProcess>();
-  #gateway: ChildProcess | undefined;
-
-  constructor(system: System, folder: string, ports: readonly number[]) {
-    this.#system = system;
-    this.#folder = folder;
-    this.#link = `127.0.0.1:${ports[0]}`;
-    this.#port = String(ports[1]);
-    mkdirSync(join(folder, 'work'));
-  }
-
-  /** Starts the gateway, or ends it and starts it again. */
-  async gateway(): Promise<void> {
-    await ended(this.#gateway);
-    const words = ['gateway', '--listen', this.#link, '--hosts', '4', '--port', this.#port];
-    this.#gateway = await this.#system.start([...words, '--workspace', join(this.#folder, 'work')]);
-  }
-
-  /** The same of a host, which may hand its kernels over before it ends. */
-  async agent(id: string): Promise<void> {
-    await ended(this.#agents.get(id));
-    const keys = join(this.#folder, 'agents.keys');
-    const process = this.#system.spawn([
-      ...['agent', '--host', id, '--join', `tcp://${this.#link}`, '--keys', keys],
-      ...['--data', join(this.#folder, id), '--workspace', join(this.#folder, 'work')],
-      ...['--trust-network', '--set', 'handOverMs=60000', '--set', 'handOverQuietMs=5000'],
-    ]);
-    this.#agents.set(id, process);
-    await this.isUp(id);
-  }
-
-  /** Resolves when the host is in use, by its present process. */
-  async isUp(id: string): Promise<void> {
-    await this.#system.until(`${id} is up`, async () => {
-      const { hosts } = await this.#system.status();
-      const { state, pid } = hosts.find((host) => host.id === id)!;
-      return state === 'up' && pid === this.#agents.get(id)?.pid;
-    });
-  }
+/** Resolves when each notebook has had a cell answered from now on. */
+function untilAllAdvance(system: System, counts: readonly Counted[]): Promise<boolean> {
+  const before = counts.map(({ cells }) => cells);
+  return system.until('every notebook runs a cell', async () =>
+    counts.every(({ cells }, at) => cells > before[at]!),
+  );
 }
 
-async function ended(process: ChildProcess | undefined): Promise<void> {
-  process?.kill('SIGTERM');
-  if (process?.exitCode === null) await once(process, 'exit');
-}
+const missingRelease = existsSync(BEFORE) ? '' : `${BEFORE} is missing; .ci/release builds it`;
 
 testWithPart(
   test,
-  missingKernel,
-  'no cell is lost or runs twice while all is replaced',
+  missingKernel || missingRelease,
+  'no cell is lost or runs twice while the last release is replaced',
   async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'nbos-upgrade-'));
-    const system = System.on(join(folder, 'gateway'));
+    const services = new Services();
+    const { system } = services;
     const present = system.program;
+    const version = async () => (await system.nbos(['--version'])).stdout;
+    let isOver = false;
     try {
-      system.program = process.env['NBOS_BEFORE'] ?? present;
-      const made = await system.nbos(['keys', '--data', system.data, '--out', folder]);
-      assert.is(made.status, 0, made.stderr);
-      const services = new Services(system, folder, [await freePort(), await freePort()]);
-      await services.gateway();
-      for (const id of HOSTS) await services.agent(id);
-      const notebooks = Array.from({ length: NOTEBOOKS }, () => system.notebook());
-      let isOver = false;
-      const ids = (await Promise.all(notebooks)).map(({ id }) => id);
-      const counting = Promise.all(ids.map((id) => count(system, id, () => isOver)));
-      counting.catch(() => undefined);
+      const presentVersion = await version();
+      system.program = BEFORE;
+      assert.is.not(await version(), presentVersion, 'the upgrade starts from another version');
+      await services.start();
+      const notebooks = await Promise.all(
+        Array.from({ length: NOTEBOOKS }, () => system.notebook()),
+      );
+      const counts = notebooks.map(() => ({ cells: 0 }));
+      const counting = Promise.all(
+        notebooks.map(({ id }, at) => count(system, id, counts[at]!, () => isOver)),
+      );
+      const advance = () => Promise.race([counting, untilAllAdvance(system, counts)]);
+      await advance();
 
       system.program = present;
-      for (const id of HOSTS) await services.agent(id);
+      for (const id of HOSTS) {
+        await services.agent(id);
+        await advance();
+      }
       await services.gateway();
       for (const id of HOSTS) await services.isUp(id);
+      await advance();
       isOver = true;
-      const counted = await counting;
-      assert.ok(counted.every(({ cells }) => cells > 10));
-      if (process.env['NBOS_LOG'] !== undefined)
-        process.stderr.write(`${JSON.stringify(counted)}\n`);
+      await counting;
     } finally {
-      await system.stop();
-      rmSync(folder, { recursive: true, force: true });
+      isOver = true;
+      await services.stop();
     }
   },
 );
