@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'tracker_cases.py');
@@ -31,23 +31,27 @@ async function cases(how: 'pages' | 'hash', seed: number): Promise<Record<string
   return JSON.parse(await runPython(found[0]!.path, [CASES, how, String(seed)]));
 }
 
-testWithPart(test, missing, 'hashing finds what changed', async () => {
-  const { pages, reason, unchangedMs, ...seen } = await cases('hash', SEED);
+const hashed = missing === '' ? await cases('hash', SEED) : {};
+const first = missing === '' ? await cases('pages', SEED) : {};
+
+testWithPart(test, missing, 'hashing finds what changed', () => {
+  const { pages, reason, unchangedReads, ...seen } = hashed;
   assert.is(pages, 'hash');
   assert.equal(seen, SEEN);
+  assert.is(unchangedReads, 3);
 });
 
-testWithPart(test, missing, 'pages find what changed', async () => {
-  for (let seed = SEED; seed < SEED + SEEDS; seed++) {
-    const { pages, reason, unchangedMs, ...seen } = await cases('pages', seed);
-    if (pages === 'hash') {
-      process.stderr.write(`page tracking is not there: ${reason}\n`);
-      return;
+// Linux decides whether pages can be tracked, so CI cannot install what is missing.
+if (first['pages'] === 'hash')
+  skipAloud(test, 'pages find what changed', `no page tracking here: ${first['reason']}`);
+else
+  testWithPart(test, missing, 'pages find what changed', async () => {
+    for (let seed = SEED; seed < SEED + SEEDS; seed++) {
+      const { pages, reason, unchangedReads, ...seen } =
+        seed === SEED ? first : await cases('pages', seed);
+      assert.equal(seen, SEEN, `NBOS_SEED=${seed} repeats it`);
+      assert.is(unchangedReads, 0, 'an unchanged buffer is not read');
     }
-    assert.equal(seen, SEEN, `NBOS_SEED=${seed} repeats it`);
-    // An unchanged 64 MB is told without reading it: that would take 30 ms.
-    assert.ok((unchangedMs as number) < 5, `${unchangedMs} ms`);
-  }
-});
+  });
 
 test.run();

@@ -11,7 +11,7 @@ import os
 import random
 import sys
 import tempfile
-import time
+from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
 from nbos_helper import blobs, pages, tracker as buffer_tracker  # noqa: E402
@@ -226,17 +226,14 @@ def drawn(tracker, seed):
     return wrong
 
 
-def unchanged_ms(tracker):
-    """The least time of a look at 64 MB that did not change: others may use the core meanwhile."""
-    array = bytearray(64 * MB)
+def unchanged_reads(tracker):
+    """How often a buffer that did not change is hashed in three looks."""
+    array = bytearray(MB)
     look(tracker, array)
-    times = []
-    view = memoryview(array)
-    for _ in range(9):
-        started = time.perf_counter()
-        tracker.fingerprint(place(array), len(view), view)
-        times.append((time.perf_counter() - started) * 1000)
-    return min(times)
+    with mock.patch.object(hashlib, 'sha256', wraps=hashlib.sha256) as sha256:
+        for _ in range(3):
+            tracker.fingerprint(place(array), len(array), memoryview(array))
+    return sha256.call_count
 
 
 if __name__ == '__main__':
@@ -253,5 +250,5 @@ if __name__ == '__main__':
                  written_between, hot):
         found[case.__name__] = ''.join('c' if seen else '.' for seen in case(tracker))
     found['drawn'] = drawn(tracker, seed)
-    found['unchangedMs'] = unchanged_ms(tracker)
+    found['unchangedReads'] = unchanged_reads(tracker)
     print(json.dumps(found))

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -5,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
-import { cellOf, MISSING_PYTHON, TestKernel } from './kernel-kit.ts';
+import { cellOf, MISSING_PYTHON, PYTHON, TestKernel } from './kernel-kit.ts';
 
 ownCache();
 
@@ -21,10 +22,14 @@ async function changedNames(): Promise<string[]> {
   return (await kernel.runtime.collect())?.units.flatMap(({ names }) => names) ?? [];
 }
 
-testWithPart(test, MISSING_PYTHON, 'a slow callback in a subshell loses no change', async () => {
-  const { supported_features: features } = await kernel.ask('kernel_info_request', {});
-  // From ipykernel 7 on, JupyterLab sends the messages of widgets to a subshell.
-  if (!String(features).includes('subshells')) return;
+// From ipykernel 7 on, JupyterLab sends the messages of widgets to a subshell.
+const missingSubshells =
+  MISSING_PYTHON ||
+  (spawnSync(PYTHON.path, ['-c', 'import ipykernel.subshell_manager']).status === 0
+    ? ''
+    : 'subshells need ipykernel 7');
+
+testWithPart(test, missingSubshells, 'a slow callback in a subshell loses no change', async () => {
   await kernel.run(`import asyncio, comm, os, time
 async def later():
     while not os.path.exists('go'): await asyncio.sleep(0.01)

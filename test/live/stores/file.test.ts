@@ -57,11 +57,21 @@ test('a place that is no folder is told of', async () => {
   const limits = { tries: 1 };
   const store = new CheckedStore(new FileStore(join(root, 'plain', 'sub')), limits);
   await rejects(store.put('k/x', contentOf(Buffer.from('x'))), 'store-unreachable');
-  if (process.getuid?.() === 0) return;
-  await mkdir(join(root, 'closed'));
-  await chmod(join(root, 'closed'), 0o500);
-  const closed = new CheckedStore(new FileStore(join(root, 'closed')), limits);
-  await rejects(closed.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
+});
+
+test('a folder that may not be written is told of', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'nbos-closed-'));
+  const closed = new CheckedStore(new FileStore(folder), { tries: 1 });
+  await chmod(folder, 0o555);
+  // Root may write anywhere.
+  const isRoot = process.getuid?.() === 0;
+  if (isRoot) process.seteuid?.(65_534);
+  try {
+    await rejects(closed.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
+  } finally {
+    if (isRoot) process.seteuid?.(0);
+    await rm(folder, { recursive: true });
+  }
 });
 
 test.run();
