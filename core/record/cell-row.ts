@@ -14,17 +14,32 @@ export interface CellFacts {
   readonly jobId: string;
 }
 
+/** The members of an execution that a row of cells.csv holds. */
+export interface FinishedExecution
+  extends Pick<
+    Execution,
+    'cell' | 'submittedAt' | 'immediate' | 'reused' | 'attempt' | 'migrations' | 'ranOn' | 'replica'
+  > {
+  reason: string;
+  /** ms by step, in the order of `STEPS` */
+  readonly steps: number[];
+}
+
 export type Field = string | number | null;
 
 /** Time from submission to reply, ms, of an execution that is closed. */
-export function tctOf(execution: Readonly<Execution>): number {
+export function tctOf(execution: Readonly<FinishedExecution>): number {
   let sum = 0;
   for (let step = 0; step < STEPS.length; step++) sum += execution.steps[step]!;
   return sum;
 }
 
 /** Fills `row` with the columns of cells.csv; the array is used again and again. */
-export function cellRow(row: Field[], execution: Readonly<Execution>, facts: CellFacts): Field[] {
+export function cellRow(
+  row: Field[],
+  execution: Readonly<FinishedExecution>,
+  facts: CellFacts,
+): Field[] {
   const done = facts.status === 'completed';
   const tct = tctOf(execution);
   let at = 0;

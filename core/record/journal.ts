@@ -1,5 +1,7 @@
+import { STEPS } from '../books/execution-book.ts';
 import type { Snapshot } from '../books/snapshot.ts';
 import type { Config } from '../config/options.ts';
+import type { Effect, Reply } from '../effects.ts';
 import type { Event } from '../events.ts';
 
 /** Name of an exported journal in a run folder. */
@@ -8,8 +10,8 @@ export const JOURNAL_FILE = 'journal.ndjson';
 export const JOURNAL_VERSION = 2;
 
 /**
- * One line of an exported journal: what a live scheduler was given and what it answered, so that a
- * run can be repeated. Each part begins with `start`. A gateway opens one when it starts, and
+ * One line of an exported journal: what a live scheduler was given and what it decided, so that a
+ * run can be shown. Each part begins with `start`. A gateway opens one when it starts, and
  * another whenever a part has become large or old; parts that nobody needs any more are removed
  * whole.
  */
@@ -33,6 +35,8 @@ export interface JournalStart {
    * the books at the beginning of this part, which goes on from the part before; left out: empty
    */
   snapshot?: Snapshot;
+  /** the events of this part have `decided`; version 0.1.0 wrote only a hash of the effects */
+  hasDecisions?: true;
 }
 
 /** The next event that core was given and did not refuse. */
@@ -41,6 +45,35 @@ export interface JournalEvent {
   event: Event;
   /** nothing was decided after it: another event of its batch follows (simulated runs only) */
   more?: true;
+  /** left out when the event led to no such decision */
+  decided?: Decision[];
+}
+
+/**
+ * A decision that readers need in order to show a run without repeating it. This is a stored format
+ * and separate from `Effect`, which may change with the scheduler: only add members here.
+ */
+export type Decision =
+  /** `type` is an index into the configured host types */
+  | { kind: 'provision'; host: number; type: number }
+  | { kind: 'run'; session: number; cell: number; host: number }
+  | ReplyDecision;
+
+/** The members mean what the columns of cells.csv with these names mean. */
+export interface ReplyDecision {
+  kind: 'reply';
+  session: number;
+  cell: number;
+  status: 'completed' | 'aborted' | 'rejected';
+  reason: string;
+  host: number;
+  replica: number;
+  attempts: number;
+  migrations: number;
+  immediate: boolean;
+  reused: boolean;
+  /** ms by the name of the step, without steps that took no time */
+  steps: Record<string, number>;
 }
 
 /** A host's number in the events of this part belongs to this host. */
@@ -70,4 +103,49 @@ export interface JournalEffects {
   /** events of this part so far */
   events: number;
   hash: string;
+}
+
+/** The text that the effects of one event add to the hash. */
+export function hashedText(effects: readonly Effect[]): string {
+  return `${JSON.stringify(effects.filter(({ kind }) => kind !== 'fact'))}\n`;
+}
+
+/** The line of an event, with the decisions among its effects. */
+export function eventLine(event: Event, effects: readonly Effect[]): JournalEvent {
+  const decided = decisionsIn(effects);
+  return decided.length === 0 ? { t: 'event', event } : { t: 'event', event, decided };
+}
+
+/** Whether these effects hold the decisions that the line has recorded, and no others. */
+export function decidesAs({ decided = [] }: JournalEvent, effects: readonly Effect[]): boolean {
+  return JSON.stringify(decisionsIn(effects)) === JSON.stringify(decided);
+}
+
+function decisionsIn(effects: readonly Effect[]): Decision[] {
+  const decided: Decision[] = [];
+  for (const effect of effects)
+    if (effect.kind === 'provision-host')
+      decided.push({ kind: 'provision', host: effect.host, type: effect.type });
+    else if (effect.kind === 'execute')
+      decided.push({ kind: 'run', session: effect.session, cell: effect.cell, host: effect.host });
+    else if (effect.kind === 'reply') decided.push(replyDecision(effect));
+  return decided;
+}
+
+function replyDecision({ session, cell, status, execution }: Reply): ReplyDecision {
+  const steps = STEPS.map((step, index) => [step, execution.steps[index]!] as const);
+  return {
+    kind: 'reply',
+    session,
+    cell,
+    status,
+    reason: execution.reason,
+    host: execution.ranOn,
+    replica: execution.replica,
+    attempts: execution.attempt,
+    migrations: execution.migrations,
+    immediate: execution.immediate,
+    reused: execution.reused,
+    steps: Object.fromEntries(steps.filter(([, ms]) => ms !== 0)),
+  };
 }

@@ -48,6 +48,7 @@ export type Refusal = keyof typeof REFUSALS;
 
 /** The sentence of a code; a code that this version does not know is shown as it is. */
 export function reasonText(code: string): string {
+  if (code === '') return 'the reason was not recorded';
   return REASONS[code as Reason] ?? code;
 }
 

@@ -1,5 +1,5 @@
-import { delayOf, type Execution, STEPS } from '../../core/books/execution-book.ts';
-import { tctOf } from '../../core/record/cell-row.ts';
+import { delayOf, STEPS } from '../../core/books/execution-book.ts';
+import { type FinishedExecution, tctOf } from '../../core/record/cell-row.ts';
 import { floats } from '../../traces/files/growable.ts';
 import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 
@@ -19,7 +19,7 @@ export class CellStatistics {
   private readonly slowdown = floats();
   private readonly bySize = [floats(), floats(), floats()];
 
-  add(execution: Readonly<Execution>, gpuMillis: number, durationMs: number, first: boolean): void {
+  add(execution: Readonly<FinishedExecution>, gpuMillis: number, durationMs: number, first: boolean): void {
     const delay = delayOf(execution);
     const tct = tctOf(execution);
     this.completed++;

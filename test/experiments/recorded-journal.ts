@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { PartialConfig } from '../../core/config/options.ts';
+import type { Effect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import type { JournalLine } from '../../core/record/journal.ts';
+import { eventLine, type JournalLine } from '../../core/record/journal.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -17,19 +18,27 @@ export const AS_LIVE: PartialConfig = {
   datasetSizesMb: {},
 };
 
-/** The journal of a simulated run, written as a gateway would: stands for a live run. */
-export function recordedJournal(trace: Trace, name: string, options: PartialConfig): string {
+/**
+ * The journal of a simulated run, written as a gateway would: stands for a live run. Without
+ * `hasDecisions` it has the form of version 0.1.0.
+ */
+export function recordedJournal(
+  trace: Trace,
+  name: string,
+  options: PartialConfig,
+  hasDecisions = false,
+): string {
   const policy = POLICIES[name]!;
   const config = configFor(policy, AS_LIVE, options);
   const start = { t: 'start', v: 1, policy: policy.name, config, epochMs: 1_700_000_000_000 };
-  const lines = [start as JournalLine];
+  const lines = [(hasDecisions ? { ...start, hasDecisions } : start) as JournalLine];
   const digest = createHash('sha256');
   let events = 0;
   const observer = {
     before: () => undefined,
-    after: (event: never, effects: readonly unknown[]) => {
+    after: (event: never, effects: readonly Effect[]) => {
       events++;
-      lines.push({ t: 'event', event: structuredClone(event) });
+      lines.push(eventLine(structuredClone(event), hasDecisions ? effects : []));
       digest.update(`${JSON.stringify(effects)}\n`);
       if (events % 50 === 0)
         lines.push({ t: 'effects', events, hash: digest.copy().digest('hex') });

@@ -7,6 +7,8 @@ import type { Logger } from 'pino';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import {
+  eventLine,
+  hashedText,
   JOURNAL_VERSION,
   type JournalHost,
   type JournalLine,
@@ -98,7 +100,15 @@ export class Journal {
     this.#events = 0;
     this.#hash = createHash('sha256');
     const { config } = core.state;
-    this.#line({ t: 'start', v: JOURNAL_VERSION, policy, config, epochMs, ...from });
+    this.#line({
+      t: 'start',
+      v: JOURNAL_VERSION,
+      policy,
+      config,
+      epochMs,
+      hasDecisions: true,
+      ...from,
+    });
     this.#startBytes = this.#bytes;
     for (const named of [...this.#hosts.values(), ...this.#sessions.values()]) this.#line(named);
   }
@@ -144,8 +154,8 @@ export class Journal {
       if (now > this.#brokenUntil) this.#next();
       return;
     }
-    this.#line({ t: 'event', event });
-    this.#hash.update(`${JSON.stringify(effects.filter(({ kind }) => kind !== 'fact'))}\n`);
+    this.#line(eventLine(event, effects));
+    this.#hash.update(hashedText(effects));
     if (++this.#events % HASH_EVERY === 0) this.#hashLine();
     const { partEvents, partBytes, partMs } = this.#limits;
     // Snapshots must not cost more than the events between them.

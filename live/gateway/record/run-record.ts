@@ -5,6 +5,8 @@ import { delayOf, type Execution, STEP } from '../../../core/books/execution-boo
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
+import { REPORTS } from '../../../core/record/columns.ts';
+import { DEPRECATED_COLUMNS } from '../../../core/record/deprecated-columns.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import type { CsvWriter } from '../../../traces/files/csv.ts';
 import type { OutputFile } from '../../../traces/files/output.ts';
@@ -162,7 +164,7 @@ export class RunRecord {
       const openMs = (closedAt === -1 ? now : closedAt) - openedAt;
       const demanded = (gpuMillis * openMs) / GPU_MS_PER_HOUR;
       const busy = busyGpuMs / GPU_MS_PER_HOUR;
-      writer.row([
+      const row = [
         session.id,
         session.user,
         openedAt,
@@ -178,7 +180,8 @@ export class RunRecord {
         session.delayMax,
         session.tctSum,
         session.lostMs,
-      ]);
+      ];
+      writer.row(withRenamed('sessions.csv', row));
     }
     writer.close();
   }
@@ -193,7 +196,7 @@ export class RunRecord {
       const provisioned = (host.spec.gpuMillis * upMs) / GPU_MS_PER_HOUR;
       const under = gone ? 0 : host.boundGpuMillis * (now - host.boundSince);
       const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
-      writer.row([
+      const row = [
         host.id,
         state.hostTypes[host.type]!.name,
         host.spec.gpuMillis / 1000,
@@ -206,10 +209,17 @@ export class RunRecord {
         provisioned === 0 ? null : bound / provisioned,
         host.executions,
         host.replicasMax,
-      ]);
+      ];
+      writer.row(withRenamed('hosts.csv', row));
     }
     writer.close();
   }
+}
+
+/** The row with the values of the report's deprecated columns, which were only renamed. */
+function withRenamed(report: 'sessions.csv' | 'hosts.csv', row: Field[]): Field[] {
+  const positionOf = (name: string): number => REPORTS[report].findIndex((c) => c.name === name);
+  return [...row, ...DEPRECATED_COLUMNS[report].map(({ use }) => row[positionOf(use)] ?? null)];
 }
 
 /** Clients wait for the next gateway meanwhile, so the lines are copied as they are. */

@@ -1,0 +1,139 @@
+import { STEP, STEPS } from '../books/execution-book.ts';
+import type { ResourceVector } from '../books/resources.ts';
+import type { Config } from '../config/options.ts';
+import type { FinishedExecution } from './cell-row.ts';
+
+/**
+ * What a run folder or a part of a journal says happened. It is read without a scheduler, so it
+ * stays true when the scheduler changes. Times are ms on the run's clock; -1 means never.
+ */
+export interface History {
+  /** name of the policy, or path of its file */
+  readonly policy: string;
+  /** options that were added after the run have their defaults */
+  readonly config: Config;
+  /** ms since the epoch at which the run's clock is 0; 0 when the run has no date */
+  readonly epochMs: number;
+  readonly fromMs: number;
+  readonly untilMs: number;
+  readonly hosts: readonly PastHost[];
+  readonly sessions: readonly PastSession[];
+  /** an iterable, because a reader that wants one of a million cells need not hold them all */
+  readonly cells: Iterable<PastCell>;
+  /** samples of the cluster's totals; only for a run that kept no cells */
+  readonly levels: readonly Level[];
+  /** what this record does not hold, in a sentence for people */
+  readonly missing: string;
+}
+
+/** A part of a run that `nbos view` gives the page in place of a journal's lines. Never stored. */
+export interface RecordLine {
+  readonly t: 'record';
+  /** as `fromRecordText` gives it */
+  readonly note: string;
+  readonly history: History & { readonly cells: readonly PastCell[] };
+}
+
+export interface PastHost {
+  readonly host: number;
+  readonly name: string;
+  readonly gpuMillis: number;
+  readonly gpuType: string;
+  readonly pricePerHour: number;
+  readonly requestedAt: number;
+  upAt: number;
+  endAt: number;
+  /** up, released, lost or failed */
+  end: string;
+}
+
+export interface PastSession {
+  readonly session: number;
+  /** id of its kernel, or of the session in a trace */
+  readonly id: string;
+  readonly path: string;
+  readonly user: string;
+  /** false for another user's notebook, whose names the reader was not given */
+  readonly isKnown: boolean;
+  readonly openedAt: number;
+  closedAt: number;
+  readonly need: Readonly<ResourceVector>;
+  readonly gpuType: string;
+}
+
+/** `reason` is '' and `ranOn` is -1 where the record does not hold them. */
+export interface PastCell extends FinishedExecution {
+  readonly session: number;
+  readonly need: Readonly<ResourceVector>;
+  /** unknown: the record has the submission and no outcome, and cannot tell whether it ran */
+  status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
+  /** when it was answered */
+  endedAt: number;
+}
+
+/** A row of timeline.csv. */
+export interface Level {
+  readonly at: number;
+  readonly hosts: number;
+  readonly gpus: number;
+  readonly allocatedGpus: number;
+  readonly boundGpus: number;
+  readonly demandedGpus: number;
+  readonly notebooks: number;
+  readonly running: number;
+  readonly waiting: number;
+}
+
+const ON_GPUS = [
+  STEP.state_read,
+  STEP.election,
+  STEP.device_load,
+  STEP.run,
+  STEP.device_unload,
+  STEP.state_commit,
+];
+
+/**
+ * When a cell ran on its host; undefined when it never did. The record has sums of steps and not
+ * their order, so a cell that was suspended or restarted counts as waiting first and running last.
+ */
+export function runSpan(cell: PastCell): readonly [fromMs: number, untilMs: number] | undefined {
+  const { steps, submittedAt, status } = cell;
+  const ranMs = ON_GPUS.reduce((sum, step) => sum + steps[step]!, 0);
+  const lostMs = status === 'aborted' ? steps[STEP.lost]! : 0;
+  if (ranMs + lostMs === 0) return undefined;
+  const untilMs = steps.reduce((sum, ms) => sum + ms, submittedAt) - steps[STEP.reply]!;
+  return [untilMs - ranMs - lostMs, untilMs];
+}
+
+/** A cell of which only the submission is known so far. */
+export function submittedCell(
+  asked: Pick<PastCell, 'session' | 'cell' | 'submittedAt' | 'need'>,
+): PastCell {
+  return {
+    session: asked.session,
+    cell: asked.cell,
+    submittedAt: asked.submittedAt,
+    need: asked.need,
+    status: 'unknown',
+    endedAt: -1,
+    reason: '',
+    immediate: false,
+    reused: false,
+    attempt: 1,
+    migrations: 0,
+    ranOn: -1,
+    replica: -1,
+    steps: STEPS.map(() => 0),
+  };
+}
+
+/** Whether something that began and ended at these moments was there at `at`. */
+export function isThere(since: number, until: number, at: number): boolean {
+  return since !== -1 && since <= at && (until === -1 || at < until);
+}
+
+/** The one line that tells people why they see the record, and what it lacks. */
+export function fromRecordText(why: string, { missing }: Pick<History, 'missing'>): string {
+  return `From the record alone, because ${why}. ${missing}`;
+}

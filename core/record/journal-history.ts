@@ -1,0 +1,288 @@
+import { STEP, STEPS } from '../books/execution-book.ts';
+import { copyVector, type ResourceVector } from '../books/resources.ts';
+import { hostTypesOf, resolveConfig } from '../config/config.ts';
+import type { Config, HostType } from '../config/options.ts';
+import type { Event } from '../events.ts';
+import {
+  type History,
+  type PastCell,
+  type PastHost,
+  type PastSession,
+  submittedCell,
+} from './history.ts';
+import type { Decision, JournalLine, JournalSession, JournalStart } from './journal.ts';
+import { RunMatcher } from './run-matcher.ts';
+
+/**
+ * The members of a scheduler's snapshot that are read here. Stored journals hold them in this form.
+ * When `Snapshot` stops fitting this type, read both forms.
+ */
+interface StoredBooks {
+  readonly now: number;
+  readonly hosts: readonly {
+    readonly id: number;
+    readonly type: number;
+    readonly requestedAt: number;
+    readonly upAt: number;
+    readonly endAt: number;
+  }[];
+  readonly sessions: readonly (StoredSession | null)[];
+  readonly executions: {
+    readonly slots: readonly StoredExecution[];
+    readonly free: readonly number[];
+  };
+}
+
+interface StoredSession {
+  readonly id: number;
+  readonly state: string;
+  readonly openedAt: number;
+  readonly need: Readonly<ResourceVector>;
+  readonly gpuType: string;
+}
+
+interface StoredExecution extends Pick<PastCell, 'session' | 'cell' | 'submittedAt' | 'need'> {
+  readonly slot: number;
+  readonly state: string;
+  readonly steps: readonly number[];
+  readonly ranOn: number;
+  readonly executedAt: number;
+}
+
+/** The order of `steps` in a snapshot of version 2. */
+const STORED_STEPS = [
+  'gateway',
+  'queue',
+  'provisioning',
+  'container_start',
+  'migration',
+  'state_read',
+  'election',
+  'device_load',
+  'lost',
+  'run',
+  'suspended',
+  'device_unload',
+  'state_commit',
+  'reply',
+] as const;
+
+export interface JournalHistory extends History {
+  readonly cells: readonly PastCell[];
+  /** runs whose cell could not be told for certain; 0 where the part holds decisions */
+  readonly uncertain: number;
+}
+
+/** What one part of a journal says happened. `lines` are those after its `start`. */
+export function historyOfPart(start: JournalStart, lines: readonly JournalLine[]): JournalHistory {
+  const reader = new PartReader(start, lines);
+  for (const line of lines) if (line.t === 'event') reader.take(line.event, line.decided ?? []);
+  return reader.history();
+}
+
+class PartReader {
+  readonly #start: JournalStart;
+  readonly #config: Config;
+  readonly #types: readonly HostType[];
+  readonly #names = new Map<number, JournalSession>();
+  readonly #hostNames = new Map<number, string>();
+  readonly #hosts = new Map<number, PastHost>();
+  readonly #sessions = new Map<number, PastSession>();
+  readonly #cells: PastCell[] = [];
+  /** cells without a recorded reply, by session and cell, and since when they run */
+  readonly #open = new Map<string, { readonly cell: PastCell; startedAt: number }>();
+  /** undefined where the part holds decisions */
+  readonly #matcher: RunMatcher | undefined;
+  #at: number;
+
+  constructor(start: JournalStart, lines: readonly JournalLine[]) {
+    this.#start = start;
+    this.#config = resolveConfig(start.config);
+    this.#types = hostTypesOf(this.#config);
+    for (const line of lines)
+      if (line.t === 'session') this.#names.set(line.session, line);
+      else if (line.t === 'host') this.#hostNames.set(line.host, line.id);
+    const books: StoredBooks | undefined = start.snapshot;
+    const { slots = [], free = [] } = books?.executions ?? {};
+    this.#matcher = start.hasDecisions ? undefined : new RunMatcher(slots.length, free);
+    this.#at = books?.now ?? 0;
+    if (books !== undefined) this.#restore(books);
+  }
+
+  #restore({ hosts, sessions, executions }: StoredBooks): void {
+    for (const { id, type, requestedAt, upAt, endAt } of hosts)
+      if (endAt === -1) this.#addHost(id, type, requestedAt).upAt = upAt;
+    for (const session of sessions)
+      if (session !== null && session.state !== 'closed')
+        this.#addSession(session.id, session, session.openedAt);
+    for (const execution of executions.slots) {
+      const { state, steps, slot, ranOn, executedAt } = execution;
+      if (state === 'done') continue;
+      const isReleased = state === 'replying';
+      const isRunning = isReleased || state === 'running';
+      const cell = this.#addCell(execution, steps[0]!, isRunning ? executedAt : -1);
+      if (isRunning) cell.ranOn = ranOn;
+      if (isReleased && this.#matcher !== undefined)
+        for (const [index, step] of STORED_STEPS.entries()) cell.steps[STEP[step]] = steps[index]!;
+      this.#matcher?.arrived(cell, cell.submittedAt + steps[0]!, slot, isReleased);
+    }
+  }
+
+  take(event: Event, decided: readonly Decision[]): void {
+    const { at } = event;
+    this.#at = at;
+    switch (event.kind) {
+      case 'host-up':
+        (this.#hosts.get(event.host) ?? this.#addHost(event.host, 0, at)).upAt = at;
+        break;
+      case 'host-released':
+      case 'host-lost':
+      case 'host-failed': {
+        const host = this.#hosts.get(event.host);
+        if (host?.endAt !== -1) break;
+        host.endAt = at;
+        host.end = event.kind.slice('host-'.length);
+        break;
+      }
+      case 'session-opened':
+      case 'session-adopted':
+        this.#addSession(event.session, event, at);
+        break;
+      case 'session-closed': {
+        const session = this.#sessions.get(event.session);
+        if (session !== undefined) session.closedAt = at;
+        break;
+      }
+      case 'cell-submitted':
+      case 'execution-adopted': {
+        const cell = this.#addCell(event, at - event.submittedAt, -1);
+        this.#matcher?.arrived(cell, at);
+        if (this.#couldBeRejected(cell)) this.#matcher?.doubt();
+        break;
+      }
+      default:
+        this.#matcher?.event(event);
+    }
+    for (const decision of decided) this.#decided(decision, at);
+  }
+
+  #couldBeRejected({ need }: PastCell): boolean {
+    const { queueLimit, kernelQueueLimit } = this.#config;
+    const fits = (type: HostType): boolean =>
+      need.gpuMillis <= type.gpus * 1000 &&
+      need.cpuMillis <= type.cpuMillis &&
+      need.memoryMb <= type.memoryMb &&
+      need.vramMb <= type.vramMb;
+    const open = this.#matcher?.openCells ?? 0;
+    return open > Math.min(queueLimit, kernelQueueLimit) || !this.#types.some(fits);
+  }
+
+  #decided(decision: Decision, at: number): void {
+    if (decision.kind === 'provision') {
+      this.#addHost(decision.host, decision.type, at);
+      return;
+    }
+    const key = `${decision.session} ${decision.cell}`;
+    const open = this.#open.get(key);
+    if (open === undefined) return;
+    const { cell } = open;
+    cell.ranOn = decision.host;
+    if (decision.kind === 'run') {
+      open.startedAt = at;
+      return;
+    }
+    this.#open.delete(key);
+    cell.endedAt = at;
+    cell.status = decision.status;
+    cell.reason = decision.reason;
+    cell.replica = decision.replica;
+    cell.attempt = decision.attempts;
+    cell.migrations = decision.migrations;
+    cell.immediate = decision.immediate;
+    cell.reused = decision.reused;
+    for (const [index, step] of STEPS.entries()) cell.steps[index] = decision.steps[step] ?? 0;
+  }
+
+  #addHost(host: number, type: number, requestedAt: number): PastHost {
+    const { gpus, gpuType, pricePerHour } = this.#types[type]!;
+    const past: PastHost = {
+      host,
+      name: this.#hostNames.get(host) ?? `host ${host}`,
+      gpuMillis: gpus * 1000,
+      gpuType,
+      pricePerHour,
+      requestedAt,
+      upAt: -1,
+      endAt: -1,
+      end: 'up',
+    };
+    this.#hosts.set(host, past);
+    return past;
+  }
+
+  #addSession(session: number, asked: Pick<PastSession, 'need' | 'gpuType'>, at: number): void {
+    const named = this.#names.get(session);
+    this.#sessions.set(session, {
+      session,
+      id: named?.kernel ?? `#${session}`,
+      path: named?.path ?? '',
+      user: named?.user ?? '',
+      isKnown: named !== undefined,
+      openedAt: at,
+      closedAt: -1,
+      need: copyVector(asked.need),
+      gpuType: asked.gpuType,
+    });
+  }
+
+  #addCell(
+    asked: Parameters<typeof submittedCell>[0],
+    gatewayMs: number,
+    startedAt: number,
+  ): PastCell {
+    const cell = submittedCell(asked);
+    cell.steps[STEP.gateway] = gatewayMs;
+    this.#cells.push(cell);
+    if (this.#matcher === undefined)
+      this.#open.set(`${cell.session} ${cell.cell}`, { cell, startedAt });
+    return cell;
+  }
+
+  history(): JournalHistory {
+    const untilMs = this.#at;
+    for (const { cell, startedAt } of this.#open.values()) {
+      const waitedUntil = startedAt === -1 ? untilMs : startedAt;
+      cell.status = 'unfinished';
+      cell.steps[STEP.queue] = waitedUntil - cell.submittedAt - cell.steps[STEP.gateway]!;
+      cell.steps[STEP.run] = untilMs - waitedUntil;
+    }
+    const { policy, epochMs, snapshot } = this.#start;
+    return {
+      policy,
+      config: this.#config,
+      epochMs,
+      fromMs: snapshot?.now ?? 0,
+      untilMs,
+      hosts: [...this.#hosts.values()],
+      sessions: [...this.#sessions.values()],
+      cells: this.#cells,
+      levels: [],
+      missing: this.#missing(),
+      uncertain: this.#matcher?.uncertain ?? 0,
+    };
+  }
+
+  #missing(): string {
+    if (this.#matcher === undefined)
+      return 'The journal does not say where standby replicas were, or why a host was refused.';
+    const { uncertain } = this.#matcher;
+    const unknown = this.#cells.filter(({ status }) => status === 'unknown').length;
+    const gaps = [
+      'This journal of version 0.1.0 has the times of cells, but not their hosts or why they waited',
+      unknown > 0 ? `cells without an outcome: ${unknown}` : '',
+      uncertain > 0 ? `runs that may belong to another cell: ${uncertain}` : '',
+      this.#types.length > 1 ? 'hosts are taken to be of the first type' : '',
+    ];
+    return `${gaps.filter(Boolean).join('; ')}.`;
+  }
+}

@@ -1,0 +1,36 @@
+import type { Effect } from '../effects.ts';
+import { decidesAs, hashedText, type JournalLine, type JournalStart } from './journal.ts';
+
+export const DECIDES_OTHERWISE = "this version's scheduler decides differently";
+
+/** What is left to compare, by a caller that can compute SHA-256. */
+export interface Hashed {
+  readonly text: string;
+  /** hex SHA-256 that `text` has when the scheduler has decided as recorded */
+  readonly hash: string;
+}
+
+/**
+ * Gives the events of a journal's part to a scheduler, through `step`, and compares the answers
+ * with the record. Returns why the repetition must not be shown as the record, or the last recorded
+ * hash for the caller to compare, or undefined when all is confirmed. Every event must be confirmed
+ * by its recorded decisions or by a hash.
+ */
+export function compareRepetition(
+  start: JournalStart,
+  lines: readonly JournalLine[],
+  step: (line: Extract<JournalLine, { t: 'event' }>) => readonly Effect[],
+): string | Hashed | undefined {
+  const texts: string[] = [];
+  let last: { events: number; hash: string } | undefined;
+  for (const line of lines) {
+    if (line.t === 'effects') last = line;
+    if (line.t !== 'event') continue;
+    const effects = step(line);
+    if (start.hasDecisions && !decidesAs(line, effects)) return DECIDES_OTHERWISE;
+    texts.push(hashedText(effects));
+  }
+  if (!start.hasDecisions && (last?.events ?? 0) < texts.length)
+    return 'the journal ends without a hash that could confirm a repetition';
+  return last && { text: texts.slice(0, last.events).join(''), hash: last.hash };
+}

@@ -1,0 +1,189 @@
+import { STEP } from '../books/execution-book.ts';
+import type { Event, ExecutionReleased } from '../events.ts';
+import type { PastCell } from './history.ts';
+
+/**
+ * A gateway measures a run from a moment after the scheduler has ordered it. A run that seems to
+ * begin no later than this after its cell was ready began at once.
+ */
+export const START_SLACK_MS = 20;
+
+/** A cell that has no outcome yet. */
+interface Open {
+  readonly cell: PastCell;
+  /** when the scheduler took it */
+  readonly arrivedAt: number;
+  slot: number;
+  /** its run has ended, and its reply is under way */
+  isReleased: boolean;
+}
+
+/**
+ * Finds the outcomes of cells in a journal that holds no decisions, as version 0.1.0 wrote it. The
+ * events there name a run by its slot, and never by its cell. That version gave each cell the slot
+ * that was freed last, so the cell follows from the order of the events, whatever was decided.
+ *
+ * A cell that is rejected, or lost with its host, frees its slot without an event. Once that may
+ * have happened, the matcher also compares times, and counts the matches that they do not confirm.
+ */
+export class RunMatcher {
+  /** runs whose cell could not be told for certain */
+  uncertain = 0;
+  readonly #open = new Map<number, Open>();
+  readonly #free: number[];
+  /** by slot */
+  readonly #freedAt = new Map<number, number>();
+  /** by session */
+  readonly #answeredAt = new Map<number, number>();
+  #slots: number;
+  #isInDoubt = false;
+
+  /** `slots` and `free` are those of the snapshot with which the part begins. */
+  constructor(slots = 0, free: readonly number[] = []) {
+    this.#slots = slots;
+    this.#free = [...free];
+  }
+
+  /** The scheduler has taken a cell. `slot` and `isReleased` are given for a cell of a snapshot. */
+  arrived(
+    cell: PastCell,
+    arrivedAt: number,
+    slot = this.#free.pop() ?? this.#slots++,
+    isReleased = false,
+  ): void {
+    this.#open.set(slot, { cell, arrivedAt, slot, isReleased });
+  }
+
+  /** A cell may have ended without an event. */
+  doubt(): void {
+    this.#isInDoubt ||= this.#open.size > 0;
+  }
+
+  get openCells(): number {
+    return this.#open.size;
+  }
+
+  event(event: Event): void {
+    switch (event.kind) {
+      case 'execution-released':
+        this.#released(event);
+        break;
+      case 'execution-replied': {
+        const open = this.#open.get(event.execution);
+        if (open?.isReleased !== true) break;
+        open.cell.steps[STEP.state_commit]! += event.stateCommitMs;
+        open.cell.steps[STEP.reply] = event.replyMs;
+        this.#answer(open, 'completed', '', event.at);
+        break;
+      }
+      case 'execution-failed': {
+        const open = this.#open.get(event.execution);
+        if (open === undefined) break;
+        if (this.#isInDoubt && !open.isReleased) this.uncertain++;
+        this.#abort(open, STEP.lost, 'aborted-executor-lost', event.at);
+        break;
+      }
+      case 'cell-cancelled': {
+        const open = this.#waiting().find(
+          ({ cell }) => cell.session === event.session && cell.cell === event.cell,
+        );
+        if (open !== undefined) this.#abort(open, STEP.queue, 'aborted-cancelled', event.at);
+        break;
+      }
+      case 'host-lost':
+      case 'container-lost':
+      case 'container-failed':
+      case 'device-excluded':
+      case 'execution-yielded':
+        this.doubt();
+        break;
+      default: // ends no cell
+    }
+  }
+
+  /** Cells whose run has not ended, oldest first. */
+  #waiting(): Open[] {
+    const waiting = [...this.#open.values()].filter(({ isReleased }) => !isReleased);
+    return waiting.sort((a, b) => a.arrivedAt - b.arrivedAt || a.cell.cell - b.cell.cell);
+  }
+
+  #released(event: ExecutionReleased): void {
+    const { stateReadMs, electionMs, deviceLoadMs, runMs, deviceUnloadMs, stateCommitMs } = event;
+    const beforeMs = stateReadMs + electionMs + deviceLoadMs;
+    const startedAt = event.at - beforeMs - runMs - deviceUnloadMs - stateCommitMs;
+    const open = this.#runIn(event.execution, startedAt);
+    if (open === undefined) return;
+    open.isReleased = true;
+    const { steps, submittedAt } = open.cell;
+    const waitedMs = startedAt - submittedAt - steps[STEP.gateway]!;
+    steps[STEP.queue] = waitedMs > START_SLACK_MS ? waitedMs : 0;
+    steps[STEP.state_read] = stateReadMs;
+    steps[STEP.election] = electionMs;
+    steps[STEP.device_load] = deviceLoadMs;
+    steps[STEP.run] = runMs;
+    steps[STEP.device_unload] = deviceUnloadMs;
+    steps[STEP.state_commit] = stateCommitMs;
+  }
+
+  /** The cell whose run began in this slot at that moment. */
+  #runIn(slot: number, startedAt: number): Open | undefined {
+    const expected = this.#open.get(slot);
+    const isPossible = expected?.isReleased === false && expected.arrivedAt <= startedAt;
+    if (isPossible && !this.#isInDoubt) return expected;
+    this.#isInDoubt = true;
+    const since = this.#freedAt.get(slot) ?? Number.NEGATIVE_INFINITY;
+    const waiting = this.#waiting();
+    const possible = waiting.filter(
+      ({ arrivedAt }) => arrivedAt >= since && arrivedAt <= startedAt,
+    );
+    // Most cells start when they arrive, or when the cell before them is answered.
+    const timely = possible.filter(
+      ({ arrivedAt, cell }) =>
+        startedAt - Math.max(arrivedAt, this.#answeredAt.get(cell.session) ?? 0) <= START_SLACK_MS,
+    );
+    const best = timely.length > 0 ? timely : possible;
+    if (best.length !== 1) this.uncertain++;
+    const found = best.find((open) => open === expected) ?? best[0];
+    if (found === undefined) return undefined;
+    this.#move(found, slot);
+    // A kernel runs its cells in order, so those before this one have ended without an event.
+    for (const open of waiting.slice(0, waiting.indexOf(found)))
+      if (open.cell.session === found.cell.session) {
+        this.#open.delete(open.slot);
+        this.#free.unshift(open.slot);
+      }
+    return found;
+  }
+
+  /** Puts a cell into the slot that it really has; whatever was there takes the cell's old slot. */
+  #move(open: Open, slot: number): void {
+    if (open.slot === slot) return;
+    const other = this.#open.get(slot);
+    this.#open.delete(open.slot);
+    if (other !== undefined) {
+      other.slot = open.slot;
+      this.#open.set(other.slot, other);
+    } else if (this.#free.includes(slot)) this.#free[this.#free.indexOf(slot)] = open.slot;
+    this.#slots = Math.max(this.#slots, slot + 1);
+    open.slot = slot;
+    this.#open.set(slot, open);
+  }
+
+  /** The journal does not say how the time of an aborted cell divides, so one step gets it all. */
+  #abort(open: Open, step: number, reason: string, at: number): void {
+    const { steps, submittedAt } = open.cell;
+    steps.fill(0, STEP.gateway + 1);
+    steps[step] = at - submittedAt - steps[STEP.gateway]!;
+    this.#answer(open, 'aborted', reason, at);
+  }
+
+  #answer({ cell, slot }: Open, status: PastCell['status'], reason: string, at: number): void {
+    cell.status = status;
+    cell.reason = reason;
+    cell.endedAt = at;
+    this.#open.delete(slot);
+    this.#free.push(slot);
+    this.#freedAt.set(slot, at);
+    this.#answeredAt.set(cell.session, at);
+  }
+}
