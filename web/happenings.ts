@@ -76,7 +76,7 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
     case 'wait':
       return `waits: ${reasonText(detail)}`;
     case 'start':
-      return `runs a cell on ${host}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
+      return `runs a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
     case 'suspend':
       return 'was stopped for a while in favour of others';
     case 'reply':

@@ -5,6 +5,7 @@ import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';
 import { colourOf } from './colours.ts';
+import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
@@ -99,7 +100,7 @@ function useFocus() {
 function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | undefined): string {
   switch (state) {
     case 'running':
-      return `on ${host}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
+      return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
     case 'waiting':
       return why;
     case 'asleep':
@@ -114,13 +115,14 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
 function Facts({ row }: { row: NotebookRow }) {
   const { user, hosts, host, gpus, bytes } = row;
   const size = bytesText(bytes);
+  const none = view.value?.note ? 'not recorded' : 'no host now';
   return (
     <dl>
       <dt>Owner</dt>
       <dd>{user}</dd>
       <dt>Copies on</dt>
       <dd>
-        {hosts.length === 0 ? 'no host now' : hosts.join(', ')}
+        {hosts.length === 0 ? none : hosts.join(', ')}
         {host !== '' && hosts.length > 1 && ` (the last cell ran on ${host})`}
       </dd>
       <dt>A cell takes</dt>

@@ -37,6 +37,11 @@ export function Page() {
         {wrong}
       </p>
       <PastBanner />
+      {now !== undefined && now.note !== '' && (
+        <p role="note" class="recorded">
+          {now.note}
+        </p>
+      )}
       {now === undefined && told === undefined ? (
         <p class="help">Asking the gateway …</p>
       ) : (

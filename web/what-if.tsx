@@ -146,22 +146,28 @@ function read(name: OptionName, text: string): unknown {
   return type === 'choice' ? text : Number(text);
 }
 
-function Answer({ wanted: tried, trouble, ...found }: WhatIfAnswer) {
+/** Compares two simulations with each other; the recorded figures stand apart. */
+function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
   if (trouble !== '') return <p class="trouble">{trouble}</p>;
   const real = chart.value?.totals;
-  const [hours, delay, cells] = [found.provisionedGpuHours, found.delay, found.cells].map(short);
   return (
     <p role="status">
-      With {tried.policy} on at most {tried.hosts} host{tried.hosts === 1 ? '' : 's'} (dashed):{' '}
-      <b>{hours} GPU-hours</b> instead of {short(real?.provisionedGpuHours)},{' '}
-      {found.cells > 0 && (
-        <>
-          a mean delay of <b>{delay} s</b> instead of {short(real?.delay)} s,{' '}
-        </>
-      )}
-      and {found.cells === 0 ? 'no' : cells} cells answered instead of {short(real?.cells)}.
+      Simulated anew with {tried.policy} on at most {tried.hosts} host{tried.hosts === 1 ? '' : 's'}{' '}
+      (dashed): <b>{figuresText(found)}</b>.{' '}
+      {typeof unchanged === 'string'
+        ? `The unchanged cluster cannot be simulated for comparison. ${unchanged}`
+        : `Compare with the unchanged cluster in the same simulator: ${figuresText(unchanged)}.`}{' '}
+      {real !== undefined && <span class="help">Recorded: {figuresText(real)}.</span>}
     </p>
   );
+}
+
+type Figures = Pick<WhatIfAnswer, 'provisionedGpuHours' | 'cells' | 'delay'>;
+
+function figuresText({ provisionedGpuHours, cells, delay }: Figures): string {
+  const hours = `${short(provisionedGpuHours)} GPU-hours`;
+  if (cells === 0) return `${hours}, no cells answered`;
+  return `${hours}, ${short(cells)} cell${cells === 1 ? '' : 's'} answered, a mean delay of ${short(delay)} s`;
 }
 
 function short(value = 0): string {

@@ -70,6 +70,7 @@ export function wayText(cell: CellView): string {
   if (status === 'waiting') return `It has waited for ${delay}: ${reasonText(reason)}.`;
   if (status === 'rejected') return `It did not run: ${reasonText(reason)}.`;
   if (status === 'aborted') return `It ended without a result: ${reasonText(reason)}.`;
-  if (delayMs < AT_ONCE_MS) return `It started on ${host} at once.`;
-  return `It started on ${host} after ${delay}: ${reasonText(reason)}.`;
+  const started = host === '' ? 'It started' : `It started on ${host}`;
+  if (delayMs < AT_ONCE_MS) return `${started} at once.`;
+  return `${started} after ${delay}: ${reasonText(reason)}.`;
 }

@@ -1,4 +1,3 @@
-import { NbosError } from '../../core/errors.ts';
 import { fidelityOf, fidelityText } from '../../experiments/fidelity/fidelity.ts';
 import { type Arguments, demandedText, interruption, numberOf, printResult } from '../arguments.ts';
 
@@ -7,10 +6,4 @@ export async function compareWithLive(given: Arguments): Promise<void> {
   const seeds = numberOf(given, 'seeds')!;
   const fidelity = await fidelityOf(folder, { seeds, signal: interruption.signal });
   printResult(given, fidelityText(fidelity), fidelity);
-  if (!fidelity.isSame)
-    throw new NbosError(
-      'journal-invalid',
-      `${folder}: core gives other effects for the recorded events than the live run recorded`,
-      'Use the version of NotebookOS that recorded it.',
-    );
 }

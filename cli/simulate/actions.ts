@@ -22,7 +22,8 @@ import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
-import { type Explanation, explainRun } from './explain.ts';
+import { explainRun } from './explain.ts';
+import type { Explanation } from './explanation.ts';
 import { configLayers, reportsAsked } from './run-flags.ts';
 
 export async function simulateOne(given: Arguments): Promise<void> {

@@ -1,12 +1,19 @@
-import { delayOf, type Execution, STEP } from '../../core/books/execution-book.ts';
 import { NbosError } from '../../core/errors.ts';
-import { DELAY_STEPS } from '../../core/record/columns.ts';
-import { type JournalPart, readJournal, replayPart } from '../../experiments/fidelity/journal.ts';
+import type { History, PastCell } from '../../core/record/history.ts';
+import {
+  historyOf,
+  type JournalPart,
+  readJournal,
+  replayPart,
+  whyNotRepeated,
+} from '../../experiments/fidelity/journal.ts';
+import { notebookName, recordedWork } from '../../experiments/fidelity/recorded-trace.ts';
+import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
-import type { Explained } from '../../sim/record/recorder.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
-import { type Explanation, explanationText, type Outcome, plainHop } from './explain.ts';
+import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
+import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
 import { liveJournal } from './recorded.ts';
 
 /** A cell that a gateway has scheduled. */
@@ -18,8 +25,7 @@ interface Wanted {
 }
 
 /**
- * `nbos explain KERNEL`: why a cell of the running system waited or waits. The journal has all that
- * its scheduler was told, which decides the same again and says why.
+ * `nbos explain KERNEL`: why a cell of the running system waited or waits.
  * @throws NbosError system-not-found, kernel-unknown, usage for an unknown cell
  */
 export async function explainLive(given: Arguments): Promise<Explanation> {
@@ -43,45 +49,85 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
 export async function explainJournal(given: Arguments): Promise<Explanation> {
   const kernel = textOf(given, 'session') ?? '';
   const cell = numberOf(given, 'cell');
-  const parts = await readJournal(demandedText(given, 'run'));
-  return explained(parts, { kernel, cell }, `${kernel}, cell ${cell ?? '(latest)'}`);
+  const folder = demandedText(given, 'run');
+  const parts = await readJournal(folder);
+  return explained(parts, { kernel, cell }, `${kernel}, cell ${cell ?? '(latest)'}`, folder);
 }
 
-function explained(parts: readonly JournalPart[], wanted: Wanted, title: string): Explanation {
-  const { at: first, session, cell } = placeOf(parts, wanted);
-  const part = parts[first]!;
-  const hops: Explained[] = [];
-  let outcome: Outcome | undefined;
+/**
+ * Where the scheduler answers the journal's events as recorded, it also says why hosts were
+ * refused. Else the reports in `folder` explain the cell, or the journal alone.
+ */
+async function explained(
+  all: readonly JournalPart[],
+  wanted: Wanted,
+  title: string,
+  folder?: string,
+): Promise<Explanation> {
+  const { at: first, session, cell } = placeOf(all, wanted);
+  const { policy, hosts: names, start } = all[first]!;
+  const about = {
+    title: `${title}, policy ${policy instanceof NbosError ? start.policy : policy.name}`,
+    json: { cell },
+    names,
+    epochMs: start.epochMs,
+  };
+  // A cell may end in a later part of the same scheduler.
+  const parts = all.slice(first).filter((each) => each.start.epochMs === start.epochMs);
+  const watch = new CellWatch(session, cell);
   const observer = {
     watch: () => undefined,
     before: () => undefined,
-    after: ({ at }: { at: number }, effects: Parameters<Observer['after']>[1]) => {
-      for (const effect of effects) {
-        if (!('session' in effect) || effect.session !== session) continue;
-        if (!('cell' in effect) || effect.cell !== cell) continue;
-        if (effect.kind === 'fact') hops.push({ ...effect, at });
-        else if (effect.kind === 'reply') outcome = outcomeOf(effect.execution, effect.status);
-      }
-    },
+    after: watch.after.bind(watch),
   };
-  // A cell may end in a later part of the same scheduler.
-  for (const each of parts.slice(first))
-    if (outcome === undefined && each.start.epochMs === part.start.epochMs)
-      replayPart(each, observer, { session, cell });
-  const { policy, hosts, start } = part;
-  const about = `${title}, policy ${policy.name}`;
-  const text = explanationText(about, hops, outcome, hosts, start.epochMs);
-  return { text, json: { cell, hops: hops.map(plainHop), outcome: outcome ?? null } };
+  let why = '';
+  for (const part of parts) {
+    why = whyNotRepeated(part);
+    if (why === '') replayPart(part, observer, { session, cell });
+    if (why !== '' || watch.cell !== undefined) break;
+  }
+  if (why === '')
+    return explanationOf({ ...about, source: 'repeated', hops: watch.hops, cell: watch.cell });
+  const { history, past } = inJournal(parts, session, cell);
+  const reported = folder === undefined ? undefined : await inReports(folder, history, past);
+  if (reported === undefined) return explainFromRecord(about, history, past, why);
+  return explainFromRecord(about, reported.history, reported.past, why, reported.events);
 }
 
-type Observer = NonNullable<Parameters<typeof replayPart>[1]>;
+/** The cell in the last of the parts that have it. The first part has its submission. */
+function inJournal(parts: readonly JournalPart[], session: number, cell: number) {
+  let found: { history: History; past: PastCell } | undefined;
+  for (const part of parts) {
+    const history = historyOf(part);
+    const past = history.cells.findLast((each) => each.session === session && each.cell === cell);
+    if (past === undefined) break;
+    found = { history, past };
+    if (past.endedAt !== -1) break;
+  }
+  return found!;
+}
+
+/** The same cell in the reports, which cover only the last gateway of a journal. */
+async function inReports(folder: string, journal: History, wanted: PastCell) {
+  const history = await readHistory(folder);
+  if (history.epochMs !== journal.epochMs || history.hosts.length === 0) return undefined;
+  // A gateway names a session by its kernel, and `nbos replay` by its notebook.
+  const kernel = journal.sessions.find(({ session }) => session === wanted.session)?.id;
+  const names = [kernel, recordedWork(journal).sessions.get(wanted.session)?.id];
+  for (const past of history.cells) {
+    const { id } = history.sessions[past.session]!;
+    if (past.cell === wanted.cell && past.submittedAt === wanted.submittedAt && names.includes(id))
+      return { history, past, events: await recordedHops(folder, id, past.cell) };
+  }
+  return undefined;
+}
 
 /** The last part in which the cell was submitted, and its numbers there. */
 function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted) {
   for (let at = parts.length - 1; at >= 0; at--) {
     const part = parts[at]!;
     const isIt = (each: { kernel: string; path: string; name: string }): boolean =>
-      [each.kernel, each.path, each.name].includes(kernel);
+      [each.kernel, each.path, each.name, notebookName(each.path)].includes(kernel);
     const sessions = new Set([...part.sessions.values()].filter(isIt).map((each) => each.session));
     const event = part.events.findLast(
       (each) =>
@@ -96,11 +142,4 @@ function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted
     `the journal has no such cell of ${kernel || 'any notebook'}`,
     'It keeps 30 days, and cells that were not run for the scheduler are not in it.',
   );
-}
-
-function outcomeOf(execution: Readonly<Execution>, status: string): Outcome {
-  const steps = DELAY_STEPS.map((step) => [`${step}_ms`, execution.steps[STEP[step]]!] as const);
-  const { submittedAt, reason } = execution;
-  const times = { submit_ms: submittedAt, delay_ms: delayOf(execution) };
-  return { status, reason, ...times, ...Object.fromEntries(steps) };
 }

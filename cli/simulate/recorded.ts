@@ -3,10 +3,17 @@ import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import { workOfParts } from '../../experiments/capacity/recorded-weeks.ts';
+import { workOfHistories } from '../../experiments/capacity/recorded-weeks.ts';
 import { fittedLatencies } from '../../experiments/fidelity/fitted.ts';
-import { type JournalPart, parseJournal } from '../../experiments/fidelity/journal.ts';
-import { loopOf, workloadTrace } from '../../experiments/fidelity/recorded-trace.ts';
+import { samplesOfRecord } from '../../experiments/fidelity/from-record.ts';
+import {
+  historyOf,
+  type JournalPart,
+  parseJournal,
+  whyNotRepeated,
+} from '../../experiments/fidelity/journal.ts';
+import { loopOf, recordedWork, workloadTrace } from '../../experiments/fidelity/recorded-trace.ts';
+import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { stepSamples } from '../../experiments/fidelity/step-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
@@ -15,7 +22,7 @@ import { readRun } from '../../traces/files/run-folder.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type Arguments, printNote } from '../arguments.ts';
 import { loadSource } from '../trace/source.ts';
-import { sourceIn } from './explain.ts';
+import { sourceIn } from './repeat.ts';
 
 export interface Recorded {
   readonly trace: Trace;
@@ -31,25 +38,49 @@ export interface Recorded {
 export async function loadRecorded(given: Arguments, from: string | undefined): Promise<Recorded> {
   if (from !== undefined && !existsSync(from))
     throw new NbosError('file-not-found', `${from}: there is no such file or folder`);
-  if (from !== undefined && isSimulated(from)) {
-    const record = readRun(from);
-    const source = sourceIn(record['source'], from);
-    const { trace } = await loadSource(given, source.trace, source);
-    return { trace, config: sizesOf(record['config'] as PartialConfig) };
-  }
+  if (from !== undefined && isSimulated(from)) return loadSimulated(given, from);
   const parts = await (from === undefined ? liveJournal() : parseJournal(textIn(from), from));
-  const skipped = new Set<JournalPart>();
-  const work = workOfParts(parts, (part) => skipped.add(part));
-  if (skipped.size > 0)
-    printNote(given, `${skipped.size} parts of the journal are of another version, and left out`);
+  const histories = parts.map(historyOf);
+  const uncertain = histories.reduce((sum, history) => sum + history.uncertain, 0);
+  if (uncertain > 0)
+    printNote(
+      given,
+      `${uncertain} run times may belong to another cell: after a failure, a journal of version ` +
+        '0.1.0 does not always tell which cell ran',
+    );
+  const work = workOfHistories(histories);
   const loop = loopOf(work);
   const trace = workloadTrace(work, from ?? 'the running system', loop);
   if (trace === undefined || trace.cells.count === 0)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
   // As long as steps took there, as far as they occurred.
-  const longest = parts.filter((part) => !skipped.has(part)).reduce(longer);
-  const fitted = fittedLatencies(stepSamples(longest));
+  const longest = parts.reduce(longer);
+  const why = whyNotRepeated(longest);
+  if (why !== '')
+    printNote(given, `latencies are fitted to the recorded cells alone, because ${why}`);
+  const samples = why === '' ? stepSamples(longest) : samplesOfRecord(historyOf(longest));
+  const fitted = fittedLatencies(samples);
   return { trace, config: { ...sizesOf(longest.config), ...fitted, loop, oversize: 'drop' } };
+}
+
+/** The trace of a simulated run; when that is gone, the cells that the run has recorded. */
+async function loadSimulated(given: Arguments, folder: string): Promise<Recorded> {
+  const record = readRun(folder);
+  const config = sizesOf(record['config'] as PartialConfig);
+  const source = sourceIn(record['source']);
+  if (source !== undefined && (!('path' in source.trace) || existsSync(source.trace.path)))
+    return { trace: (await loadSource(given, source.trace, source)).trace, config };
+  const work = recordedWork(await readHistory(folder));
+  const loop = loopOf(work);
+  const trace = workloadTrace(work, folder, loop);
+  if (trace === undefined || trace.cells.count === 0)
+    throw new NbosError(
+      'trace-empty',
+      `${folder}: its trace is gone, and it has recorded no cells`,
+      'Name a run that has a cells.csv.',
+    );
+  printNote(given, `the trace of ${folder} is gone: the workload is that of its cells.csv`);
+  return { trace, config: { ...config, loop } };
 }
 
 function longer(a: JournalPart, b: JournalPart): JournalPart {

@@ -4,17 +4,8 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import { RUN_FILE } from '../../traces/files/run-folder.ts';
-import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
-  printResult,
-} from '../arguments.ts';
+import { type Arguments, demandedText, numberOf, printNote, printResult } from '../arguments.ts';
 import { untilInterrupted } from '../live/serve/until-interrupted.ts';
-import { repeatable } from '../simulate/explain.ts';
-import { startProgress } from '../text/progress.ts';
 import { recordedParts, simulatedParts } from './parts.ts';
 import { serveView } from './serve.ts';
 
@@ -22,19 +13,13 @@ import { serveView } from './serve.ts';
 export async function viewRun(given: Arguments): Promise<void> {
   const run = runIn(demandedText(given, 'run'));
   const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));
-  const { signal } = interruption;
   try {
-    const journal = join(run, JOURNAL_FILE);
-    if (existsSync(journal)) await recordedParts(folder, journal);
-    else {
-      const repeated = await repeatable(given, run);
-      const progress = startProgress('repeating', { unit: 'cells', quiet: isSet(given, 'quiet') });
-      await simulatedParts(folder, repeated, { onProgress: progress.update, signal }).finally(
-        progress.end,
-      );
-    }
+    const note = existsSync(join(run, JOURNAL_FILE))
+      ? await recordedParts(folder, run)
+      : await simulatedParts(given, folder, run);
+    if (note !== '') printNote(given, note);
     const { url, close } = await serveView(folder, numberOf(given, 'port') ?? 0);
-    printResult(given, `Open ${url}\nCtrl-C ends it.`, { url });
+    printResult(given, `Open ${url}\nCtrl-C ends it.`, { url, note });
     await untilInterrupted();
     close();
   } finally {
@@ -46,12 +31,11 @@ export async function viewRun(given: Arguments): Promise<void> {
 /** The folder itself, or the only run in it. */
 function runIn(folder: string): string {
   if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
-  const places = [folder, join(folder, 'runs')].filter((place) => existsSync(place));
-  const runs = places.flatMap((place) =>
-    readdirSync(place)
-      .map((name) => join(place, name))
-      .filter((path) => existsSync(join(path, RUN_FILE))),
-  );
+  // A comparison has its runs in runs/, and some of them again under the names of their policies.
+  const place = existsSync(join(folder, 'runs')) ? join(folder, 'runs') : folder;
+  const runs = readdirSync(place)
+    .map((name) => join(place, name))
+    .filter((path) => existsSync(join(path, RUN_FILE)));
   if (runs.length === 1) return runs[0]!;
   throw new NbosError(
     'run-incomplete',

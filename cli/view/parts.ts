@@ -1,8 +1,7 @@
-import { createReadStream, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
+import { fromRecordText, type History, type RecordLine } from '../../core/record/history.ts';
 import {
   JOURNAL_VERSION,
   type JournalLine,
@@ -10,51 +9,102 @@ import {
   type JournalStart,
 } from '../../core/record/journal.ts';
 import type { Core } from '../../core/scheduler.ts';
+import { historyOf, readJournal, whyNotRepeated } from '../../experiments/fidelity/journal.ts';
+import { epochOfOrigin, readHistory } from '../../experiments/fidelity/run-history.ts';
 import { partName } from '../../live/gateway/record/parts.ts';
-import { Engine } from '../../sim/engine.ts';
-import type { Trace } from '../../traces/native/trace.ts';
-import type { RepeatableRun } from '../simulate/explain.ts';
+import type { Arguments } from '../arguments.ts';
+import { type RepeatableRun, repeatable, repeatRun } from '../simulate/repeat.ts';
 
 const PART_EVENTS = 20_000;
-const SLICE = 20_000;
+const PART_CELLS = 10_000;
 
-export interface Watched {
-  readonly onProgress: (doneCells: number, totalCells: number) => void;
-  readonly signal: AbortSignal;
+/**
+ * Writes a simulated run into `folder`, in parts for the page. Where simulating the run again gives
+ * its record, the parts are a journal as a gateway writes it; else they hold the record. Returns the
+ * line that says why they hold the record, or ''.
+ */
+export async function simulatedParts(
+  given: Arguments,
+  folder: string,
+  run: string,
+): Promise<string> {
+  const history = await readHistory(run);
+  const again = await repeatable(given, run);
+  if (typeof again === 'string') return writeRecord(folder, history, again);
+  let writer: PartWriter | undefined;
+  const why = await repeatRun(given, again, history, {
+    watch: ({ core }) => {
+      writer = new PartWriter(folder, again, core);
+      return writer.event.bind(writer);
+    },
+  });
+  writer?.close();
+  if (why === '') return '';
+  for (const name of readdirSync(folder)) rmSync(join(folder, name));
+  return writeRecord(folder, history, why);
 }
 
 /**
- * Simulates a run once more and writes into a folder what its scheduler is given, as the journal of
- * a gateway: parts that each begin with a snapshot.
+ * The same for a live run. The parts of a gateway that the scheduler does not repeat are replaced by
+ * the run's reports where those cover that gateway, else by what its journal holds.
  */
-export async function simulatedParts(
-  folder: string,
-  run: RepeatableRun,
-  { onProgress, signal }: Watched,
-): Promise<void> {
-  const { trace, policy, config } = run;
-  const early: Event[] = [];
-  let writer: PartWriter | undefined;
-  const after = (event: Event): unknown => writer?.event(event) ?? early.push(event);
-  const engine = new Engine(trace, policy, config, { before: () => undefined, after }, ENDS);
-  writer = new PartWriter(folder, run, engine.core);
-  // The engine already emits events in its constructor, before there is a writer.
-  for (const event of early) writer.event(event);
-  while (engine.advance(SLICE, config.untilMs > 0 ? config.untilMs : Number.POSITIVE_INFINITY)) {
-    onProgress(engine.replies, trace.cells.count);
-    await new Promise((resolve) => setImmediate(resolve));
-    if (signal.aborted) throw new NbosError('interrupted', 'the run was interrupted');
+export async function recordedParts(folder: string, run: string): Promise<string> {
+  const parts = await readJournal(run);
+  const whys = parts.map(whyNotRepeated);
+  const reports = whys.some(Boolean) ? await readHistory(run) : undefined;
+  const isReported = ({ start }: (typeof parts)[number]): boolean =>
+    start.epochMs === reports?.epochMs && reports.hosts.length > 0;
+  const replaced = parts.findLastIndex((part, at) => isReported(part) && whys[at] !== '');
+  let note = '';
+  for (const [at, part] of parts.entries()) {
+    const { start, lines } = part;
+    if (replaced !== -1 && isReported(part)) continue;
+    if (whys[at] !== '') note = writeRecord(folder, historyOf(part), whys[at]!);
+    else writePart(folder, start.epochMs, start.snapshot?.now ?? 0, [start, ...lines]);
   }
-  writer.close();
+  return replaced === -1 ? note : writeRecord(folder, reports!, whys[replaced]!);
 }
 
-const ENDS = { endsWithUsers: true };
+/** Divides a record by time, so that the page holds only some thousand cells at once. */
+function writeRecord(folder: string, history: History, why: string): string {
+  const note = fromRecordText(why, history);
+  const { policy, config, epochMs, missing } = history;
+  let cells = [...history.cells];
+  const ends = Float64Array.from(cells, ({ endedAt }) => endedAt).sort();
+  const cuts = ends.filter((at, index) => at > history.fromMs && (index + 1) % PART_CELLS === 0);
+  let fromMs = history.fromMs;
+  for (const cut of new Set([...cuts, history.untilMs])) {
+    // Times are whole ms: a cut between two of them puts each reply into exactly one part.
+    const untilMs = cut === history.untilMs ? cut : cut + 0.5;
+    const isIn = (since: number, until: number): boolean =>
+      since <= untilMs && (until === -1 || until >= fromMs);
+    cells = cells.filter(({ endedAt }) => endedAt === -1 || endedAt >= fromMs);
+    const part = {
+      policy,
+      config,
+      epochMs,
+      missing,
+      fromMs,
+      untilMs,
+      hosts: history.hosts.filter(({ requestedAt, endAt }) => isIn(requestedAt, endAt)),
+      sessions: history.sessions.filter(({ openedAt, closedAt }) => isIn(openedAt, closedAt)),
+      cells: cells.filter(({ submittedAt }) => submittedAt <= untilMs),
+      levels: history.levels,
+    };
+    writePart(folder, epochMs, Math.ceil(fromMs), [{ t: 'record', note, history: part }]);
+    fromMs = untilMs;
+  }
+  return note;
+}
 
-const FIRST_DATE_MS = Date.UTC(1980);
-
-/** When the trace began, where it says so; else 0. */
-function epochOf({ originMs }: Trace): number {
-  return originMs > FIRST_DATE_MS ? Math.round(originMs) : 0;
+function writePart(
+  folder: string,
+  epochMs: number,
+  fromMs: number,
+  lines: readonly (JournalLine | RecordLine)[],
+): void {
+  const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+  writeFileSync(join(folder, `${partName(epochMs, fromMs)}.ndjson`), text);
 }
 
 class PartWriter {
@@ -78,7 +128,7 @@ class PartWriter {
   #begin(from: Pick<JournalStart, 'snapshot'>): void {
     const { trace, policyName: policy, config } = this.#run;
     this.#from = from.snapshot === undefined ? 0 : Math.max(this.#from + 1, this.#core.state.now);
-    const epochMs = epochOf(trace);
+    const epochMs = epochOfOrigin(trace.originMs);
     this.#events = 0;
     this.#bytes = 0;
     this.#line({ t: 'start', v: JOURNAL_VERSION, policy, config, epochMs, ...from });
@@ -92,7 +142,7 @@ class PartWriter {
     this.#bytes += text.length;
   }
 
-  event(event: Event): true {
+  event(event: Event): void {
     const { inBatch } = this.#core.state;
     if (event.kind === 'session-opened') this.#named(event.session);
     else if (event.kind === 'session-closed') this.#open.delete(event.session);
@@ -103,7 +153,6 @@ class PartWriter {
       this.close();
       this.#begin({ snapshot: this.#core.snapshot() });
     }
-    return true;
   }
 
   #named(session: number): void {
@@ -116,27 +165,8 @@ class PartWriter {
   }
 
   close(): void {
-    const name = partName(epochOf(this.#run.trace), this.#from);
+    const name = partName(epochOfOrigin(this.#run.trace.originMs), this.#from);
     writeFileSync(join(this.#folder, `${name}.ndjson`), `${this.#lines.join('\n')}\n`);
     this.#lines = [];
   }
-}
-
-/** Divides the journal of a live run into its parts. */
-export async function recordedParts(folder: string, journal: string): Promise<void> {
-  let name = '';
-  let lines: string[] = [];
-  const close = (): void => {
-    if (name !== '') writeFileSync(join(folder, `${name}.ndjson`), `${lines.join('\n')}\n`);
-    lines = [];
-  };
-  for await (const line of createInterface({ input: createReadStream(journal) })) {
-    if (line.startsWith('{"t":"start"')) {
-      close();
-      const { epochMs, snapshot } = JSON.parse(line) as JournalStart;
-      name = partName(epochMs, snapshot?.now ?? 0);
-    }
-    if (line.endsWith('}')) lines.push(line);
-  }
-  close();
 }

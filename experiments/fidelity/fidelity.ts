@@ -10,9 +10,18 @@ import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { fittedLatencies } from './fitted.ts';
-import { type JournalPart, mostHosts, readJournal } from './journal.ts';
+import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
+import {
+  historyOf,
+  type JournalPart,
+  mostHosts,
+  policyOf,
+  readJournal,
+  whyNotRepeated,
+} from './journal.ts';
 import { loopOf, type RecordedWork, recordedWork, workloadTrace } from './recorded-trace.ts';
-import { stepSamples } from './step-samples.ts';
+import { readHistory } from './run-history.ts';
+import { type StepSamples, stepSamples } from './step-samples.ts';
 import { measure } from './write-run.ts';
 
 export interface ComparedHeadline {
@@ -36,6 +45,8 @@ export interface Fidelity {
   readonly isSame: boolean;
   readonly compared: number;
   readonly events: number;
+  /** why the live figures come from the record alone, in one line; '' when `isSame` */
+  readonly note: string;
   readonly fitted: PartialConfig;
   readonly seeds: number;
   readonly headlines: readonly ComparedHeadline[];
@@ -59,9 +70,9 @@ export interface FidelityOptions {
 }
 
 /**
- * Repeats a live run: its events through core, which must give the same effects, and its workload
- * through the simulator with latencies fitted from the run, whose measures are compared.
- * @throws NbosError file-not-found, run-incomplete, journal-invalid, trace-empty
+ * Compares a live run with new simulations of its workload, under latencies fitted from the run.
+ * @throws NbosError file-not-found, run-incomplete, journal-invalid, trace-empty; as
+ * `resolvePolicy` when the policy's file is gone, since nothing can be simulated then
  */
 export async function fidelityOf(
   folder: string,
@@ -70,26 +81,61 @@ export async function fidelityOf(
   readRun(folder);
   const parts = await readJournal(folder);
   const part = parts.at(-1)!;
-  const work = recordedWork(part);
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
+  const why = whyNotRepeated(part);
+  const measured = why === '' ? repeated(part, name) : await recorded(folder, part);
+  const { work } = measured;
   const loop = loopOf(work);
   const trace = workloadTrace(work, name, loop);
   if (trace === undefined || trace.cells.count === 0)
     throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
-  const { summary: live, isSame, compared } = measure(part, work, name);
-  const run: RecordedRun = { part, work, trace, loop, seeds, signal };
-  const fitted = fittedLatencies(stepSamples(part));
+  const live = measured.summary();
+  const run: RecordedRun = { part, measured, trace, loop, seeds, signal };
+  const fitted = fittedLatencies(measured.samples());
   const simulated = await simulations(run, fitted);
   const headlines = headlinesOf(MEASURES, live, simulated);
-  const heldOut = await heldOutOf(run, name);
+  const heldOut = await heldOutOf(run);
   const events = part.events.length;
-  const checked = { isSame, compared, events };
+  const note =
+    why === ''
+      ? ''
+      : `Live figures and latencies are from the record alone, because ${why}. The simulations ` +
+        "use this version's scheduler, so an error can come from its decisions too.";
+  const checked = { isSame: why === '', compared: why === '' ? events : 0, events, note };
   return { ...checked, fitted, seeds, headlines, heldOut, live, simulated: simulated[0]! };
+}
+
+/** What is known of a live run. `counts` chooses the sessions whose cells are measured. */
+interface Measured {
+  readonly work: RecordedWork;
+  summary(counts?: (session: number) => boolean): Summary;
+  samples(counts?: (session: number) => boolean): StepSamples;
+}
+
+/** Repeating the run also shows steps that no cell waited for, such as starts for the pool. */
+function repeated(part: JournalPart, name: string): Measured {
+  const work = recordedWork(historyOf(part));
+  return {
+    work,
+    summary: (counts) => measure(part, work, name, { counts }).summary,
+    samples: (counts) => stepSamples(part, counts),
+  };
+}
+
+async function recorded(folder: string, part: JournalPart): Promise<Measured> {
+  const reports = await readHistory(folder);
+  const history = reports.hasCells && reports.hosts.length > 0 ? reports : historyOf(part);
+  return {
+    work: recordedWork(history),
+    summary: (counts) =>
+      (counts === undefined ? reports.summary : undefined) ?? summaryOfRecord(history, counts),
+    samples: (counts) => samplesOfRecord(history, counts),
+  };
 }
 
 interface RecordedRun extends FidelityOptions {
   readonly part: JournalPart;
-  readonly work: RecordedWork;
+  readonly measured: Measured;
   readonly trace: Trace;
   readonly loop: 'closed' | 'open';
 }
@@ -100,7 +146,7 @@ async function simulations(
   fitted: PartialConfig,
   counts?: (session: number) => boolean,
 ): Promise<Summary[]> {
-  const { policy } = part;
+  const policy = policyOf(part);
   const summaries: Summary[] = [];
   for (let draw = 0; draw < seeds; draw++) {
     const asLive: PartialConfig = {
@@ -127,14 +173,15 @@ const OF_CELLS = /^(delay|tct)_p\d+_ms$|^(immediate|reuse)_share$/;
  * Whether the simulator tells of users what it was not fitted to: of each four sessions the first
  * two are fitted, and the cells of the others are compared.
  */
-async function heldOutOf(run: RecordedRun, name: string): Promise<ComparedHeadline[]> {
-  const { part, work, trace } = run;
+async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
+  const { measured, trace } = run;
+  const { work } = measured;
   const numbers = [...work.sessions.keys()];
   const held = new Set(numbers.filter((_, index) => index % 4 >= 2));
   const ids = new Set([...held].map((number) => work.sessions.get(number)!.id));
-  const samples = stepSamples(part, (session) => !held.has(session));
+  const samples = measured.samples((session) => !held.has(session));
   if (held.size === 0 || samples.requestHop.length === 0) return [];
-  const { summary: live } = measure(part, work, name, { counts: (session) => held.has(session) });
+  const live = measured.summary((session) => held.has(session));
   const isHeld = (session: number): boolean => ids.has(trace.sessions.ids[session]!);
   const simulated = await simulations(run, fittedLatencies(samples), isHeld);
   return headlinesOf(
@@ -171,18 +218,15 @@ function headlineOf(
 
 /** The comparison as tables, and what the replay of the journal showed. */
 export function fidelityText(fidelity: Fidelity): string {
-  const { isSame, compared, events, seeds, headlines, heldOut } = fidelity;
+  const { isSame, compared, events, note, seeds, headlines, heldOut } = fidelity;
   const others =
     heldOut.length === 0
       ? ''
       : `\nlatencies fitted from half of the sessions, cells of the others:\n${shownTable(heldOut)}`;
-  const checked =
-    compared === 0
-      ? `${events} recorded events replayed; no hash of effects was recorded`
-      : `${compared} of ${events} recorded events compared`;
-  const verdict = isSame ? 'the same effects as in the live run' : 'OTHER effects than live';
+  const checked = `${compared} of ${events} recorded events compared`;
+  const verdict = isSame ? `${checked}: the same effects as in the live run` : note;
   const many = `simulated: median, least and most of ${seeds} seeds`;
-  return `${shownTable(headlines)}${others}\n${many}\n${checked}: ${verdict}\n`;
+  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n`;
 }
 
 export const FIDELITY_HEADS = ['measure', 'live', 'simulated', 'over seeds', 'error'];

@@ -1,12 +1,15 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { CoreOptions } from '../../core/books/state.ts';
+import { resolveConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import {
+  hashedText,
   JOURNAL_FILE,
   JOURNAL_VERSION,
   type JournalEffects,
@@ -14,15 +17,20 @@ import {
   type JournalSession,
   type JournalStart,
 } from '../../core/record/journal.ts';
+import { historyOfPart, type JournalHistory } from '../../core/record/journal-history.ts';
+import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import { Core } from '../../core/scheduler.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import { checkConfig } from '../../traces/files/config.ts';
 
 /** What one start of a gateway recorded until it ended. */
 export interface JournalPart {
   readonly start: JournalStart;
-  readonly policy: Policy;
+  /** an error when the policy's file is gone or broken: the part can be read, but not repeated */
+  readonly policy: Policy | NbosError;
+  /** options that were added since have their defaults */
   readonly config: Config;
+  /** all lines after `start` */
+  readonly lines: readonly JournalLine[];
   readonly events: readonly Event[];
   /** by session number */
   readonly sessions: ReadonlyMap<number, JournalSession>;
@@ -45,7 +53,7 @@ export async function readJournal(folder: string): Promise<JournalPart[]> {
 
 /**
  * The parts of a journal. A last line that is cut off is left out: its writer was killed.
- * @throws NbosError journal-invalid, format-version, policy-unknown, config-bad-value
+ * @throws NbosError journal-invalid, format-version
  */
 export async function parseJournal(text: string, where: string): Promise<JournalPart[]> {
   const rows = text.split('\n');
@@ -62,8 +70,11 @@ export async function parseJournal(text: string, where: string): Promise<Journal
     if (line.t === 'start') {
       part = await startedPart(line, place);
       parts.push(part);
-    } else if (part === undefined) throw invalid(place, 'a journal begins with a start');
-    else if (line.t === 'event') part.events.push(line.event);
+      continue;
+    }
+    if (part === undefined) throw invalid(place, 'a journal begins with a start');
+    part.lines.push(line);
+    if (line.t === 'event') part.events.push(line.event);
     else if (line.t === 'session') part.sessions.set(line.session, line);
     else if (line.t === 'host') part.hosts.set(line.host, line.id);
     else part.hashes.push(line);
@@ -73,6 +84,7 @@ export async function parseJournal(text: string, where: string): Promise<Journal
 }
 
 interface Mutable extends JournalPart {
+  readonly lines: JournalLine[];
   readonly events: Event[];
   readonly sessions: Map<number, JournalSession>;
   readonly hosts: Map<number, string>;
@@ -95,15 +107,59 @@ async function startedPart(start: JournalStart, place: string): Promise<Mutable>
       `${place}: version ${start.v}; this program reads up to ${JOURNAL_VERSION}`,
       'Update NotebookOS.',
     );
-  checkConfig(start.config);
-  const { policy } = await resolvePolicy(start.policy);
-  const { config } = start;
+  if (typeof start.policy !== 'string' || typeof start.config !== 'object' || start.config === null)
+    throw invalid(place, 'a start must have a policy and a configuration');
+  const policy = await resolvePolicy(start.policy).then(
+    (found) => found.policy,
+    (error: unknown) => {
+      if (error instanceof NbosError) return error;
+      throw error;
+    },
+  );
+  const config = resolveConfig(start.config);
   const names = { sessions: new Map(), hosts: new Map() };
-  return { start, policy, config, events: [], ...names, hashes: [] };
+  return { start, policy, config, lines: [], events: [], ...names, hashes: [] };
 }
 
 function invalid(place: string, what: string): NbosError {
   return new NbosError('journal-invalid', `${place}: ${what}`, 'Download the journal again.');
+}
+
+/** The policy of a part, to simulate with. @throws NbosError when its file is gone or broken */
+export function policyOf({ policy }: JournalPart): Policy {
+  if (policy instanceof NbosError) throw policy;
+  return policy;
+}
+
+/** What the part says happened; no scheduler is asked. */
+export function historyOf({ start, lines }: JournalPart): JournalHistory {
+  return historyOfPart(start, lines);
+}
+
+/**
+ * Returns '' when this version's scheduler answers the part's events as recorded, else why not.
+ * Only with '' may `replayPart` stand for the record.
+ */
+export function whyNotRepeated(part: JournalPart): string {
+  if (part.policy instanceof NbosError)
+    return `its policy cannot be loaded (${part.policy.message})`;
+  try {
+    const core = coreOf(part, {});
+    const left = compareRepetition(part.start, part.lines, ({ event }) => core.step(event));
+    if (typeof left !== 'object') return left ?? '';
+    const hash = createHash('sha256').update(left.text).digest('hex');
+    return hash === left.hash ? '' : DECIDES_OTHERWISE;
+  } catch {
+    // Events and snapshots of another scheduler can fail in any way in this one.
+    return DECIDES_OTHERWISE;
+  }
+}
+
+function coreOf(part: JournalPart, options: CoreOptions): Core {
+  const { config, start } = part;
+  return start.snapshot === undefined
+    ? Core.create(config, policyOf(part), options)
+    : Core.restore(start.snapshot, config, policyOf(part), options);
 }
 
 /** The most hosts that were up at once. */
@@ -145,12 +201,7 @@ export function replayPart(
   observer?: ReplayObserver,
   explain: { session: number; cell: number } | null = null,
 ): Replayed {
-  const { config, policy, start } = part;
-  const options = { facts: observer !== undefined, explain };
-  const core =
-    start.snapshot === undefined
-      ? Core.create(config, policy, options)
-      : Core.restore(start.snapshot, config, policy, options);
+  const core = coreOf(part, { facts: observer !== undefined, explain });
   observer?.watch(core.state);
   const digest = createHash('sha256');
   const recorded = new Map(part.hashes.map(({ events, hash }) => [events, hash]));
@@ -159,8 +210,7 @@ export function replayPart(
   for (const [index, event] of part.events.entries()) {
     observer?.before(event.at);
     const effects = stepped(core, event, index);
-    const decided = effects.filter(({ kind }) => kind !== 'fact');
-    digest.update(`${JSON.stringify(decided)}\n`);
+    digest.update(hashedText(effects));
     const expected = recorded.get(index + 1);
     if (expected !== undefined) {
       compared = index + 1;

@@ -1,10 +1,8 @@
 import { STEP } from '../../core/books/execution-book.ts';
 import { copyVector, type ResourceVector } from '../../core/books/resources.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { History, PastCell } from '../../core/record/history.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type JournalPart, replayPart } from './journal.ts';
 
 /** A cell as it was in the live run. */
 export interface RecordedCell {
@@ -37,71 +35,31 @@ export interface RecordedWork {
   readonly endMs: number;
 }
 
-/** Reads off a part who opened what and how long each cell ran. */
-export function recordedWork(part: JournalPart): RecordedWork {
+/** Who opened what, and how long each cell ran. */
+export function recordedWork(history: History): RecordedWork {
   const sessions = new Map<number, RecordedSession>();
-  const open = (event: Extract<Event, { kind: 'session-opened' | 'session-adopted' }>): void => {
-    const { session, need, gpuType, at } = event;
-    const told = part.sessions.get(session);
-    sessions.set(session, {
-      session,
-      id: nameOf(told, session, sessions),
-      user: told?.user ?? '',
-      openedAt: at,
-      closedAt: -1,
-      need: copyVector(need),
-      gpuType,
-      cells: [],
-    });
-  };
-  const submit = (
-    event: Extract<Event, { kind: 'cell-submitted' | 'execution-adopted' }>,
-  ): void => {
-    const { session, cell, submittedAt, need } = event;
-    const cells = sessions.get(session)?.cells;
-    cells?.push({ session, cell, submittedAt, need: copyVector(need), runMs: 0, repliedAt: -1 });
-  };
-  replayPart(part, {
-    watch: () => undefined,
-    before: () => undefined,
-    after: (event, effects) => {
-      if (event.kind === 'session-opened' || event.kind === 'session-adopted') open(event);
-      else if (event.kind === 'cell-submitted' || event.kind === 'execution-adopted') submit(event);
-      else if (event.kind === 'session-closed') {
-        const session = sessions.get(event.session);
-        if (session !== undefined) session.closedAt = event.at;
-      }
-      noteReplies(effects, event.at, sessions);
-    },
-  });
-  return { sessions, endMs: part.events.at(-1)?.at ?? 0 };
-}
-
-function noteReplies(
-  effects: readonly Effect[],
-  at: number,
-  sessions: ReadonlyMap<number, RecordedSession>,
-): void {
-  for (const effect of effects) {
-    if (effect.kind !== 'reply') continue;
-    const cells = sessions.get(effect.session)?.cells;
-    const cell = cells?.findLast(({ cell: number }) => number === effect.cell);
-    if (cell === undefined) continue;
-    cell.runMs = effect.execution.steps[STEP.run]!;
-    cell.repliedAt = at;
+  const taken = new Set<string>();
+  for (const past of history.sessions) {
+    const { session, user, openedAt, closedAt, need, gpuType } = past;
+    const name = past.isKnown ? notebookName(past.path) || past.id : `s${session}`;
+    const id = taken.has(name) ? `${name}-${session}` : name;
+    taken.add(id);
+    sessions.set(session, { session, id, user, openedAt, closedAt, need, gpuType, cells: [] });
   }
+  for (const past of history.cells) sessions.get(past.session)?.cells.push(recordedCell(past));
+  for (const { cells } of sessions.values()) cells.sort((a, b) => a.submittedAt - b.submittedAt);
+  return { sessions, endMs: history.untilMs };
 }
 
-/** Path of the notebook without what nbos replay adds, else the kernel's id; never twice. */
-function nameOf(
-  told: { path: string; kernel: string } | undefined,
-  session: number,
-  others: ReadonlyMap<number, RecordedSession>,
-): string {
-  const path = told?.path.replace(/^replay\/(?:[^/]+\/)?(.*)\.ipynb$/, '$1') ?? '';
-  const name = path || told?.kernel || `s${session}`;
-  const isTaken = [...others.values()].some(({ id }) => id === name);
-  return isTaken ? `${name}-${session}` : name;
+export function recordedCell(past: PastCell): RecordedCell {
+  const { session, cell, submittedAt, need, steps, endedAt: repliedAt } = past;
+  const runMs = repliedAt === -1 ? 0 : steps[STEP.run]!;
+  return { session, cell, submittedAt, need, runMs, repliedAt };
+}
+
+/** Path of a notebook without what nbos replay adds. */
+export function notebookName(path: string): string {
+  return path.replace(/^replay\/(?:[^/]+\/)?(.*)\.ipynb$/, '$1');
 }
 
 /**

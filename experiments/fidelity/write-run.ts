@@ -1,4 +1,7 @@
-import type { Execution } from '../../core/books/execution-book.ts';
+import { type Execution, STEP } from '../../core/books/execution-book.ts';
+import { NbosError } from '../../core/errors.ts';
+import { cellRow } from '../../core/record/cell-row.ts';
+import { fromRecordText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
@@ -6,7 +9,15 @@ import { type Summary, summarize } from '../../sim/record/summary.ts';
 import { Timeline } from '../../sim/record/timeline.ts';
 import { RunFolder } from '../../traces/files/run-folder.ts';
 import { oracleOf } from '../../traces/inspect/oracle.ts';
-import { type JournalPart, parseJournal, replayPart } from './journal.ts';
+import { summaryOfRecord } from './from-record.ts';
+import {
+  historyOf,
+  type JournalPart,
+  parseJournal,
+  policyOf,
+  replayPart,
+  whyNotRepeated,
+} from './journal.ts';
 import { indexedTrace, type RecordedWork, recordedWork } from './recorded-trace.ts';
 
 export interface RecordedRun {
@@ -21,7 +32,8 @@ export interface RecordedRun {
 /**
  * Makes a run folder of a recorded journal: the journal itself and every report, by the simulator's
  * own recorder over the events of the live run. Of several parts (the gateway was started again in
- * between) reports tell the last.
+ * between) reports tell the last. The journal of a gateway whose scheduler decides differently gives
+ * cells.csv and summary.csv only, from the record.
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(
@@ -32,13 +44,15 @@ export async function writeRecordedRun(
   const folder = RunFolder.create(run.folder, { replace: run.replace });
   try {
     folder.write(JOURNAL_FILE, run.journal);
-    const { summary, warnings } = writeReports(part, run.name, folder);
+    const why = whyNotRepeated(part);
+    const summary = (why === '' ? writeReports : writeFromRecord)(part, run.name, folder);
+    const warnings = why === '' ? [] : [fromRecordText(why, historyOf(part)).slice(0, -1)];
     if (parts.length > 1)
       warnings.push(`the gateway was started ${parts.length} times: reports tell the last part`);
     folder.finish({
       ...run.provenance,
       trace: { name: run.name },
-      policy: part.policy.name,
+      policy: part.policy instanceof NbosError ? part.start.policy : part.policy.name,
       config: part.config,
       live: { startedAt: new Date(part.start.epochMs).toISOString(), parts: parts.length },
       warnings,
@@ -50,38 +64,52 @@ export async function writeRecordedRun(
   }
 }
 
-function writeReports(
-  part: JournalPart,
-  name: string,
-  folder: RunFolder,
-): { summary: Summary; warnings: string[] } {
+function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Summary {
+  const history = historyOf(part);
+  const { sessions } = recordedWork(history);
+  const cells = folder.csv('cells.csv');
+  for (const cell of history.cells) {
+    const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
+    const status = cell.status === 'unknown' ? 'unfinished' : cell.status;
+    const durationMs = cell.steps[STEP.run]!;
+    const facts = { sessionId, userId, jobId: '', durationMs, ...cell.need, warmup: false };
+    cells.row(cellRow([], cell, { ...facts, status }));
+  }
+  cells.close();
+  const summary = { trace: name, ...summaryOfRecord(history) };
+  writeSummary(folder.csv('summary.csv'), summary);
+  return summary;
+}
+
+function writeReports(part: JournalPart, name: string, folder: RunFolder): Summary {
   const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
-  const work = recordedWork(part);
+  const work = recordedWork(historyOf(part));
   const trace = indexedTrace(work, name);
   const oracle = oracleOf(trace);
   const timeline = new Timeline(rows, part.config.timelineMs, oracle, work.endMs);
   const measured = measure(part, work, name, { cells, events, timeline });
   for (const writer of [cells, events, rows]) writer.close();
-  const { recorder, state, summary, warnings } = measured;
+  const { recorder, state, summary } = measured;
   writeSessions(folder.csv('sessions.csv'), { trace, recorder, state, endMs: work.endMs });
   writeHosts(folder.csv('hosts.csv'), { trace, recorder, state, endMs: work.endMs });
   writeSummary(folder.csv('summary.csv'), summary);
-  return { summary, warnings };
+  return summary;
 }
 
-/** Replays a part under a recorder; the summary of the live run. */
+/** The summary of the live run, by repeating a part for which `whyNotRepeated` has no reason. */
 export function measure(
   part: JournalPart,
   work: RecordedWork,
   name: string,
   targets: ConstructorParameters<typeof Recorder>[3] = {},
 ) {
-  const { config, policy } = part;
+  const { config } = part;
+  const policy = policyOf(part);
   const trace = indexedTrace(work, name);
   const recorder = new Recorder(trace, config, work.endMs, targets);
-  const { core, isSame, compared } = replayPart(part, recorder);
+  const { core } = replayPart(part, recorder);
   recorder.finish();
   recorder.cut(work.endMs, (execution: Execution) => work.endMs - execution.executedAt);
   const { state } = core;
@@ -97,8 +125,5 @@ export function measure(
     endMs: work.endMs,
     submitted,
   });
-  const warnings = isSame
-    ? []
-    : ['the scheduler does not answer the recorded events as it did in the live run'];
-  return { recorder, state, summary, isSame, compared, warnings };
+  return { recorder, state, summary };
 }

@@ -221,7 +221,7 @@ test('a policy of a stranger is listed, checked and run by its path', () =>
     );
     writeFileSync(join(dir, 'mine.ts'), policy.replace('a.expectedMs', '2 * a.expectedMs'));
     const changed = nbos(['explain', 'run', '--session', id, '--cell', '0'], dir);
-    assert.match(changed.stderr, /^run-mismatch: .*mine\.ts has changed/);
+    assert.match(changed.stdout, /^From the record alone, because .*mine\.ts has changed/m);
   }));
 
 test('a reader that closes the pipe early is no error', async () => {

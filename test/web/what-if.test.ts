@@ -63,6 +63,12 @@ test('fewer hosts mean fewer GPU-hours and longer delays; another policy binds o
   assert.ok(reserved.cells > 0);
 });
 
+test('a change is compared with the unchanged cluster in the same simulator', async () => {
+  const { wanted, trouble, unchanged, ...same } = await tried('notebookos', 20);
+  assert.equal(unchanged, same);
+  assert.equal((await tried('reservation', 4)).unchanged, same);
+});
+
 test('what cannot be is refused in words', async () => {
   const { trouble } = await tried('notebookos', 4, { placement: 'nowhere' });
   assert.match(trouble, /no placement is called 'nowhere'/);

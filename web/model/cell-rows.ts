@@ -1,7 +1,7 @@
 import { type Execution, enterStep, STEP, STEPS } from '../../core/books/execution-book.ts';
 import type { State } from '../../core/books/state.ts';
 import { refusalOf } from '../../core/hosts/admission.ts';
-import { REFUSALS, type Reason, type Refusal } from '../../core/record/reasons.ts';
+import { REFUSALS, type Refusal } from '../../core/record/reasons.ts';
 import type { CellView } from './view.ts';
 
 /** What is kept of a cell that was answered. Times are the scheduler's. */
@@ -9,7 +9,7 @@ export interface CellRow {
   readonly session: number;
   readonly cell: number;
   readonly status: CellView['status'];
-  readonly reason: Reason;
+  readonly reason: string;
   readonly submittedAt: number;
   readonly endedAt: number;
   readonly gpuMillis: number;

@@ -37,11 +37,17 @@ export interface WhatIf {
   readonly options: PartialConfig;
 }
 
-export interface WhatIfAnswer {
+export interface WhatIfAnswer extends Simulated {
   /** what was tried */
   readonly wanted: WhatIf;
   /** why it could not be, in a sentence; '' when it could */
   readonly trouble: string;
+  /** the cluster as it was, in the same simulator; or a sentence on why that cannot be simulated */
+  readonly unchanged: Simulated | string;
+}
+
+/** What one simulation of the recorded work gave. */
+export interface Simulated {
   /** as in the chart that it was tried beside */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];

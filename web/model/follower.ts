@@ -1,12 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
-import { rowOf } from './cell-rows.ts';
 import type { WhatIf } from './chart.ts';
 import { linesOf, type Stretch } from './lines.ts';
-import { look } from './look.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
+import { type PageLine, type Part, recordedPart, repeatedPart } from './part.ts';
 import { type JournalSource, Past } from './past.ts';
-import { Replay } from './replay.ts';
 import { tryOut } from './what-if.ts';
 
 export interface FollowerOptions extends JournalSource {
@@ -17,8 +15,8 @@ export interface FollowerOptions extends JournalSource {
 
 /** The part of the journal that grows. */
 interface Live {
-  readonly part: string;
-  readonly replay: Replay;
+  readonly name: string;
+  readonly part: Part;
 }
 
 const VIEW_MS = 200;
@@ -57,25 +55,25 @@ export class Follower {
   }
 
   /** The next lines of the journal, all of one part. */
-  take(part: string, lines: readonly JournalLine[]): void {
+  take(name: string, lines: readonly PageLine[]): void {
     for (const line of lines)
-      if (line.t === 'start') {
+      if (line.t === 'start' || line.t === 'record') {
         this.#archive();
         // A part that this page cannot read must not go on with the books of the part before.
         this.#live = undefined;
-        this.#live = { part, replay: new Replay(line) };
+        this.#live = { name, part: line.t === 'start' ? repeatedPart(line) : recordedPart(line) };
         this.#options.tell({ trouble: '' });
       } else this.#step(line);
-    const replay = this.#live?.replay;
-    if (replay === undefined) return;
-    const ahead = replay.epochMs + replay.at - this.#options.now();
+    const part = this.#live?.part;
+    if (part === undefined) return;
+    const ahead = part.epochMs + part.at - this.#options.now();
     this.#aheadMs = Math.max(this.#aheadMs, ahead);
     this.#changedAt = this.#options.now();
   }
 
   #step(line: JournalLine): void {
     try {
-      this.#live?.replay.take(line);
+      this.#live?.part.take(line);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
       // The next part begins with the books as they are.
@@ -88,8 +86,8 @@ export class Follower {
   /** What is left of a part when its books are no longer needed. */
   #archive(): void {
     if (this.#live === undefined) return;
-    const { part, replay } = this.#live;
-    this.#stretches.set(part, stretchOf(replay));
+    const { name, part } = this.#live;
+    this.#stretches.set(name, part.stretch());
   }
 
   /** The run has ended: its last moment is now. */
@@ -121,30 +119,30 @@ export class Follower {
   /** To be called several times a second: shows what has changed. */
   async turn(): Promise<void> {
     const now = this.#options.now();
-    const replay = this.#live?.replay;
-    if (replay === undefined || !this.#isCurrent) return;
-    if (this.#moment === -1) this.#showNow(replay, now);
-    else await this.#showPast();
+    const part = this.#live?.part;
+    if (part === undefined || !this.#isCurrent) return;
+    if (this.#moment === -1) this.#showNow(part, now);
+    else await this.#showPast(part);
     if (now - this.#chartedAt >= CHART_MS) this.#draw(now);
     if (this.#isLacking) void this.#load();
   }
 
-  #showNow(replay: Replay, now: number): void {
+  #showNow(part: Part, now: number): void {
     // Cells that run or wait grow older without an event.
     const isDue = this.#changedAt >= this.#shownAt || now - this.#shownAt >= 1_000;
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
-    const at = this.#nowOf(replay) - replay.epochMs;
-    this.#options.tell({ view: look(replay, { at, isPast: false, chosen: this.#chosen }) });
+    const at = this.#nowOf(part) - part.epochMs;
+    this.#options.tell({ view: part.look({ at, isPast: false, chosen: this.#chosen }) });
   }
 
   /** Shows the wanted moment, once; while one is looked for, only the last wish counts. */
-  async #showPast(): Promise<void> {
+  async #showPast({ epochMs }: Part): Promise<void> {
     if (this.#isLooking || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
     this.#isLooking = true;
     this.#shownAt = this.#options.now();
     try {
-      const view = await this.#past.at(this.#moment, this.#chosen);
+      const view = await this.#past.at(this.#moment, this.#chosen, epochMs);
       if (view !== undefined && this.#moment !== -1) this.#options.tell({ view });
     } finally {
       this.#isLooking = false;
@@ -152,7 +150,7 @@ export class Follower {
   }
 
   /** The moment at the gateway, ms since the epoch. */
-  #nowOf({ epochMs, at }: Replay): number {
+  #nowOf({ epochMs, at }: Part): number {
     const last = epochMs + at;
     return this.#isOver ? last : Math.max(last, this.#options.now() + this.#aheadMs);
   }
@@ -166,9 +164,9 @@ export class Follower {
   }
 
   /** All that is known of the wanted span. */
-  #shown({ part, replay }: Live) {
-    const untilMs = this.#nowOf(replay);
-    const known = new Map(this.#stretches).set(part, stretchOf(replay, untilMs));
+  #shown({ name, part }: Live) {
+    const untilMs = this.#nowOf(part);
+    const known = new Map(this.#stretches).set(name, part.stretch(untilMs - part.epochMs));
     const stretches = [...known.values()];
     const starts = stretches.flatMap(({ epochMs, samples: [first] }) =>
       first === undefined ? [] : [epochMs + first.at],
@@ -181,9 +179,9 @@ export class Follower {
   async #try(wanted: WhatIf): Promise<void> {
     this.#wanted = wanted;
     if (this.#live === undefined || this.#isLoading) return;
-    const { policy, core } = this.#live.replay;
+    const { policy, config, mostHosts } = this.#live.part;
     const { stretches: parts, fromMs, untilMs } = this.#shown(this.#live);
-    const reality = { parts, fromMs, untilMs, policy, config: core.state.config };
+    const reality = { parts, fromMs, untilMs, policy, config, mostHosts };
     const answer = await tryOut(wanted, reality, async () => {
       await new Promise((resolve) => setTimeout(resolve));
       return this.#wanted === wanted;
@@ -198,8 +196,8 @@ export class Follower {
     this.#isLoading = true;
     try {
       for (let next = await this.#missing(); next !== undefined; next = await this.#missing()) {
-        const replay = await this.#past.whole(next);
-        this.#stretches.set(next, replay === undefined ? EMPTY : stretchOf(replay));
+        const part = await this.#past.whole(next, this.#live?.part.epochMs ?? -1);
+        this.#stretches.set(next, part?.stretch() ?? EMPTY);
         this.#draw(this.#options.now());
       }
     } catch {
@@ -213,22 +211,12 @@ export class Follower {
 
   async #missing(): Promise<string | undefined> {
     const parts = await this.#options.list();
-    const since = (this.#live === undefined ? 0 : this.#nowOf(this.#live.replay)) - this.#spanMs;
+    const since = (this.#live === undefined ? 0 : this.#nowOf(this.#live.part)) - this.#spanMs;
     return parts.findLast(({ name }, index) => {
       const untilMs = parts[index + 1]?.fromMs ?? Number.POSITIVE_INFINITY;
-      return name !== this.#live?.part && !this.#stretches.has(name) && untilMs > since;
+      return name !== this.#live?.name && !this.#stretches.has(name) && untilMs > since;
     })?.name;
   }
 }
 
 const EMPTY: Stretch = { epochMs: 0, samples: [], cells: [], sessions: [] };
-
-function stretchOf(replay: Replay, untilMs?: number): Stretch {
-  const { epochMs, samples, cells, at } = replay;
-  const end = untilMs === undefined ? at : untilMs - epochMs;
-  const running = replay.core.state.executions.slots
-    .filter(({ state }) => state === 'running')
-    .map((execution) => rowOf(execution, 'running', end, undefined));
-  const known = { epochMs, cells, running, sessions: replay.sessions() };
-  return { ...known, samples: [...samples.list, samples.upTo(end)] };
-}

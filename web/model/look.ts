@@ -5,8 +5,8 @@ import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
 
-const SHOWN_HAPPENINGS = 300;
-const SHOWN_CELLS = 100;
+export const SHOWN_HAPPENINGS = 300;
+export const SHOWN_CELLS = 100;
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
 export interface Wanted {
@@ -30,6 +30,7 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
   return {
     at: look.moment(at),
     isPast,
+    note: '',
     policy: replay.policy.name,
     totals: {
       gpus: totals.provisionedGpuMillis / 1000,
@@ -172,7 +173,11 @@ class Look {
   cell(row: CellRow): CellView {
     const { session, cell, status, reason, migrations, attempt } = row;
     return {
-      ...{ cell, status, reason, migrations, attempt },
+      cell,
+      status,
+      reason,
+      migrations,
+      attempt,
       notebook: this.notebookId(session),
       submittedAt: this.moment(row.submittedAt),
       endedAt: this.moment(row.endedAt),
@@ -204,7 +209,10 @@ class Look {
     const { at, kind, host, session, cell, gpuMillis, detail } = raw;
     const told = this.#replay.names.get(session);
     return {
-      ...{ number, kind, cell, detail },
+      number,
+      kind,
+      cell,
+      detail,
       at: this.moment(at),
       host: this.hostId(host),
       notebook: this.notebookId(session),

@@ -1,6 +1,12 @@
-import type { JournalLine } from '../../core/record/journal.ts';
-import { look } from './look.ts';
-import { Replay } from './replay.ts';
+import type { RecordLine } from '../../core/record/history.ts';
+import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
+import {
+  type PageLine,
+  type Part,
+  recordedPart,
+  recordUnlessRepeated,
+  repeatedPart,
+} from './part.ts';
 import type { View } from './view.ts';
 
 /** A part of the gateway's journal, as GET /nbos/parts lists it. */
@@ -14,21 +20,27 @@ export interface PartInfo {
 export interface JournalSource {
   /** oldest first */
   readonly list: () => Promise<readonly PartInfo[]>;
-  readonly lines: (part: string) => Promise<JournalLine[]>;
+  readonly lines: (part: string) => Promise<PageLine[]>;
 }
 
 /** The part of the journal that is shown, and how far it was replayed. */
 interface Opened {
   readonly name: string;
+  readonly start: JournalStart | RecordLine;
+  /** the lines after `start` that are to be replayed; none for a record */
   readonly lines: readonly JournalLine[];
   /** index of the next line */
   next: number;
-  replay: Replay;
+  readonly part: Part;
 }
 
 /**
  * Any moment of the past: its part of the journal is replayed up to there. Moments that follow each
  * other go on from the one before.
+ *
+ * `ownEpochMs` is that of the part that the page follows. The program that served the page has
+ * written or checked the parts of that epoch. Other parts may be of another scheduler: they are
+ * checked first, and shown from their record when this scheduler does not repeat them.
  */
 export class Past {
   readonly #options: JournalSource;
@@ -39,40 +51,45 @@ export class Past {
   }
 
   /** The cluster at that moment, ms since the epoch; undefined when the journal does not reach it. */
-  async at(momentMs: number, chosen: string): Promise<View | undefined> {
+  async at(momentMs: number, chosen: string, ownEpochMs: number): Promise<View | undefined> {
     const parts = await this.#options.list();
-    const part = parts.findLast(({ fromMs }) => fromMs <= momentMs) ?? parts[0];
-    if (part === undefined) return undefined;
+    const info = parts.findLast(({ fromMs }) => fromMs <= momentMs) ?? parts[0];
+    if (info === undefined) return undefined;
     let opened = this.#opened;
-    const isBehind = (next: Opened): boolean => next.replay.epochMs + next.replay.at > momentMs;
     // The last part grows, and this one may have ended before the moment.
-    const isShort = part === parts.at(-1) && opened?.next === opened?.lines.length;
-    if (opened?.name !== part.name || isShort) {
-      const lines = await this.#options.lines(part.name);
-      opened = openedAt(part.name, lines);
-    } else if (isBehind(opened)) opened = openedAt(part.name, opened.lines);
+    const isAtEnd = opened?.start.t === 'start' && opened.next === opened.lines.length;
+    if (opened?.name !== info.name || (isAtEnd && info === parts.at(-1)))
+      opened = await this.#open(info.name, ownEpochMs);
+    else if (opened.start.t === 'start' && opened.part.epochMs + opened.part.at > momentMs)
+      opened = { ...opened, next: 0, part: repeatedPart(opened.start) };
     this.#opened = opened;
     if (opened === undefined) return undefined;
-    const at = momentMs - opened.replay.epochMs;
-    for (; opened.next < opened.lines.length; opened.next++) {
-      const line = opened.lines[opened.next]!;
+    const { part, lines, start } = opened;
+    const at = momentMs - part.epochMs;
+    for (; opened.next < lines.length; opened.next++) {
+      const line = lines[opened.next]!;
       if (line.t === 'event' && line.event.at > at) break;
-      opened.replay.take(line);
+      part.take(line);
     }
-    return look(opened.replay, { at: Math.max(at, opened.replay.at), isPast: true, chosen });
+    const earliest = start.t === 'record' ? start.history.fromMs : part.at;
+    return part.look({ at: Math.max(at, earliest), isPast: true, chosen });
   }
 
   /** A whole part, replayed. */
-  async whole(name: string): Promise<Replay | undefined> {
-    const lines = await this.#options.lines(name);
-    const opened = openedAt(name, lines);
-    for (const line of lines.slice(1)) opened?.replay.take(line);
-    return opened?.replay;
+  async whole(name: string, ownEpochMs: number): Promise<Part | undefined> {
+    const opened = await this.#open(name, ownEpochMs);
+    for (const line of opened?.lines ?? []) opened?.part.take(line);
+    return opened?.part;
   }
-}
 
-function openedAt(name: string, lines: readonly JournalLine[]): Opened | undefined {
-  const [start] = lines;
-  if (start?.t !== 'start') return undefined;
-  return { name, lines, next: 1, replay: new Replay(start) };
+  async #open(name: string, ownEpochMs: number): Promise<Opened | undefined> {
+    const [first, ...rest] = await this.#options.lines(name);
+    if (first?.t !== 'start' && first?.t !== 'record') return undefined;
+    const lines = rest as JournalLine[];
+    const isForeign = first.t === 'start' && first.epochMs !== ownEpochMs;
+    const start = (isForeign ? await recordUnlessRepeated(first, lines) : undefined) ?? first;
+    return start.t === 'record'
+      ? { name, start, lines: [], next: 0, part: recordedPart(start) }
+      : { name, start, lines, next: 0, part: repeatedPart(start) };
+  }
 }

@@ -1,15 +1,17 @@
 import type { DelayStep, RunStep } from '../../core/record/columns.ts';
-import type { Reason, Refusal } from '../../core/record/reasons.ts';
+import type { Refusal } from '../../core/record/reasons.ts';
 
 /**
  * The whole cluster at one moment, as plain data: what the page shows. The scheduler's own books
- * are behind it, rebuilt from its journal. Times are ms since the epoch.
+ * are behind it, rebuilt from its journal, or else the record of the run. Times are ms since the epoch.
  */
 export interface View {
   /** the moment that is shown */
   readonly at: number;
   /** whether it is a moment of the past; else the view follows the system */
   readonly isPast: boolean;
+  /** why it is read from the record and not from the scheduler's books; '' when it is not */
+  readonly note: string;
   readonly policy: string;
   readonly totals: ViewTotals;
   /** in order of arrival; hosts that are gone are left out */
@@ -91,8 +93,8 @@ export interface CellView {
   readonly notebook: string;
   readonly cell: number;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
-  /** why it started when it did, or why it waits; `REASONS` has the words */
-  readonly reason: Reason;
+  /** why it started when it did, or why it waits; `reasonText` has the words */
+  readonly reason: string;
   readonly submittedAt: number;
   /** when it was answered; -1 while it was not */
   readonly endedAt: number;

@@ -6,41 +6,64 @@ import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Engine, type Observer } from '../../sim/engine.ts';
-import type { WhatIf, WhatIfAnswer } from './chart.ts';
+import type { Simulated, WhatIf, WhatIfAnswer } from './chart.ts';
 import { linesOf } from './lines.ts';
 import { policies } from './policies.ts';
 import { Samples } from './samples.ts';
-import { traceOf, type Work } from './work.ts';
+import { traceOf, type Work, type WorkTrace } from './work.ts';
 
 /** What really happened, in the time that is tried again. */
 export interface Reality {
   readonly parts: readonly Work[];
   readonly fromMs: number;
   readonly untilMs: number;
-  readonly policy: Policy;
+  /** name of the policy, or path of its file */
+  readonly policy: string;
   readonly config: Config;
+  /** the most hosts that were up at once */
+  readonly mostHosts: number;
 }
 
 const SLICE = 20_000;
 
 /**
- * Runs the same work on another cluster, in the simulator. `pause` is called now and then, and ends
- * the attempt with false: then there is no answer.
+ * Runs the same work on another cluster, in the simulator. The cluster as it was is simulated too,
+ * so that a difference comes from the change, and not from the simulator or from a scheduler that
+ * has changed since. `pause` is called now and then, and ends the attempt with false: then there is
+ * no answer.
  */
 export async function tryOut(
   wanted: WhatIf,
   reality: Reality,
   pause: () => Promise<boolean>,
 ): Promise<WhatIfAnswer | undefined> {
-  const { parts, fromMs, untilMs } = reality;
+  const { parts, fromMs, untilMs, config, mostHosts, policy } = reality;
   const work = traceOf(parts, fromMs, untilMs);
-  if (work === undefined) return refused(wanted, 'Nobody did anything in this time.');
-  const policy = policies.get(wanted.policy)!;
+  if (work === undefined || work.trace.cells.count === 0)
+    return refused(wanted, 'No cell is recorded in this time.');
+  const asItWas = { policy, hosts: config.fixed ? mostHosts : config.hosts, options: {} };
+  const tried = await simulated(wanted, work, reality, pause);
+  if (typeof tried !== 'object') return tried === undefined ? undefined : refused(wanted, tried);
+  const unchanged = await simulated(asItWas, work, reality, pause);
+  if (unchanged === undefined) return undefined;
+  return { wanted, trouble: '', ...tried, unchanged };
+}
+
+/** One simulation; a sentence when it cannot be; undefined when `pause` has ended it. */
+async function simulated(
+  wanted: WhatIf,
+  work: WorkTrace,
+  reality: Reality,
+  pause: () => Promise<boolean>,
+): Promise<Simulated | string | undefined> {
+  const { fromMs, untilMs } = reality;
+  const policy = policies.get(wanted.policy);
+  if (policy === undefined) return `This page does not have the policy ${wanted.policy}.`;
   const config = { ...configOf(wanted, policy, reality), loop: work.loop };
   const { hosts, replicas } = config;
   if (hosts < replicas) {
     const few = `a notebook has ${replicas} copies on different hosts, and there would be ${hosts}`;
-    return refused(wanted, `No cell would run: ${few}.`);
+    return `No cell would run: ${few}.`;
   }
   const seen = new Seen();
   try {
@@ -52,12 +75,15 @@ export async function tryOut(
     const tried = { epochMs: fromMs, samples: list, cells: [], sessions: [] };
     const { times, provisioned, bound, totals } = linesOf([tried], fromMs, untilMs);
     return {
-      ...{ wanted, trouble: '', times, provisioned, bound, cells: seen.count },
+      times,
+      provisioned,
+      bound,
+      cells: seen.count,
       provisionedGpuHours: totals.provisionedGpuHours,
       delay: seen.sum / 1000 / Math.max(1, seen.count),
     };
   } catch (error) {
-    if (error instanceof NbosError) return refused(wanted, `${error.message}. ${error.hint}`);
+    if (error instanceof NbosError) return `${error.message}. ${error.hint}`;
     throw error;
   }
 }
@@ -83,7 +109,7 @@ class Seen implements Observer {
 
 function refused(wanted: WhatIf, trouble: string): WhatIfAnswer {
   const none = { times: [], provisioned: [], bound: [], provisionedGpuHours: 0 };
-  return { wanted, trouble, ...none, delay: 0, cells: 0 };
+  return { wanted, trouble, ...none, delay: 0, cells: 0, unchanged: trouble };
 }
 
 /**
@@ -91,7 +117,10 @@ function refused(wanted: WhatIf, trouble: string): WhatIfAnswer {
  * the defaults of its own, and what is wanted.
  */
 function configOf({ hosts, options }: WhatIf, policy: Policy, { config, policy: real }: Reality) {
-  const usual = resolveConfig(real.defaults) as unknown as Record<string, unknown>;
+  const usual = resolveConfig(policies.get(real)?.defaults ?? {}) as unknown as Record<
+    string,
+    unknown
+  >;
   const told = Object.entries(config).filter(([name, value]) => {
     const isUsual = JSON.stringify(usual[name]) === JSON.stringify(value);
     return name in OPTIONS && !isUsual;

@@ -1,8 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import type { JournalLine } from '../../core/record/journal.ts';
 import { Follower } from './follower.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
+import type { PageLine } from './part.ts';
 import type { PartInfo } from './past.ts';
 import { learnPolicy, policies } from './policies.ts';
 
@@ -40,7 +40,7 @@ const follower = new Follower({
   lines: async (part) => {
     const text = await (await asked(`parts/${part}`)).text();
     // One array is read faster than many lines.
-    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as JournalLine[];
+    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as PageLine[];
   },
   tell,
   now: () => Date.now(),
@@ -108,7 +108,7 @@ let taken = Promise.resolve();
 /** Takes lines in the order in which they came, though a policy may have to be fetched first. */
 async function take(part: string, data: string): Promise<void> {
   try {
-    const lines = JSON.parse(data) as JournalLine[];
+    const lines = JSON.parse(data) as PageLine[];
     for (const line of lines)
       if (line.t === 'start') {
         await learn(line.policy);

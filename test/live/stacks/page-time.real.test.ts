@@ -42,8 +42,8 @@ testWithPart(
 
       await page.getByLabel('the policy were').selectOption('reservation');
       await page.getByRole('button', { name: 'Try', exact: true }).click();
-      await page.getByText(/With reservation on at most 3 hosts/).waitFor();
-      await page.getByText('cells answered instead of 1').waitFor();
+      await page.getByText(/Simulated anew with reservation on at most 3 hosts/).waitFor();
+      await page.getByText(/Recorded: .*, 1 cells? answered/).waitFor();
 
       // The gateway that comes next has another page.
       const loaded = page.waitForEvent('load', { timeout: 60_000 });
@@ -61,7 +61,7 @@ testWithPart(
       // What was before is still there: both cells are in the chart.
       await page.getByLabel('the policy were').selectOption('reservation');
       await page.getByRole('button', { name: 'Try', exact: true }).click();
-      await page.getByText('cells answered instead of 2').waitFor();
+      await page.getByText(/Recorded: .*, 2 cells answered/).waitFor();
     } finally {
       await browser.close();
       await system.stop();

@@ -1,0 +1,82 @@
+import { STEP } from '../../core/books/execution-book.ts';
+import {
+  fromRecordText,
+  type History,
+  isThere,
+  type PastCell,
+  runSpan,
+} from '../../core/record/history.ts';
+import { keptReport } from '../../experiments/fidelity/run-history.ts';
+import { type About, type Explanation, explanationOf, type Hop } from './explanation.ts';
+
+/**
+ * Explains a cell without a scheduler: by its recorded events where the run kept them, else by its
+ * steps, and by what the other cells held on each host when it began to wait.
+ */
+export function explainFromRecord(
+  about: About,
+  history: History,
+  cell: PastCell,
+  why: string,
+  events: readonly Hop[] = [],
+): Explanation {
+  const own = events.length > 0 ? events : hopsOfSteps(cell);
+  const first = own.findIndex(({ fact }) => fact === 'wait');
+  const hops = first === -1 ? own : own.toSpliced(first + 1, 0, ...heldAt(history, own[first]!.at));
+  const note = fromRecordText(why, history);
+  return explanationOf({ ...about, source: 'record', note, hops, cell });
+}
+
+/** The rows of events.csv about a cell, under today's names; none when the run did not keep it. */
+export async function recordedHops(folder: string, id: string, cell: number): Promise<Hop[]> {
+  const table = await keptReport(folder, 'events.csv');
+  if (table === undefined) return [];
+  const cells = table.numbers('cell_index');
+  const hops = table.texts('session_id').flatMap((session, row): Hop[] => {
+    const fact = table.texts('event')[row]!;
+    if (session !== id || cells[row] !== cell || fact === 'start' || fact === 'reply') return [];
+    const at = table.numbers('time_ms')[row]!;
+    const host = table.numbers('host')[row]!;
+    const gpuMillis = Math.round(table.numbers('gpus')[row]! * 1000);
+    return [{ at, fact, host, gpuMillis, detail: table.texts('detail')[row]! }];
+  });
+  if (!hops.some(({ fact }) => fact === 'commit')) return hops;
+  // Version 1 says commit and release for what is now bind and unbind.
+  const renamed: Record<string, string> = { commit: 'bind', release: 'unbind' };
+  return hops.map((hop) => ({ ...hop, fact: renamed[hop.fact] ?? hop.fact }));
+}
+
+function hopsOfSteps(cell: PastCell): Hop[] {
+  const { steps, ranOn: host, reason, status, endedAt } = cell;
+  const { gpuMillis } = cell.need;
+  const hops: Hop[] = [];
+  if (steps[STEP.queue]! + steps[STEP.provisioning]! > 0) {
+    const at = cell.submittedAt + steps[STEP.gateway]!;
+    hops.push({ at, fact: 'wait', host: -1, gpuMillis, detail: reason });
+  }
+  const span = runSpan(cell);
+  if (span !== undefined) hops.push({ at: span[0], fact: 'bind', host, gpuMillis, detail: '' });
+  if (span !== undefined && endedAt !== -1)
+    hops.push({ at: span[1], fact: 'unbind', host, gpuMillis, detail: '' });
+  if (status === 'rejected')
+    hops.push({ at: endedAt, fact: 'reject', host: -1, gpuMillis, detail: reason });
+  return hops;
+}
+
+/** GPUs that running cells held: on each host, or on all together where hosts were not recorded. */
+function heldAt({ hosts, cells }: History, at: number): Hop[] {
+  const held = new Map<number, number>();
+  for (const cell of cells) {
+    const span = runSpan(cell);
+    if (span !== undefined && isThere(...span, at))
+      held.set(cell.ranOn, (held.get(cell.ranOn) ?? 0) + cell.need.gpuMillis);
+  }
+  const up = hosts.filter(({ upAt, endAt }) => isThere(upAt, endAt, at));
+  const hop = (host: number, gpuMillis: number): Hop => {
+    const detail = `of ${gpuMillis / 1000}`;
+    return { at, fact: 'held', host, gpuMillis: held.get(host) ?? 0, detail };
+  };
+  if (!held.has(-1)) return up.map(({ host, gpuMillis }) => hop(host, gpuMillis));
+  const all = up.reduce((sum, { gpuMillis }) => sum + gpuMillis, 0);
+  return [hop(-1, all)];
+}

@@ -1,0 +1,163 @@
+import { delayOf, STEP } from '../../core/books/execution-book.ts';
+import { formatDuration } from '../../core/config/duration.ts';
+import type { Effect } from '../../core/effects.ts';
+import type { Event } from '../../core/events.ts';
+import { tctOf } from '../../core/record/cell-row.ts';
+import { DELAY_STEPS } from '../../core/record/columns.ts';
+import type { PastCell } from '../../core/record/history.ts';
+import { reasonText, refusalText } from '../../core/record/reasons.ts';
+import { shortNumber } from '../../traces/files/text-table.ts';
+
+export interface Explanation {
+  readonly text: string;
+  readonly json: unknown;
+}
+
+/** One thing that happened to a cell. `fact` is a kind of the scheduler's facts, or `held`. */
+export interface Hop {
+  readonly at: number;
+  readonly fact: string;
+  readonly host: number;
+  readonly gpuMillis: number;
+  readonly detail: string;
+}
+
+/** Which cell is explained. */
+export interface About {
+  readonly title: string;
+  /** the members that name the cell in JSON */
+  readonly json: Readonly<Record<string, string | number>>;
+  /** of hosts, by number */
+  readonly names?: ReadonlyMap<number, string>;
+  /** when a live system's scheduler began to count */
+  readonly epochMs?: number;
+}
+
+export interface Account extends About {
+  /**
+   * repeated: the scheduler has decided again as recorded; record: from the record alone;
+   * simulated: a new simulation that differs from the record
+   */
+  readonly source: 'repeated' | 'record' | 'simulated';
+  /** one line that says why the source is not `repeated` */
+  readonly note?: string;
+  readonly hops: readonly Hop[];
+  /** undefined while the cell has no outcome */
+  readonly cell: PastCell | undefined;
+}
+
+/** Collects what a scheduler says about one cell. */
+export class CellWatch {
+  readonly hops: Hop[] = [];
+  cell: PastCell | undefined;
+  readonly #session: number;
+  readonly #cell: number;
+
+  constructor(session: number, cell: number) {
+    this.#session = session;
+    this.#cell = cell;
+  }
+
+  after({ at }: Event, effects: readonly Effect[]): void {
+    for (const effect of effects) {
+      if (effect.kind !== 'fact' && effect.kind !== 'reply') continue;
+      if (effect.session !== this.#session || effect.cell !== this.#cell) continue;
+      if (effect.kind === 'fact') this.hops.push({ ...effect, at });
+      else {
+        const { execution, status } = effect;
+        this.cell = { ...execution, steps: [...execution.steps], status, endedAt: at };
+      }
+    }
+  }
+}
+
+export function explanationOf(account: Account): Explanation {
+  const { source, note = '', hops, cell } = account;
+  const plain = hops.map(({ at, fact, host, gpuMillis, detail }) => ({
+    atMs: at,
+    hop: fact,
+    host,
+    gpus: gpuMillis / 1000,
+    detail,
+  }));
+  const outcome = cell === undefined ? null : outcomeOf(cell);
+  return { text: textOf(account), json: { ...account.json, source, note, hops: plain, outcome } };
+}
+
+/** What became of a cell, by columns of cells.csv. */
+function outcomeOf(cell: PastCell) {
+  const steps = DELAY_STEPS.map((step) => [`${step}_ms`, cell.steps[STEP[step]]!] as const);
+  const isKnown = cell.status !== 'unknown';
+  return {
+    status: cell.status,
+    reason: cell.reason,
+    cell_index: cell.cell,
+    submit_ms: cell.submittedAt,
+    delay_ms: isKnown ? delayOf(cell) : null,
+    tct_ms: isKnown ? tctOf(cell) : null,
+    ...Object.fromEntries(steps),
+  };
+}
+
+function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
+  const start = cell?.submittedAt ?? hops[0]?.at ?? 0;
+  const lines = note === undefined ? [title] : [title, note];
+  const moment =
+    epochMs === undefined
+      ? `${formatDuration(start)} (${start} ms)`
+      : new Date(epochMs + start).toISOString();
+  if (cell !== undefined) lines.push(`submitted at ${moment}`);
+  // What is allocated for a cell is bound to it in the same moment: one line says both.
+  const told = hops.filter(({ fact }) => fact !== 'allocate' && fact !== 'release');
+  for (const hop of told) {
+    const host = names?.get(hop.host) ?? (hop.host < 0 ? 'a host' : `host ${hop.host}`);
+    lines.push(`  +${formatDuration(hop.at - start).padEnd(12)} ${sentence(hop, host)}`);
+  }
+  if (told.length === 0 && note === undefined) lines.push('  nothing stood in its way');
+  if (cell !== undefined) lines.push(...outcomeLines(cell));
+  return lines.join('\n');
+}
+
+function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string {
+  const gpus = `${shortNumber(gpuMillis / 1000)} GPU${gpuMillis === 1000 ? '' : 's'}`;
+  const are = gpuMillis === 1000 ? 'is' : 'are';
+  switch (fact) {
+    case 'wait':
+      return `waits for ${gpus}: ${reasonText(detail)}`;
+    case 'refuse':
+      return `  ${named} (${gpus} idle): ${refusal(detail)}`;
+    case 'held':
+      return `  ${host < 0 ? 'all hosts' : named}: running cells hold ${gpus} ${detail}`;
+    case 'migrate':
+      return `${detail} moves to ${named} for it`;
+    case 'bind':
+      return `${gpus} ${are} bound on ${named}`;
+    case 'unbind':
+      return `${gpus} ${are} free again on ${named}`;
+    case 'keep':
+      return `${named} takes no other work until it fits there, because it waited too long`;
+    case 'suspend':
+      return `the policy suspends it on ${named}`;
+    case 'reject':
+      return `it is rejected: ${reasonText(detail)}`;
+    default:
+      return [fact, host >= 0 ? named : '', detail].filter(Boolean).join(' ');
+  }
+}
+
+/** `host: idle-gpus` in words. */
+function refusal(detail: string): string {
+  const [what, code = what!] = detail.split(': ');
+  return refusalText(code, what === 'replica');
+}
+
+function outcomeLines(cell: PastCell): string[] {
+  if (cell.status === 'unknown') return ['the record does not say what became of it'];
+  const parts = DELAY_STEPS.map((step) => [step, cell.steps[STEP[step]]!] as const)
+    .filter(([, ms]) => ms > 0)
+    .map(([step, ms]) => `${step.replace('_', ' ')} ${formatDuration(ms)}`);
+  return [
+    `${cell.status} after ${formatDuration(delayOf(cell))} of delay: ${reasonText(cell.reason)}`,
+    `the delay: ${parts.length > 0 ? parts.join(', ') : 'none'}`,
+  ];
+}

@@ -1,0 +1,179 @@
+import { delayOf } from '../../core/books/execution-book.ts';
+import type { State } from '../../core/books/state.ts';
+import { hostTypesOf } from '../../core/config/config.ts';
+import type { Config, PartialConfig } from '../../core/config/options.ts';
+import type { Effect, Reply } from '../../core/effects.ts';
+import { NbosError } from '../../core/errors.ts';
+import type { Event } from '../../core/events.ts';
+import type { Policy } from '../../core/policies/policy.ts';
+import { tctOf } from '../../core/record/cell-row.ts';
+import type { PastCell } from '../../core/record/history.ts';
+import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import type { RunHistory } from '../../experiments/fidelity/run-history.ts';
+import type { RunSource } from '../../experiments/run/execute.ts';
+import { Engine } from '../../sim/engine.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { readRun } from '../../traces/files/run-folder.ts';
+import { NoteList } from '../../traces/native/notes.ts';
+import { fitToHosts } from '../../traces/native/oversize.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { type Arguments, interruption, isSet, textOf } from '../arguments.ts';
+import { startProgress } from '../text/progress.ts';
+import { loadSource } from '../trace/source.ts';
+
+const SLICE = 20_000;
+
+/** All that a finished run was made of. */
+export interface RepeatableRun {
+  readonly trace: Trace;
+  readonly policy: Policy;
+  /** its name, or path of its file */
+  readonly policyName: string;
+  readonly config: Config;
+}
+
+/** Finds the trace and the policy of a simulated run again, or says why they cannot be had. */
+export async function repeatable(
+  given: Arguments,
+  folder: string,
+): Promise<RepeatableRun | string> {
+  const record = readRun(folder);
+  const source = sourceIn(record['source']);
+  if (source === undefined) return 'its run.json does not name its trace and policy';
+  const moved = textOf(given, 'trace');
+  const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
+  let what = 'policy cannot be loaded';
+  try {
+    const { policy, hash } = await resolvePolicy(source.policy);
+    if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
+    const config = configFor(policy, record['config'] as PartialConfig);
+    what = 'trace cannot be read; --trace names one that was moved';
+    const { trace: whole } = await loadSource(given, spec, source);
+    if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
+      return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
+    // The same cut as in the run, so that sessions have the same numbers.
+    const trace = fitToHosts(whole, hostTypesOf(config), config.oversize, new NoteList());
+    return { trace, policy, policyName: source.policy, config };
+  } catch (error) {
+    if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
+    return `its ${what} (${error.message})`;
+  }
+}
+
+/** `source` of a run.json; undefined for a run whose trace or policy was an object in a program. */
+export function sourceIn(value: unknown): RunSource | undefined {
+  const source = value as Partial<RunSource> | undefined;
+  const isAtHand = source?.trace === undefined || 'atHand' in source.trace;
+  return !isAtHand && typeof source?.policy === 'string' ? (source as RunSource) : undefined;
+}
+
+export interface Repetition {
+  /** the cell whose hosts are asked why they refuse it; the repetition ends with its reply */
+  readonly explain?: { readonly session: number; readonly cell: number };
+  /** is called with the engine before its first event, and returns who is told of each event */
+  readonly watch: (engine: Engine) => (event: Event, effects: readonly Effect[]) => void;
+}
+
+/**
+ * Simulates a run once more and compares it with its record. Returns '' when it came out the same,
+ * else why it must not be shown as the record.
+ * @throws NbosError interrupted
+ */
+export async function repeatRun(
+  given: Arguments,
+  run: RepeatableRun,
+  history: RunHistory,
+  { explain, watch }: Repetition,
+): Promise<string> {
+  const { trace, policy, config } = run;
+  const check = new RecordCheck(history, trace);
+  let isAnswered = false;
+  // The engine takes its first event in its constructor, before anybody can watch it.
+  const early: Parameters<ReturnType<typeof watch>>[] = [];
+  let tell: ReturnType<typeof watch> = (event, effects) => early.push([event, effects]);
+  const after = (event: Event, effects: readonly Effect[]): void => {
+    if (isAnswered) return;
+    tell(event, effects);
+    for (const effect of effects) {
+      if (effect.kind !== 'reply') continue;
+      check.reply(effect);
+      const isWanted = effect.session === explain?.session && effect.cell === explain.cell;
+      // Without cells.csv, only the totals of the whole run can be compared.
+      isAnswered ||= isWanted && history.hasCells;
+    }
+  };
+  const options = { endsWithUsers: true, facts: explain !== undefined, explain: explain ?? null };
+  const progress = startProgress('repeating', { unit: 'cells', quiet: isSet(given, 'quiet') });
+  try {
+    const engine = new Engine(trace, policy, config, { before: () => undefined, after }, options);
+    tell = watch(engine);
+    for (const [event, effects] of early) tell(event, effects);
+    const untilMs = config.untilMs > 0 ? config.untilMs : history.untilMs;
+    while (engine.advance(SLICE, untilMs) && !isAnswered && !check.hasFailed) {
+      progress.update(engine.replies, trace.cells.count);
+      await new Promise((resolve) => setImmediate(resolve));
+      if (interruption.signal.aborted) throw new NbosError('interrupted', 'it was interrupted');
+    }
+    if (!isAnswered) check.end(engine.core.state);
+    return check.hasFailed ? DECIDES_OTHERWISE : '';
+  } catch (error) {
+    if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
+    return `it cannot be simulated again (${error.message})`;
+  } finally {
+    progress.end();
+  }
+}
+
+/** Compares a repetition with all that the record holds: cells in the order of their replies. */
+class RecordCheck {
+  hasFailed = false;
+  readonly #history: RunHistory;
+  readonly #trace: Trace;
+  readonly #cells: Iterator<PastCell, undefined>;
+  #completed = 0;
+  #delayMs = 0;
+  #tctMs = 0;
+
+  constructor(history: RunHistory, trace: Trace) {
+    this.#history = history;
+    this.#trace = trace;
+    this.#cells = history.cells[Symbol.iterator]();
+  }
+
+  reply({ session, cell, status, execution }: Reply): void {
+    if (status === 'completed') {
+      this.#completed++;
+      this.#delayMs += delayOf(execution);
+      this.#tctMs += tctOf(execution);
+    }
+    if (!this.#history.hasCells) return;
+    const past = this.#cells.next().value;
+    const isSame =
+      past?.cell === cell &&
+      this.#history.sessions[past.session]!.id === this.#trace.sessions.ids[session] &&
+      past.status === status &&
+      past.reason === execution.reason &&
+      past.submittedAt === execution.submittedAt &&
+      past.ranOn === execution.ranOn &&
+      past.steps.every((ms, step) => ms === execution.steps[step]);
+    this.hasFailed ||= !isSame;
+  }
+
+  end(state: State): void {
+    const { hosts, summary, hasCells } = this.#history;
+    // A run of version 1 went on after its users had left, and gave hosts back then.
+    const soFar = (at: number): number => (at >= state.now ? -1 : at);
+    const areHostsSame = hosts.every(({ host, upAt, endAt }) => {
+      const again = state.hosts[host] ?? { upAt: -1, endAt: -1 };
+      return soFar(again.upAt) === soFar(upAt) && soFar(again.endAt) === soFar(endAt);
+    });
+    const isMean = (sum: number, column: string): boolean =>
+      Math.abs(sum / Math.max(1, this.#completed) - Number(summary?.[column])) < 1e-3;
+    const areCellsSame = hasCells
+      ? (this.#cells.next().value?.status ?? 'unfinished') === 'unfinished'
+      : summary?.['completed'] === this.#completed &&
+        isMean(this.#delayMs, 'delay_mean_ms') &&
+        isMean(this.#tctMs, 'tct_mean_ms');
+    this.hasFailed ||= !areHostsSame || !areCellsSame;
+  }
+}

@@ -1,0 +1,95 @@
+import { STEP } from '../../core/books/execution-book.ts';
+import { type History, type PastCell, runSpan } from '../../core/record/history.ts';
+import { CellStatistics } from '../../sim/record/cell-statistics.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import { noSamples, type StepSamples } from './step-samples.ts';
+
+/** Measures and step times of a live run that this version's scheduler does not repeat. */
+
+const GPU_MS_PER_HOUR = 1000 * 3_600_000;
+
+type Counts = (session: number) => boolean;
+
+/** The columns of summary.csv that follow from cells and hosts; the others are left out. */
+export function summaryOfRecord(history: History, counts: Counts = () => true): Summary {
+  const { hosts, sessions, untilMs, policy } = history;
+  const cells = [...history.cells];
+  const statistics = new CellStatistics();
+  const seen = new Set<number>();
+  for (const cell of cells) {
+    if (cell.status !== 'completed' || !counts(cell.session)) continue;
+    statistics.add(cell, cell.need.gpuMillis, cell.steps[STEP.run]!, !seen.has(cell.session));
+    seen.add(cell.session);
+  }
+  const measures = statistics.measures();
+  if (cells.some(({ status, reason }) => status === 'completed' && reason === '')) {
+    // A record without reasons does not say either which cells started at once, or where.
+    measures['immediate_share'] = null;
+    measures['reuse_share'] = null;
+  }
+  const counted = (wanted: PastCell['status']): number =>
+    cells.filter(({ status }) => status === wanted).length;
+  const gpuMs = hosts
+    .filter(({ upAt }) => upAt !== -1)
+    .map(({ gpuMillis, upAt, endAt }) => gpuMillis * ((endAt === -1 ? untilMs : endAt) - upAt));
+  return {
+    policy,
+    sessions: sessions.length,
+    cells: cells.length,
+    completed: counted('completed'),
+    aborted: counted('aborted'),
+    rejected: counted('rejected'),
+    unfinished: counted('unfinished') + counted('unknown'),
+    provisioned_gpu_hours: gpuMs.reduce((sum, each) => sum + each, 0) / GPU_MS_PER_HOUR,
+    ...Object.fromEntries(Object.entries(measures).map(([name, value]) => [name, value ?? ''])),
+  };
+}
+
+/**
+ * How long steps took, from the steps of the recorded cells. Unlike `stepSamples`, this sees only
+ * what a cell waited for: starts for the prewarm pool keep their defaults.
+ */
+export function samplesOfRecord(history: History, counts: Counts = () => true): StepSamples {
+  const samples = noSamples();
+  const openedAt = new Map(history.sessions.map((each) => [each.session, each.openedAt]));
+  for (const cell of history.cells) {
+    if (cell.status !== 'completed' || !counts(cell.session)) continue;
+    addCell(samples, cell, history.config.replicas > 1);
+    // The kernel was there at the latest when this cell started.
+    const startedAt = runSpan(cell)?.[0];
+    if (startedAt !== undefined) samples.openingStart.push(startedAt - openedAt.get(cell.session)!);
+  }
+  const fastest = samples.openingStart.reduce((least, ms) => Math.min(least, ms), Infinity);
+  samples.openingStart.splice(0, Infinity, ...(fastest < Infinity ? [fastest] : []));
+  for (const { requestedAt, upAt } of history.hosts)
+    if (upAt !== -1) samples.hostStart.push(upAt - requestedAt);
+  return samples;
+}
+
+function addCell(samples: StepSamples, cell: PastCell, isReplicated: boolean): void {
+  const { reason, reused, migrations, need } = cell;
+  const ms = (step: keyof typeof STEP): number => cell.steps[STEP[step]]!;
+  samples.requestHop.push(ms('gateway'));
+  samples.replyHop.push(ms('reply'));
+  if (need.gpuMillis > 0) samples.deviceLoad.push(ms('device_load'));
+  if (migrations > 0) {
+    // The record does not say whether a moved replica got a prewarmed container.
+    samples.coldStart.push(ms('container_start') / migrations);
+    samples.prewarmedStart.push(ms('container_start') / migrations);
+    samples.migration.push(ms('migration') / migrations);
+  } else if (reason === 'cold-start') samples.coldStart.push(ms('container_start'));
+  else if (reason === 'prewarmed') samples.prewarmedStart.push(ms('container_start'));
+  if (isReplicated) {
+    // A standby reads the state as part of its election; a moved replica, as part of its move.
+    if (migrations > 0) samples.stateRead.push(ms('state_read'));
+    const electionMs = ms('election') + (migrations > 0 ? 0 : ms('state_read'));
+    (reused ? samples.election : samples.executorChange).push(electionMs);
+    samples.stateCommit.push(ms('state_commit'));
+  } else {
+    samples.stateRead.push(ms('state_read'));
+    samples.soloStart.push(ms('election'));
+    // The policy decides which of these two the simulator draws.
+    samples.soloCommit.push(ms('state_commit'));
+    samples.stateWrite.push(ms('state_commit'));
+  }
+}

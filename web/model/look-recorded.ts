@@ -1,0 +1,192 @@
+import { STEP } from '../../core/books/execution-book.ts';
+import {
+  isThere,
+  type PastCell,
+  type PastHost,
+  type PastSession,
+  type RecordLine,
+  runSpan,
+} from '../../core/record/history.ts';
+import { stepsIn } from './cell-rows.ts';
+import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './look.ts';
+import { rowOfRecord } from './recorded.ts';
+import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
+
+/** Turns a record into what the page shows at one moment; no scheduler is asked. */
+export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted): View {
+  const look = new RecordLook(record, at);
+  const { history, note } = record;
+  const hosts = history.hosts.filter(({ requestedAt, endAt }) => isThere(requestedAt, endAt, at));
+  const up = hosts.filter(({ upAt }) => isThere(upAt, -1, at));
+  const open = history.sessions.filter(({ openedAt, closedAt }) => isThere(openedAt, closedAt, at));
+  const notebooks = open.map((session) => look.notebook(session));
+  const active = notebooks.flatMap(({ cell }) => cell ?? []);
+  const waiting = active.filter(({ status }) => status === 'waiting');
+  const running = active.filter(({ status }) => status === 'running');
+  const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
+  const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
+  return {
+    at: history.epochMs + at,
+    isPast,
+    note,
+    policy: history.policy,
+    totals: level ?? {
+      gpus: sum(up.map(({ gpuMillis }) => gpuMillis)) / 1000,
+      boundGpus: sum(running.map(({ gpus }) => gpus)),
+      demandedGpus: sum(notebooks.map(({ gpus }) => gpus)),
+      hosts: up.length,
+      notebooks: notebooks.length,
+      running: running.length,
+      waiting: waiting.length,
+    },
+    // Without the cells, every host and notebook would look idle.
+    hosts: level === undefined ? hosts.map((host) => look.host(host, running)) : [],
+    notebooks: level === undefined ? notebooks : [],
+    waiting: waiting.sort((a, b) => a.submittedAt - b.submittedAt),
+    cells: look.cellsOf(chosen),
+    happenings: look.happenings(),
+  };
+}
+
+class RecordLook {
+  readonly #history: RecordLine['history'];
+  readonly #at: number;
+  readonly #sessions: ReadonlyMap<number, PastSession>;
+  readonly #hostNames: ReadonlyMap<number, string>;
+  /** cells that were submitted by then, oldest first, by session */
+  readonly #cells = new Map<number, PastCell[]>();
+
+  constructor({ history }: RecordLine, at: number) {
+    this.#history = history;
+    this.#at = at;
+    this.#sessions = new Map(history.sessions.map((each) => [each.session, each]));
+    this.#hostNames = new Map(history.hosts.map(({ host, name }) => [host, name]));
+    for (const cell of history.cells) {
+      if (cell.submittedAt > at || cell.status === 'unknown') continue;
+      const cells = this.#cells.get(cell.session);
+      if (cells === undefined) this.#cells.set(cell.session, [cell]);
+      else cells.push(cell);
+    }
+    for (const cells of this.#cells.values()) cells.sort((a, b) => a.cell - b.cell);
+  }
+
+  #hostName(host: number): string {
+    return host === -1 ? '' : (this.#hostNames.get(host) ?? `host ${host}`);
+  }
+
+  /** The record does not say which GPUs a cell had, so it gets the first free ones. */
+  host({ name, upAt, gpuMillis, gpuType }: PastHost, running: readonly CellView[]): HostView {
+    const gpus = Array.from(
+      { length: gpuMillis / 1000 },
+      (): GpuView => ({ state: 'free', notebook: '' }),
+    );
+    let held = 0;
+    for (const { host, notebook, gpus: count } of running) {
+      if (host !== name) continue;
+      gpus.fill({ state: 'cell', notebook }, Math.floor(held), Math.ceil(held + count));
+      held += count;
+    }
+    const state = isThere(upAt, -1, this.#at) ? 'up' : 'coming';
+    return { id: name, state, isSuspect: false, gpuType, gpus, replicas: [] };
+  }
+
+  notebook({ session, id, isKnown, path, user, need, openedAt }: PastSession): NotebookView {
+    const cells = this.#cells.get(session) ?? [];
+    const [active, ...queued] = cells.filter(({ endedAt }) => endedAt === -1 || endedAt > this.#at);
+    const done = cells.filter(({ endedAt }) => isThere(endedAt, -1, this.#at));
+    const cell = active && this.#cell(active);
+    return {
+      id,
+      isKnown,
+      path,
+      user,
+      state: cell === undefined ? 'idle' : cell.status === 'running' ? 'running' : 'waiting',
+      gpus: need.gpuMillis / 1000,
+      replicas: [],
+      host: cell?.host || this.#hostName(done.at(-1)?.ranOn ?? -1),
+      ...(cell === undefined ? {} : { cell }),
+      queued: queued.length,
+      openedAt: this.#history.epochMs + openedAt,
+      executed: done.filter(({ status }) => status === 'completed').length,
+      moves: done.reduce((sum, { migrations }) => sum + migrations, 0),
+    };
+  }
+
+  #cell(past: PastCell): CellView {
+    const row = rowOfRecord(past, this.#at);
+    const { epochMs } = this.#history;
+    return {
+      notebook: this.#sessions.get(row.session)?.id ?? `#${row.session}`,
+      cell: row.cell,
+      status: row.status,
+      reason: row.reason,
+      submittedAt: epochMs + row.submittedAt,
+      endedAt: row.endedAt === -1 ? -1 : epochMs + row.endedAt,
+      gpus: row.gpuMillis / 1000,
+      host: this.#hostName(row.host),
+      migrations: row.migrations,
+      attempt: row.attempt,
+      steps: stepsIn(row),
+      refusals: [],
+    };
+  }
+
+  cellsOf(notebook: string): CellView[] {
+    const session = this.#history.sessions.findLast(
+      ({ id, openedAt }) => id === notebook && openedAt <= this.#at,
+    );
+    const cells = this.#cells.get(session?.session ?? -1) ?? [];
+    return cells
+      .slice(-SHOWN_CELLS)
+      .reverse()
+      .map((cell) => this.#cell(cell));
+  }
+
+  /** Newest first. */
+  happenings(): Happening[] {
+    const { hosts, sessions, epochMs, fromMs } = this.#history;
+    const all: { at: number; kind: Happening['kind']; about: About }[] = [];
+    const add = (at: number, kind: Happening['kind'], about: About): void => {
+      if (at >= fromMs && at <= this.#at) all.push({ at, kind, about });
+    };
+    for (const { host, upAt, endAt, end } of hosts) {
+      add(upAt, 'host-up', { host });
+      if (upAt !== -1) add(endAt, 'host-down', { host, detail: end });
+    }
+    for (const { session, openedAt } of sessions) add(openedAt, 'opened', { session });
+    for (const past of [...this.#cells.values()].flat()) {
+      const { session, ranOn: host, steps, submittedAt } = past;
+      if (steps[STEP.queue]! + steps[STEP.provisioning]! > 0)
+        add(submittedAt + steps[STEP.gateway]!, 'wait', { session, past, detail: past.reason });
+      add(runSpan(past)?.[0] ?? -1, 'start', { session, past, host });
+      add(past.endedAt, 'reply', { session, past, host, detail: past.status });
+    }
+    for (const { session, closedAt } of sessions) add(closedAt, 'closed', { session });
+    const first = Math.max(0, all.length - SHOWN_HAPPENINGS);
+    return all
+      .sort((a, b) => a.at - b.at)
+      .slice(first)
+      .map(({ at, kind, about: { host = -1, session = -1, past, detail = '' } }, index) => {
+        const named = this.#sessions.get(session);
+        return {
+          number: first + index,
+          at: epochMs + at,
+          kind,
+          host: this.#hostName(host),
+          notebook: named?.id ?? '',
+          ...(named?.isKnown ? { path: named.path } : {}),
+          cell: past?.cell ?? -1,
+          gpus: (past?.need.gpuMillis ?? 0) / 1000,
+          detail,
+        };
+      })
+      .reverse();
+  }
+}
+
+interface About {
+  readonly host?: number;
+  readonly session?: number;
+  readonly past?: PastCell;
+  readonly detail?: string;
+}

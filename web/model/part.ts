@@ -1,0 +1,118 @@
+import type { Config } from '../../core/config/options.ts';
+import { fromRecordText, isThere, type RecordLine } from '../../core/record/history.ts';
+import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
+import { historyOfPart } from '../../core/record/journal-history.ts';
+import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import { rowOf } from './cell-rows.ts';
+import type { Stretch } from './lines.ts';
+import { look, type Wanted } from './look.ts';
+import { lookAtRecord } from './look-recorded.ts';
+import { policies } from './policies.ts';
+import { stretchOfRecord } from './recorded.ts';
+import { Replay } from './replay.ts';
+import type { View } from './view.ts';
+
+/** A line that a server gives the page. */
+export type PageLine = JournalLine | RecordLine;
+
+/** A part of a run as the page holds it: repeated by the scheduler, or read from the record. */
+export interface Part {
+  readonly epochMs: number;
+  /** the moment that it has reached, on the run's clock */
+  readonly at: number;
+  /** name of the policy, or path of its file */
+  readonly policy: string;
+  readonly config: Config;
+  /** the most hosts that were up at once */
+  readonly mostHosts: number;
+  /** @throws NbosError for an event that contradicts the books */
+  take(line: JournalLine): void;
+  look(wanted: Wanted): View;
+  /** `until` is on the run's clock */
+  stretch(until?: number): Stretch;
+}
+
+/** @throws NbosError format-version, policy-unknown */
+export function repeatedPart(start: JournalStart): Part {
+  const replay = new Replay(start);
+  const { epochMs, samples, cells, core } = replay;
+  return {
+    epochMs,
+    policy: start.policy,
+    config: core.state.config,
+    get at() {
+      return replay.at;
+    },
+    get mostHosts() {
+      return core.state.totals.hostsPeak;
+    },
+    take: (line) => replay.take(line),
+    look: (wanted) => look(replay, wanted),
+    stretch: (until = replay.at) => ({
+      epochMs,
+      cells,
+      sessions: replay.sessions(),
+      samples: [...samples.list, samples.upTo(until)],
+      running: core.state.executions.slots
+        .filter(({ state }) => state === 'running')
+        .map((execution) => rowOf(execution, 'running', until, undefined)),
+    }),
+  };
+}
+
+export function recordedPart(record: RecordLine): Part {
+  const { history } = record;
+  const { hosts, levels } = history;
+  const upAt = (at: number): number =>
+    hosts.filter((host) => isThere(host.upAt, host.endAt, at)).length;
+  let stretch: Stretch | undefined;
+  return {
+    epochMs: history.epochMs,
+    policy: history.policy,
+    config: history.config,
+    at: history.untilMs,
+    get mostHosts() {
+      const counts = [...hosts.map((host) => upAt(host.upAt)), ...levels.map((at) => at.hosts)];
+      return counts.reduce((most, count) => Math.max(most, count), 0);
+    },
+    take: () => undefined,
+    look: (wanted) => lookAtRecord(record, wanted),
+    stretch: () => {
+      stretch ??= stretchOfRecord(history);
+      return stretch;
+    },
+  };
+}
+
+/**
+ * The record of a journal's part that the page's scheduler does not repeat; undefined when the
+ * scheduler answers every event as recorded.
+ */
+export async function recordUnlessRepeated(
+  start: JournalStart,
+  lines: readonly JournalLine[],
+): Promise<RecordLine | undefined> {
+  const why = await whyNotRepeated(start, lines);
+  if (why === '') return undefined;
+  const history = historyOfPart(start, lines);
+  return { t: 'record', note: fromRecordText(why, history), history };
+}
+
+async function whyNotRepeated(start: JournalStart, lines: readonly JournalLine[]): Promise<string> {
+  if (!policies.has(start.policy)) return `this page does not have the policy ${start.policy}`;
+  let left: ReturnType<typeof compareRepetition>;
+  try {
+    const { core } = new Replay(start);
+    left = compareRepetition(start, lines, ({ event, more }) => core.step(event, more));
+  } catch (error) {
+    if (start.v > JOURNAL_VERSION) throw error;
+    // Events and snapshots of another scheduler can fail in any way in this one.
+    return DECIDES_OTHERWISE;
+  }
+  if (typeof left !== 'object') return left ?? '';
+  // Browsers offer SHA-256 only over HTTPS and on the loopback.
+  const digest = await crypto.subtle?.digest('SHA-256', new TextEncoder().encode(left.text));
+  if (digest === undefined) return 'a repetition cannot be checked without HTTPS';
+  const hash = Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0'));
+  return hash.join('') === left.hash ? '' : DECIDES_OTHERWISE;
+}

@@ -1,0 +1,134 @@
+import { STEP } from '../../core/books/execution-book.ts';
+import { type History, type PastCell, runSpan } from '../../core/record/history.ts';
+import type { CellRow } from './cell-rows.ts';
+import type { Stretch } from './lines.ts';
+import type { Sample } from './samples.ts';
+
+const SAMPLES = 1_200;
+const SUMS = [
+  'provisionedGpuMs',
+  'boundGpuMs',
+  'allocatedGpuMs',
+  'demandedGpuMs',
+  'priceMs',
+] as const;
+
+/** From `at` on, a sum grows by `by` more in each ms. */
+interface Change {
+  readonly at: number;
+  readonly sum: (typeof SUMS)[number];
+  readonly by: number;
+}
+
+/** What the chart and "what if" need of a record that is not repeated. */
+export function stretchOfRecord(history: History): Stretch {
+  const { epochMs, sessions, fromMs, untilMs } = history;
+  const cells = [...history.cells];
+  // Cells that go on after this part are counted in the part in which they end.
+  const ended = cells.filter(({ endedAt }) => endedAt >= fromMs && endedAt <= untilMs);
+  return {
+    epochMs,
+    sessions,
+    samples: samplesOf(changesOf(history), fromMs, untilMs),
+    cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
+  };
+}
+
+/** A recorded cell as it stood at `at`. */
+export function rowOfRecord(past: PastCell, at: number): CellRow {
+  const isOver = past.endedAt !== -1 && past.endedAt <= at;
+  const hasStarted = (runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at;
+  const soFar = hasStarted ? 'running' : 'waiting';
+  return {
+    session: past.session,
+    cell: past.cell,
+    status: isOver ? (past.status as CellRow['status']) : soFar,
+    reason: past.reason,
+    submittedAt: past.submittedAt,
+    endedAt: isOver ? past.endedAt : -1,
+    gpuMillis: past.need.gpuMillis,
+    host: isOver || hasStarted ? past.ranOn : -1,
+    migrations: past.migrations,
+    attempt: past.attempt,
+    steps: isOver ? past.steps : stepsWithin(past.steps, at - past.submittedAt),
+    refused: undefined,
+  };
+}
+
+const WAITS = [
+  STEP.gateway,
+  STEP.queue,
+  STEP.provisioning,
+  STEP.container_start,
+  STEP.migration,
+  STEP.lost,
+  STEP.suspended,
+];
+
+/** The first `ms` of a cell's steps; the waits come first, as in `runSpan`. */
+function stepsWithin(steps: readonly number[], ms: number): number[] {
+  const within = steps.map(() => 0);
+  let left = ms;
+  for (const step of new Set([...WAITS, ...steps.keys()])) {
+    within[step] = Math.min(left, steps[step]!);
+    left -= within[step];
+  }
+  return within;
+}
+
+function changesOf({ hosts, sessions, cells, levels }: History): Change[] {
+  const changes: Change[] = [];
+  const add = (sum: Change['sum'], since: number, until: number, by: number): void => {
+    if (since !== -1) changes.push({ at: since, sum, by });
+    if (since !== -1 && until !== -1) changes.push({ at: until, sum, by: -by });
+  };
+  for (const { upAt, endAt, pricePerHour } of hosts) add('priceMs', upAt, endAt, pricePerHour);
+  for (const [index, level] of levels.entries()) {
+    const since = levels[index - 1]?.at ?? 0;
+    add('provisionedGpuMs', since, level.at, level.gpus * 1000);
+    add('boundGpuMs', since, level.at, level.boundGpus * 1000);
+    add('allocatedGpuMs', since, level.at, level.allocatedGpus * 1000);
+    add('demandedGpuMs', since, level.at, level.demandedGpus * 1000);
+  }
+  if (levels.length > 0) return changes;
+  for (const { upAt, endAt, gpuMillis } of hosts) add('provisionedGpuMs', upAt, endAt, gpuMillis);
+  for (const { openedAt, closedAt, need } of sessions)
+    add('demandedGpuMs', openedAt, closedAt, need.gpuMillis);
+  for (const cell of cells) {
+    const span = runSpan(cell);
+    if (span === undefined) continue;
+    add('boundGpuMs', ...span, cell.need.gpuMillis);
+    add('allocatedGpuMs', ...span, cell.need.gpuMillis);
+  }
+  return changes;
+}
+
+/** The sums at evenly spaced moments. */
+function samplesOf(changes: Change[], fromMs: number, untilMs: number): Sample[] {
+  changes.sort((a, b) => a.at - b.at);
+  const zero = () => ({
+    provisionedGpuMs: 0,
+    boundGpuMs: 0,
+    allocatedGpuMs: 0,
+    demandedGpuMs: 0,
+    priceMs: 0,
+  });
+  const [rates, sums] = [zero(), zero()];
+  let now = fromMs;
+  const advance = (to: number): void => {
+    if (to <= now) return;
+    for (const sum of SUMS) sums[sum] += rates[sum] * (to - now);
+    now = to;
+  };
+  let next = 0;
+  return Array.from({ length: SAMPLES + 1 }, (_, index) => {
+    const at = fromMs + ((untilMs - fromMs) * index) / SAMPLES;
+    for (; next < changes.length && changes[next]!.at <= at; next++) {
+      const change = changes[next]!;
+      advance(change.at);
+      rates[change.sum] += change.by;
+    }
+    advance(at);
+    return { at, ...sums };
+  });
+}
