@@ -1,0 +1,116 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { delayOf, STEP } from '../../core/books/execution-book.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
+import type { PastCell } from '../../core/record/history.ts';
+import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
+import {
+  historyOf,
+  parseJournal,
+  replayPart,
+  whyNotRepeated,
+} from '../../experiments/fidelity/journal.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
+import { followed } from '../web/followed.ts';
+import { recordedJournal } from './recorded-journal.ts';
+
+/** More work than the hosts have room for, so that cells wait and overtake each other. */
+const TRACE = synthesize({ profile: 'adobe-15s', sessions: 30, hours: 12, seed: 3 });
+const FAULTS = { containerCrashPerDay: 6, hostLossPerDay: 2, retryAborted: false };
+
+async function partOf(policy: string, options: PartialConfig, hasDecisions: boolean) {
+  const [part] = await parseJournal(recordedJournal(TRACE, policy, options, hasDecisions), 'j');
+  return part!;
+}
+
+function timesOf(cell: PastCell): string {
+  return [cell.session, cell.cell, cell.steps[STEP.run], cell.endedAt].join();
+}
+
+test('recorded decisions give each cell as the scheduler had it', async () => {
+  const part = await partOf('notebookos', FAULTS, true);
+  const { cells } = historyOf(part);
+  let replies = 0;
+  replayPart(part, {
+    watch: () => undefined,
+    before: () => undefined,
+    after: ({ at }, effects) => {
+      for (const effect of effects) {
+        if (effect.kind !== 'reply') continue;
+        replies++;
+        const { execution, status } = effect;
+        const past = cells.find((c) => c.session === effect.session && c.cell === effect.cell)!;
+        const whole: Record<string, unknown> = { ...execution, status, endedAt: at };
+        for (const [name, value] of Object.entries(past)) assert.equal(value, whole[name], name);
+      }
+    },
+  });
+  assert.is(replies, cells.length);
+  assert.ok(cells.some(({ status }) => status === 'aborted'));
+});
+
+for (const policy of ['notebookos', 'reservation', 'batch-fcfs', 'lcp'])
+  test(`${policy}: a journal without decisions gives every cell its times`, async () => {
+    const truth = historyOf(await partOf(policy, {}, true));
+    const { cells, uncertain } = historyOf(await partOf(policy, {}, false));
+    assert.ok(cells.some(({ steps }) => steps[STEP.queue]! > 60_000));
+    assert.equal(cells.map(timesOf), truth.cells.map(timesOf));
+    for (const [index, cell] of cells.entries())
+      assert.ok(Math.abs(delayOf(cell) - delayOf(truth.cells[index]!)) <= START_SLACK_MS);
+    assert.is(uncertain, 0);
+  });
+
+test('after losses, such a journal says how many runs may belong to another cell', async () => {
+  const options = { ...FAULTS, hosts: 10 };
+  const truth = historyOf(await partOf('notebookos', options, true)).cells;
+  const { cells, uncertain, missing } = historyOf(await partOf('notebookos', options, false));
+  assert.ok(truth.some(({ status }) => status === 'aborted'));
+  const right = new Set(truth.map(timesOf));
+  const completed = cells.filter(({ status }) => status === 'completed');
+  const wrong = completed.filter((cell) => !right.has(timesOf(cell))).length;
+  assert.ok(wrong <= uncertain && uncertain < completed.length / 10, `${wrong} ${uncertain}`);
+  assert.match(missing, /cells without an outcome: \d+/);
+});
+
+test('a repetition stands for the record only when every event is confirmed', async () => {
+  const [old, now] = [await partOf('lcp', {}, false), await partOf('lcp', {}, true)];
+  const unhashed = (part: typeof old) => ({
+    ...part,
+    lines: part.lines.filter(({ t }) => t !== 'effects'),
+  });
+  assert.is(whyNotRepeated(old), '');
+  assert.match(whyNotRepeated(unhashed(old)), 'without a hash');
+  assert.is(whyNotRepeated(unhashed(now)), '');
+  const lines = unhashed(now).lines.map((line) =>
+    JSON.parse(JSON.stringify(line).replace(/("kind":"run",.*"host":)0/, '$11')),
+  );
+  assert.is(whyNotRepeated({ ...now, lines }), DECIDES_OTHERWISE);
+});
+
+test("a live page shows an earlier gateway's part from its record, if it must", async () => {
+  const { start, lines, config } = await partOf('notebookos', {}, true);
+  const epochMs = start.epochMs + 1_000 * 3_600_000;
+  const shown = async (earlier: typeof start) => {
+    const { at } = await followed([
+      { name: 'before', fromMs: start.epochMs, lines: [earlier, ...lines] },
+      { name: 'now', fromMs: epochMs, lines: [{ ...start, epochMs }] },
+    ]);
+    const { note, totals, hosts } = await at(start.epochMs + 6 * 3_600_000);
+    const held = hosts.map(({ gpus }) => gpus.filter(({ state }) => state === 'cell').length);
+    return { note, totals, held };
+  };
+  const repeated = await shown(start);
+  assert.is(repeated.note, '');
+  assert.ok(repeated.totals.running > 1);
+  for (const earlier of [
+    { ...start, config: { ...config, placement: 'most-loaded' } },
+    { ...start, policy: '/gone/mine.ts' },
+  ]) {
+    const recorded = await shown(earlier);
+    assert.match(recorded.note, /^From the record alone/);
+    assert.equal({ ...recorded, note: '' }, repeated);
+  }
+});
+
+test.run();
