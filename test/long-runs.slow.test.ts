@@ -12,10 +12,10 @@ import { Engine, type Observer } from '../sim/engine.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { synthesize } from '../traces/synthesize/index.ts';
 import { Dice } from './random-run.ts';
+import { FIRST_SEED, seedCount } from './seeds.ts';
 
 const HOUR_MS = 3_600_000;
-const FIRST = Number(process.env['NBOS_SEED'] ?? 1);
-const COUNT = process.env['NBOS_SEED'] ? 1 : Number(process.env['NBOS_LONG_SEEDS'] ?? 15);
+const COUNT = seedCount(15);
 /** Invariants cost a pass over all books: they are checked between slices of so many events. */
 const SLICE = 400;
 
@@ -59,9 +59,9 @@ function operate(engine: Engine, dice: Dice): void {
 const NOBODY: Observer = { before: () => undefined, after: () => undefined };
 
 for (const policy of Object.values(POLICIES)) {
-  test(`${policy.name}: ${COUNT} half days of heavy faults from seed ${FIRST}`, () => {
+  test(`${policy.name}: ${COUNT} half days of heavy faults from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];
-    for (let seed = FIRST; seed < FIRST + COUNT && failures.length < 5; seed++) {
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT && failures.length < 5; seed++) {
       try {
         const engine = heavyRun(policy, seed, NOBODY);
         const dice = new Dice(seed + 1_000_000);
@@ -73,7 +73,7 @@ for (const policy of Object.values(POLICIES)) {
       } catch (error) {
         const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
         failures.push(
-          `NBOS_SEED=${seed} npx tsx test/long-runs.test.ts  # ${policy.name}: ${text}`,
+          `NBOS_SEED=${seed} npx tsx test/long-runs.slow.test.ts  # ${policy.name}: ${text}`,
         );
       }
     }

@@ -1,36 +1,44 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoCard } from './gpu/card.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
 
-const USAGE = `node dist/test/run.js [--real | --gpu] [--jobs N] [--dir DIR] [--patience N] [PART OF A FILE'S NAME …]
+const USAGE = `node dist/test/run.js [--slow] [--real] [--gpu] [OPTION …] [PART OF A FILE'S NAME …]
 
 Runs test files, each in a process of its own, and ends with the line "N passed, N failed".
-  --real    only the files that need real parts (*.real.test), which are left out otherwise
-  --gpu     only the files that need an NVIDIA card (*.gpu.test); without one it fails at once
-  --jobs N  files at once (default 3, since many wait more than they work; with --real 2)
-  --dir DIR run the built files below DIR instead of this project's
-  --patience N  multiplies every time limit, for runs over more seeds
+Without a kind it runs the quick files; with part of a name, the slow files of that name too.
+  --slow      the files of whole systems and long runs (*.slow.test)
+  --real      the files that need real parts (*.real.test)
+  --gpu       the files that need an NVIDIA card (*.gpu.test); without one it fails at once
+  --jobs N    files at once (default 4, since many wait more than they work; with --real 3)
+  --dir DIR   run the built files below DIR instead of this project's
+  --scale N   N times the seeds in random tests, and N times every time limit
+  --record    write the seconds of each file that passed to test/times.json
 A file raises its time limit with a comment of its own line: // time-limit: 600 s
 One that times what it sees, or whose parts leave ports to chance, runs after the others, with
 nothing beside it: // runs-alone`;
 
 const DEFAULT_LIMIT_S = 300;
 const HERE = dirname(fileURLToPath(import.meta.url));
+const TIMES_FILE = resolve(HERE, '..', '..', 'test', 'times.json');
 
-/** What the tests of a file need: nothing special, real parts, or an NVIDIA card. */
-type Kind = 'plain' | 'real' | 'gpu';
-
-const SCRIPTS = { plain: 'npm test', real: 'npm run test:real', gpu: 'npm run test:gpu' } as const;
+const KINDS = {
+  quick: { script: 'npm test', needs: '', jobs: 4 },
+  slow: { script: 'npm test', needs: 'take long, npm run test:slow', jobs: 4 },
+  real: { script: 'npm run test:real', needs: 'need real parts, npm run test:real', jobs: 3 },
+  gpu: { script: 'npm run test:gpu', needs: 'need an NVIDIA card, npm run test:gpu', jobs: 1 },
+} as const;
+type Kind = keyof typeof KINDS;
 
 interface Options {
-  kind: Kind;
+  kinds: Kind[];
   jobs: number | undefined;
   dir: string;
-  patience: number;
+  scale: number;
+  record: boolean;
   filters: string[];
 }
 
@@ -48,20 +56,28 @@ interface Outcome {
 
 function readOptions(words: readonly string[]): Options {
   const options: Options = {
-    ...{ kind: 'plain', jobs: undefined, dir: HERE, patience: 1, filters: [] },
+    kinds: [],
+    jobs: undefined,
+    dir: HERE,
+    scale: 1,
+    record: false,
+    filters: [],
   };
   const queue = [...words];
   for (let word = queue.shift(); word !== undefined; word = queue.shift()) {
-    if (word === '--real' || word === '--gpu') options.kind = word === '--gpu' ? 'gpu' : 'real';
+    if (['--slow', '--real', '--gpu'].includes(word)) options.kinds.push(word.slice(2) as Kind);
     else if (word === '--jobs') options.jobs = Number(queue.shift());
-    else if (word === '--patience') options.patience = Number(queue.shift());
+    else if (word === '--scale') options.scale = Number(queue.shift());
+    else if (word === '--record') options.record = true;
     else if (word === '--dir') options.dir = resolve(queue.shift() ?? '');
     else if (word.startsWith('-')) throw new Error(`unknown option ${word}\n\n${USAGE}`);
     else options.filters.push(word);
   }
   if (options.jobs !== undefined && !(Number.isInteger(options.jobs) && options.jobs >= 1))
     throw new Error(`--jobs wants a whole number from 1\n\n${USAGE}`);
-  if (!(options.patience >= 1)) throw new Error(`--patience wants a number from 1\n\n${USAGE}`);
+  if (!(options.scale >= 1)) throw new Error(`--scale wants a number from 1\n\n${USAGE}`);
+  if (options.kinds.length === 0)
+    options.kinds = options.filters.length > 0 ? ['quick', 'slow'] : ['quick'];
   return options;
 }
 
@@ -87,8 +103,21 @@ function runsAlone(file: string): boolean {
 }
 
 function kindOf(file: string): Kind {
-  if (file.endsWith('.gpu.test.js')) return 'gpu';
-  return file.endsWith('.real.test.js') ? 'real' : 'plain';
+  return (/\.(slow|real|gpu)\.test\.js$/.exec(file)?.[1] as Kind | undefined) ?? 'quick';
+}
+
+/** Name of a file → the seconds that it took when it was last recorded. */
+function recordedTimes(): Record<string, number> {
+  return JSON.parse(readFileSync(TIMES_FILE, 'utf8'));
+}
+
+/** Keeps the times of the other files, unless they are gone. */
+function recordTimes(outcomes: readonly Outcome[], names: readonly string[]): void {
+  const times = recordedTimes();
+  for (const { name, failed, seconds } of outcomes)
+    if (failed === 0) times[name] = Number(seconds.toFixed(1));
+  const kept = Object.fromEntries(names.map((name) => [name, times[name]]));
+  writeFileSync(TIMES_FILE, `${JSON.stringify(kept, null, 2)}\n`);
 }
 
 const running = new Set<ChildProcess>();
@@ -96,11 +125,15 @@ const running = new Set<ChildProcess>();
 const ENDING_MS = 20_000;
 
 /** Runs one file to its end, its crash or its time limit. */
-function runFile(file: string, name: string, patience: number): Promise<Outcome> {
-  const limit = limitSeconds(file) * patience;
+function runFile(file: string, name: string, scale: number): Promise<Outcome> {
+  const limit = limitSeconds(file) * scale;
   const started = performance.now();
   // Its own process group, so that what a test started ends with it.
-  const child = fork(join(HERE, 'run-file.js'), [file], { silent: true, detached: true });
+  const child = fork(join(HERE, 'run-file.js'), [file], {
+    silent: true,
+    detached: true,
+    env: { ...process.env, NBOS_SCALE: String(scale) },
+  });
   running.add(child);
   const pieces: Buffer[] = [];
   child.stdout?.on('data', (piece: Buffer) => pieces.push(piece));
@@ -168,7 +201,7 @@ function report(outcome: Outcome, kind: Kind): void {
   }
   process.stdout.write(
     `FAIL  ${name}  ${passed} passed, ${failed} failed${left}  ${took}\n${problem && `  ${problem}\n`}` +
-      `${output.trimEnd()}\n  repeat with: ${SCRIPTS[kind]} -- ${name}\n`,
+      `${output.trimEnd()}\n  repeat with: ${KINDS[kind].script} -- ${name}\n`,
   );
 }
 
@@ -183,12 +216,6 @@ const FAILURE_LINES = 30;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with the escape character
 const ANSI = /\x1b\[[0-9;]*m/g;
 
-const NEEDS = {
-  plain: '',
-  real: 'needs real parts, npm run test:real',
-  gpu: 'needs an NVIDIA card, npm run test:gpu',
-} as const;
-
 async function runAll(options: Options): Promise<boolean> {
   const nameOf = (file: string): string =>
     relative(options.dir, file)
@@ -198,31 +225,34 @@ async function runAll(options: Options): Promise<boolean> {
   const wanted = (file: string): boolean =>
     options.filters.length === 0 || options.filters.some((part) => nameOf(file).includes(part));
   const all = testFiles(options.dir).filter(wanted);
-  const { kind } = options;
-  const files = all.filter((file) => kindOf(file) === kind);
+  const { kinds } = options;
+  const files = all.filter((file) => kinds.includes(kindOf(file)));
   const alone = files.filter(runsAlone);
-  // Those that take long begin first, so that none is left over at the end. A limit below the usual
-  // one ends a hang sooner, and does not say that a file is short.
-  const length = (file: string): number => Math.max(limitSeconds(file), DEFAULT_LIMIT_S);
+  // The longest files begin first, so that none is left over at the end.
+  const times = recordedTimes();
+  const length = (file: string): number => times[nameOf(file)] ?? DEFAULT_LIMIT_S;
   const queue = files.filter((file) => !alone.includes(file)).sort((a, b) => length(b) - length(a));
   const outcomes: Outcome[] = [];
   const run = async (file: string): Promise<void> => {
-    const outcome = await runFile(file, nameOf(file), options.patience);
+    const outcome = await runFile(file, nameOf(file), options.scale);
     outcomes.push(outcome);
-    report(outcome, kind);
+    report(outcome, kindOf(file));
   };
   const worker = async (): Promise<void> => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) await run(file);
   };
-  const jobs = options.jobs ?? { plain: 3, real: 2, gpu: 1 }[kind];
+  const jobs = options.jobs ?? Math.min(...kinds.map((kind) => KINDS[kind].jobs));
   await Promise.all(Array.from({ length: jobs }, worker));
   for (const file of alone) await run(file);
   for (const { name, skips } of outcomes)
     for (const skip of skips)
       process.stdout.write(`left out: ${name}: ${skip.name}: ${skip.reason}\n`);
-  if (kind === 'plain')
-    for (const file of all.filter((each) => kindOf(each) !== 'plain'))
-      process.stdout.write(`left out: ${nameOf(file)}: ${NEEDS[kindOf(file)]}\n`);
+  if (kinds.includes('quick'))
+    for (const [kind, { needs }] of Object.entries(KINDS)) {
+      const left = all.filter((file) => kindOf(file) === kind && !files.includes(file));
+      if (left.length > 0) process.stdout.write(`left out: files that ${needs}: ${left.length}\n`);
+    }
+  if (options.record) recordTimes(outcomes, testFiles(options.dir).map(nameOf));
   if (files.length === 0) process.stdout.write('no test file matches\n');
   const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0);
   const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0);
@@ -242,7 +272,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const)
   });
 try {
   const options = readOptions(process.argv.slice(2));
-  const missing = options.kind === 'gpu' ? await whyNoCard() : '';
+  const missing = options.kinds.includes('gpu') ? await whyNoCard() : '';
   if (missing === '') process.exitCode = (await runAll(options)) ? 0 : 1;
   else {
     process.stderr.write(`no GPU test was run: ${missing}\n`);

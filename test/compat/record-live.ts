@@ -1,4 +1,4 @@
-// Has a release run a small site, and packs all that it stored for live-data.system.test.ts.
+// Has a release run a small site, and packs all that it stored for live-data.slow.test.ts.
 // Usage: node dist/test/compat/record-live.js BUILT_CHECKOUT COMMIT
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

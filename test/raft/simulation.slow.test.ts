@@ -1,13 +1,13 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { FIRST_SEED, seedCount } from '../seeds.ts';
 import { planOf } from './simulation/plan.ts';
 import { type Exercise, Simulation } from './simulation/simulation.ts';
 
-const FIRST = Number(process.env['NBOS_SEED'] ?? 1);
-const COUNT = process.env['NBOS_SEED'] ? 1 : Number(process.env['NBOS_SEEDS'] ?? 500);
+const COUNT = seedCount(500);
 
-test(`${COUNT} groups under faults from seed ${FIRST}`, () => {
+test(`${COUNT} groups under faults from seed ${FIRST_SEED}`, () => {
   const failures: string[] = [];
   const total: Record<keyof Exercise, number> = {
     terms: 0,
@@ -17,7 +17,7 @@ test(`${COUNT} groups under faults from seed ${FIRST}`, () => {
     changes: 0,
     snapshots: 0,
   };
-  for (let seed = FIRST; seed < FIRST + COUNT && failures.length < 10; seed++) {
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT && failures.length < 10; seed++) {
     const plan = planOf(seed);
     try {
       const exercise = new Simulation(plan).run();
@@ -25,7 +25,7 @@ test(`${COUNT} groups under faults from seed ${FIRST}`, () => {
     } catch (error) {
       const { stack, message } = error as Error;
       const text = process.env['NBOS_SEED'] ? stack : message.slice(0, 300);
-      failures.push(`NBOS_SEED=${seed} npx tsx test/raft/simulation.test.ts  # ${text}`);
+      failures.push(`NBOS_SEED=${seed} npx tsx test/raft/simulation.slow.test.ts  # ${text}`);
       if (process.env['NBOS_SEED']) console.log(plan);
     }
   }

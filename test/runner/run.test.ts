@@ -53,7 +53,8 @@ test('a failing test is counted, shown, and comes with the command that repeats 
 test('without an NVIDIA card the GPU tests fail at once, and say so in one line', () => {
   const env = { ...process.env, PATH: '/nowhere', CI: '' };
   const { stdout, stderr, status } = spawnSync(process.execPath, [RUNNER, '--gpu'], {
-    ...{ env, encoding: 'utf8' },
+    env,
+    encoding: 'utf8',
   });
   assert.is(stdout, '');
   assert.is(
@@ -104,14 +105,18 @@ test('names what it leaves out', () => {
   const files = {
     'a.test.js': `import { skipAloud } from '${SKIP}'; skipAloud(test, 'on Mars', 'no rocket'); ${GOOD}`,
     'slurm.real.test.js': GOOD,
+    'cluster.slow.test.js': GOOD,
   };
   const { text, lines } = run(files);
   assert.match(text, 'left out: a: on Mars: no rocket');
-  assert.match(text, 'left out: slurm.real: needs real parts');
+  assert.match(text, 'left out: files that need real parts, npm run test:real: 1');
+  assert.match(text, 'left out: files that take long, npm run test:slow: 1');
   assert.is(lines.at(-1), '2 passed, 0 failed');
   const real = run(files, '--real');
   assert.match(real.text, 'ok    slurm.real');
   assert.not.match(real.text, 'ok    a ');
+  assert.is(run(files, '--slow', '--real').lines.at(-1), '4 passed, 0 failed');
+  assert.match(run(files, 'cluster').text, 'ok    cluster.slow');
 });
 
 test('a filter selects files; one that matches nothing fails', () => {

@@ -5,6 +5,7 @@ import { lcp } from '../../../core/policies/lcp.ts';
 import type { Brain, Witness } from '../../../live/gateway/brain.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
+import { FIRST_SEED, seedCount } from '../../seeds.ts';
 import {
   Client,
   create,
@@ -17,8 +18,7 @@ import {
   until,
 } from './brain-kit.ts';
 
-const SEEDS = Number(process.env['NBOS_SEEDS'] ?? 12);
-const FIRST = Number(process.env['NBOS_SEED'] ?? 1);
+const SEEDS = seedCount(12);
 const STEPS = 60;
 const MOST_LEFT = 3_000;
 /** Said of a kernel, whatever its cell prints. */
@@ -291,7 +291,7 @@ const KINDS: Record<string, Kind> = {
 };
 
 for (const [what, kind] of Object.entries(KINDS)) {
-  for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
     test(`${what}: NBOS_SEED=${seed} NBOS_SEEDS=1`, async () => {
       const swarm = new Swarm(seed, kind);
       try {

@@ -1,11 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { seedCount } from '../../seeds.ts';
 import { sound, started } from './driver.ts';
 import { FakeGateway } from './fake-gateway.ts';
 import { GROUP_LIMITS, Host, type World } from './world.ts';
 
-const SEEDS = Number(process.env['NBOS_SEEDS'] ?? 25);
+const SEEDS = seedCount(25);
 const ONLY = process.env['NBOS_SEED'];
 const CELLS = 30;
 
@@ -166,7 +167,7 @@ for (const seed of ONLY === undefined
       await storm(seed);
     } catch (error) {
       process.stderr.write(
-        `repeat with NBOS_SEED=${seed} npx tsx test/live/replica/storm.test.ts\n`,
+        `repeat with NBOS_SEED=${seed} npx tsx test/live/replica/storm.slow.test.ts\n`,
       );
       throw error;
     }

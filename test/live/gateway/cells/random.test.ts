@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dice } from '../../../random-run.ts';
+import { FIRST_SEED, seedCount } from '../../../seeds.ts';
 import { World } from './world.ts';
 
-const FIRST = Number(process.env['NBOS_SEED'] ?? 1);
-const COUNT = process.env['NBOS_SEED'] ? 1 : Number(process.env['NBOS_SEEDS'] ?? 2000);
+const COUNT = seedCount(2000);
 const STEPS = 150;
 /** More than any queue of cells needs. */
 const MOST_CALM = 10_000;
@@ -22,7 +22,7 @@ for (const visits of [false, true]) {
   const what = visits ? 'a process for its cells only' : 'replicas';
   test(`${what}: every cell is answered once, and runs before that`, () => {
     const seen = new Set<string>();
-    for (let seed = FIRST; seed < FIRST + COUNT; seed++) {
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT; seed++) {
       const world = new World(new Dice(seed), visits);
       try {
         run(world);
