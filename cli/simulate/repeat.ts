@@ -47,7 +47,7 @@ export async function repeatable(
     const { policy, hash } = await resolvePolicy(source.policy);
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
     const config = configFor(policy, record['config'] as PartialConfig);
-    what = 'trace cannot be read; --trace names one that was moved';
+    what = 'trace cannot be read';
     const { trace: whole } = await loadSource(given, spec, source);
     if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
       return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
@@ -56,7 +56,8 @@ export async function repeatable(
     return { trace, policy, policyName: source.policy, config };
   } catch (error) {
     if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
-    return `its ${what} (${error.message})`;
+    const hint = what.startsWith('trace') ? '; --trace names its new place' : '';
+    return `its ${what} (${error.message}${hint})`;
   }
 }
 

@@ -107,7 +107,8 @@ function writePart(
   writeFileSync(join(folder, `${partName(epochMs, fromMs)}.ndjson`), text);
 }
 
-class PartWriter {
+/** Writes what a simulated scheduler is given as a gateway's journal: parts with snapshots. */
+export class PartWriter {
   readonly #folder: string;
   readonly #run: RepeatableRun;
   readonly #core: Core;

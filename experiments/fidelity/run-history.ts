@@ -53,12 +53,18 @@ export async function readHistory(folder: string): Promise<RunHistory> {
     sessions,
     cells,
     levels,
-    missing: hasCells
-      ? 'The run does not say where standby replicas were, or why a host was refused.'
-      : 'The run kept no cells.csv, so it has totals over time and no single cells.',
+    missing: missingText(hasCells, isWhole),
     hasCells,
     summary,
   };
+}
+
+function missingText(hasCells: boolean, isWhole: boolean): string {
+  if (isWhole)
+    return 'The run does not say where standby replicas were, or why a host was refused.';
+  return hasCells
+    ? 'The run kept no hosts.csv, so it has cells and totals over time, but no single hosts.'
+    : 'The run kept no cells.csv, so it has totals over time and no single cells.';
 }
 
 /** A report of the run, or undefined when the run did not keep it. */

@@ -1,7 +1,10 @@
 import { mkdirSync } from 'node:fs';
-import { simulatedParts } from '../../cli/view/parts.ts';
+import { setImmediate as turn } from 'node:timers/promises';
+import { PartWriter } from '../../cli/view/parts.ts';
 import { vectorForGpus } from '../../core/books/resources.ts';
+import type { Event } from '../../core/events.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
+import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 
@@ -31,10 +34,13 @@ export async function writeBusyDay(folder: string, cells: number, notebooks = 1_
   const trace = builder.build({ name: 'busy day', source: 'made up', originMs });
   mkdirSync(folder);
   const config = configFor(notebookos, { hosts: 100, fixed: true, untilMs: DAY_MS });
-  const watched = { onProgress: () => undefined, signal: new AbortController().signal };
-  await simulatedParts(
-    folder,
-    { trace, policy: notebookos, policyName: 'notebookos', config },
-    watched,
-  );
+  let writer: PartWriter | undefined;
+  const observer = { before: () => undefined, after: (event: Event) => writer?.event(event) };
+  const engine = new Engine(trace, notebookos, config, observer, { endsWithUsers: true });
+  const run = { trace, policy: notebookos, policyName: 'notebookos', config };
+  writer = new PartWriter(folder, run, engine.core);
+  // The engine has taken this event in its constructor.
+  writer.event({ kind: 'cluster-started', at: 0 });
+  while (engine.advance(20_000, DAY_MS)) await turn();
+  writer.close();
 }

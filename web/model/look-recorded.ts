@@ -41,7 +41,7 @@ export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted)
     },
     // Without the cells, every host and notebook would look idle.
     hosts: level === undefined ? hosts.map((host) => look.host(host, running)) : [],
-    notebooks: level === undefined ? notebooks : [],
+    notebooks: level === undefined || history.cells.length > 0 ? notebooks : [],
     waiting: waiting.sort((a, b) => a.submittedAt - b.submittedAt),
     cells: look.cellsOf(chosen),
     happenings: look.happenings(),
