@@ -1,3 +1,4 @@
+/// <reference types="node" preserve="true" />
 export type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 export { type ErrorCode, NbosError } from '../core/errors.ts';
 export type { Policy } from '../core/policies/policy.ts';

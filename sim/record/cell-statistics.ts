@@ -19,7 +19,12 @@ export class CellStatistics {
   private readonly slowdown = floats();
   private readonly bySize = [floats(), floats(), floats()];
 
-  add(execution: Readonly<FinishedExecution>, gpuMillis: number, durationMs: number, first: boolean): void {
+  add(
+    execution: Readonly<FinishedExecution>,
+    gpuMillis: number,
+    durationMs: number,
+    first: boolean,
+  ): void {
     const delay = delayOf(execution);
     const tct = tctOf(execution);
     this.completed++;

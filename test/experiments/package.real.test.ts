@@ -1,54 +1,78 @@
-// time-limit: 300 s
+// time-limit: 600 s
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+} from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from '../skip.ts';
 import { dataFile, put, scratchFolder } from '../traces/scratch.ts';
 
 const SCRATCH = scratchFolder();
+const PREFIX = join(SCRATCH, 'prefix');
 const PROJECT = join(SCRATCH, 'project');
 
 function call(program: string, words: readonly string[], cwd: string): string {
   // npm's own settings of an outer `npm test` would point the inner npm at this project.
   const outer = Object.entries(process.env).filter(([name]) => !/^npm_/i.test(name));
   const env = Object.fromEntries(outer);
-  return execFileSync(program, words, { cwd, env, encoding: 'utf8', timeout: 240_000 });
+  return execFileSync(program, words, { cwd, env, encoding: 'utf8', timeout: 540_000 });
 }
 
-// Packing runs no script: the build that this test is a part of is what gets packed.
-test('the packed tarball, installed elsewhere, serves a script, its types and the command', () => {
-  const packed = call(
-    'npm',
-    ['pack', '--json', '--ignore-scripts', '--pack-destination', SCRATCH],
-    PROJECT_ROOT,
+/** A Git repository with the files of this checkout as they are now. */
+function repository(): string {
+  const folder = join(SCRATCH, 'repository');
+  const listed = call('git', ['ls-files', '-z', '-co', '--exclude-standard'], PROJECT_ROOT);
+  for (const file of listed.split('\0'))
+    if (file !== '' && existsSync(join(PROJECT_ROOT, file)))
+      cpSync(join(PROJECT_ROOT, file), join(folder, file), { verbatimSymlinks: true });
+  call('git', ['init', '--quiet'], folder);
+  call('git', ['add', '.'], folder);
+  const author = ['-c', 'user.name=test', '-c', 'user.email=test@example.org'];
+  call('git', [...author, 'commit', '--quiet', '--no-gpg-sign', '-m', 'All'], folder);
+  return folder;
+}
+
+test('the package, installed globally from Git, serves a script, its types and the command', () => {
+  const options = ['--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error'];
+  const address = `git+${pathToFileURL(repository()).href}`;
+  call('npm', ['install', '-g', '--prefix', PREFIX, ...options, address], SCRATCH);
+  const installed = join(PREFIX, 'lib', 'node_modules', 'notebookos');
+  const shipped = (readdirSync(installed, { recursive: true }) as string[]).filter(
+    (path) => !path.startsWith('node_modules'),
   );
-  const [{ filename, files }] = JSON.parse(packed) as [
-    { filename: string; files: { path: string }[] },
-  ];
-  const shipped = files.map(({ path }) => path);
   for (const needed of [
     'dist/cli/main.js',
     'dist/experiments/index.d.ts',
     'dist/experiments/run/worker.js',
+    'dist/chart/Chart.yaml',
+    'dist/chart/rules.yml',
     'experiments/run/slurm-array.sh',
     'experiments/run/kubernetes-indexed-job.yaml',
+    'docs/operating.md',
+    'CHANGELOG.md',
     'README.md',
     'LICENSE',
   ])
-    assert.ok(shipped.includes(needed), `${needed} is in the tarball`);
+    assert.ok(shipped.includes(needed), `${needed} is in the package`);
+  assert.ok(shipped.some((path) => /^dist\/chart\/dashboards\/.*\.json$/.test(path)));
   assert.equal(
-    shipped.filter((path) => path.endsWith('.csv') || path.endsWith('.csv.gz')),
+    shipped.filter((path) => /\.(csv|csv\.gz|tsbuildinfo)$/.test(path)),
     [],
-    'no data of others is in the tarball',
+    'no data of others and no state of the compiler is in the package',
   );
 
   put(join(PROJECT, 'package.json'), '{ "name": "elsewhere", "private": true, "type": "module" }');
-  const options = ['--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error'];
-  call('npm', ['install', ...options, join(SCRATCH, filename)], PROJECT);
-
-  const installed = join(PROJECT, 'node_modules', 'notebookos');
+  mkdirSync(join(PROJECT, 'node_modules'));
+  symlinkSync(installed, join(PROJECT, 'node_modules', 'notebookos'));
   const example = join(installed, 'dist', 'experiments', 'examples', 'policy-report.js');
   copyFileSync(example, join(PROJECT, 'report.js'));
   const imported = [...readFileSync(join(PROJECT, 'report.js'), 'utf8').matchAll(/from '(.*)'/g)];
@@ -84,8 +108,12 @@ export const summary: string | number | undefined = run.summary['cost'];
 `,
   );
   const compiler = join(PROJECT_ROOT, 'node_modules', '.bin', 'tsc');
-  const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext'];
-  call(compiler, [...options, '--target', 'es2023', '--types', '', 'typed.ts'], PROJECT);
+  const options = ['--noEmit', '--strict', '--module', 'nodenext'];
+  call(
+    compiler,
+    [...options, '--target', 'es2023', '--lib', 'es2023', '--types', '', 'typed.ts'],
+    PROJECT,
+  );
 }
 
 /** Workers and a policy in TypeScript are found where the package is installed. */
@@ -106,7 +134,7 @@ export default { name: 'mine', summary: 'Never moves.', defaults: {}, container:
     JSON.stringify({ name: 'there', traces: [{ path: dataFile('tiresias-small.csv') }], policies }),
   );
   call(
-    join(PROJECT, 'node_modules', '.bin', 'nbos'),
+    join(PREFIX, 'bin', 'nbos'),
     ['experiment', 'run', 'sub/experiment.json', '--out', 'out', '--quiet'],
     PROJECT,
   );

@@ -1,6 +1,7 @@
 """Changes a large graph at random, and compares it with what a fresh process makes of its units.
 
-Arguments: the folder of the helper, a folder for large buffers, a seed. Prints how many changes travelled as a patch.
+Arguments: the folder of the helper, a folder for large buffers, a seed.
+Prints how many changes travelled as a patch.
 """
 
 import pickle

@@ -137,7 +137,7 @@ def neighbours(tracker):
     memory[cut] ^= 1
     seen += both()
     seen += both()
-    del views
+    views.clear()
     return seen
 
 
