@@ -42,7 +42,8 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
         <Total value={asleep} what={asleep === 1 ? 'sleeps' : 'sleep'} />
         <li>
           <b>
-            {inUse} <small>of {hosts.length}</small>
+            {hosts.length === 0 ? (totals?.hosts ?? 0) : inUse}{' '}
+            <small>of {hosts.length || (totals?.hosts ?? 0)}</small>
           </b>{' '}
           hosts in use
         </li>

@@ -54,8 +54,10 @@ export function Page() {
             isPast={isPast}
           />
           <div class="column">
-            <Cluster hosts={hosts} notebooks={notebooks} />
-            <Notebooks rows={notebooks} isPast={isPast} />
+            {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} notebooks={notebooks} />}
+            {!now?.unrecorded.includes('notebooks') && (
+              <Notebooks rows={notebooks} isPast={isPast} />
+            )}
             <Time />
           </div>
           <div class="column">

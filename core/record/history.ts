@@ -20,7 +20,7 @@ export interface History {
   readonly sessions: readonly PastSession[];
   /** an iterable, because a reader that wants one of a million cells need not hold them all */
   readonly cells: Iterable<PastCell>;
-  /** samples of the cluster's totals; only for a run that kept no cells */
+  /** samples of the cluster's totals; only for a run that did not keep both cells and hosts */
   readonly levels: readonly Level[];
   /** what this record does not hold, in a sentence for people */
   readonly missing: string;
@@ -79,6 +79,7 @@ export interface Level {
   readonly allocatedGpus: number;
   readonly boundGpus: number;
   readonly demandedGpus: number;
+  readonly oracleGpus: number;
   readonly notebooks: number;
   readonly running: number;
   readonly waiting: number;

@@ -1,7 +1,7 @@
 import type { Effect } from '../effects.ts';
 import { decidesAs, hashedText, type JournalLine, type JournalStart } from './journal.ts';
 
-export const DECIDES_OTHERWISE = "this version's scheduler decides differently";
+export const DECIDES_OTHERWISE = "this version's scheduler does not reproduce the run";
 
 /** What is left to compare, by a caller that can compute SHA-256. */
 export interface Hashed {

@@ -202,6 +202,7 @@ function levelsOf(table: ReportTable | undefined): Level[] {
       allocatedGpus: value('allocated_gpus'),
       boundGpus: value('bound_gpus'),
       demandedGpus: value('demanded_gpus'),
+      oracleGpus: value('oracle_gpus'),
       notebooks: value('sessions_open'),
       running: value('executions_running'),
       waiting: value('executions_waiting'),

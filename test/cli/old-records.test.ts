@@ -20,7 +20,8 @@ import { inFolder } from './nbos.ts';
  */
 
 const RELEASES = ['0d53d31', '9af94fa'];
-const OTHERWISE = /^From the record alone, because this version's scheduler decides differently\./m;
+const OTHERWISE =
+  /^From the record alone, because this version's scheduler does not reproduce the run\./m;
 
 function copied(dir: string, release: string, name: string): string {
   const run = join(dir, `${release}-${name}`);
@@ -132,7 +133,10 @@ for (const release of RELEASES) {
       const { chart, at } = await viewed(run, false, trace);
       assert.is(Math.round(Math.max(...chart.provisioned)), 8);
       assert.is(Math.round(Math.max(...chart.bound)), 8);
-      assert.match((await at(0)).note, 'kept no cells.csv');
+      assert.ok(Math.max(...chart.oracle) > 8);
+      const { note, unrecorded } = await at(0);
+      assert.match(note, 'kept no cells.csv');
+      assert.equal(unrecorded, ['hosts', 'notebooks']);
     }));
 
   test(`${release}: a live run opens whether or not the scheduler repeats it`, () =>

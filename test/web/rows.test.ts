@@ -45,7 +45,7 @@ function view(more: Partial<View>): View {
   const counts = { notebooks: 0, running: 0, waiting: 0 };
   const totals = { gpus: 0, boundGpus: 0, demandedGpus: 0, hosts: 0, ...counts };
   const lists = { hosts: [], notebooks: [], waiting: [], cells: [], happenings: [] };
-  return { at: 0, isPast: false, note: '', policy: '', totals, ...lists, ...more };
+  return { at: 0, isPast: false, note: '', unrecorded: [], policy: '', totals, ...lists, ...more };
 }
 
 function status(hosts: HostStatus[], kernels: KernelStatus[] = []): SystemStatus {

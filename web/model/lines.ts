@@ -10,6 +10,8 @@ export interface Stretch extends Work {
   readonly samples: readonly Sample[];
   /** cells that run at its end */
   readonly running?: readonly CellRow[];
+  /** for a record without cells: the GPUs that they needed, each until its moment */
+  readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
 
 const POINTS = 400;
@@ -30,7 +32,7 @@ export function linesOf(
     const runMs = steps[STEP.run]!;
     grid.spread(oracle, start, start + runMs, runMs * gpuMillis);
   };
-  for (const { epochMs, samples, cells, running = [] } of stretches) {
+  for (const { epochMs, samples, cells, running = [], needed = [] } of stretches) {
     for (const [index, to] of samples.entries()) {
       const from = samples[index - 1];
       if (from === undefined) continue;
@@ -50,6 +52,10 @@ export function linesOf(
       answered[index]!++;
     }
     for (const cell of running) need(epochMs, cell);
+    for (const [index, { at, oracleGpus }] of needed.entries()) {
+      const since = needed[index - 1]?.at ?? 0;
+      grid.spread(oracle, epochMs + since, epochMs + at, (at - since) * oracleGpus * 1000);
+    }
   }
   const sum = (line: Float64Array): number => line.reduce((all, each) => all + each, 0);
   const gpuHours = (line: Float64Array): number => sum(line) / 1000 / MS_PER_HOUR;

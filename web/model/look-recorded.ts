@@ -25,10 +25,15 @@ export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted)
   const running = active.filter(({ status }) => status === 'running');
   const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
   const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
+  // Without the hosts of cells, or without cells, GPUs and notebooks would look idle.
+  const unrecorded: View['unrecorded'][number][] = [];
+  if (level !== undefined || running.some(({ host }) => host === '')) unrecorded.push('hosts');
+  if (level !== undefined && history.cells.length === 0) unrecorded.push('notebooks');
   return {
     at: history.epochMs + at,
     isPast,
     note,
+    unrecorded,
     policy: history.policy,
     totals: level ?? {
       gpus: sum(up.map(({ gpuMillis }) => gpuMillis)) / 1000,
@@ -39,9 +44,8 @@ export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted)
       running: running.length,
       waiting: waiting.length,
     },
-    // Without the cells, every host and notebook would look idle.
-    hosts: level === undefined ? hosts.map((host) => look.host(host, running)) : [],
-    notebooks: level === undefined || history.cells.length > 0 ? notebooks : [],
+    hosts: hosts.map((host) => look.host(host, running)),
+    notebooks,
     waiting: waiting.sort((a, b) => a.submittedAt - b.submittedAt),
     cells: look.cellsOf(chosen),
     happenings: look.happenings(),

@@ -31,6 +31,7 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
     at: look.moment(at),
     isPast,
     note: '',
+    unrecorded: [],
     policy: replay.policy.name,
     totals: {
       gpus: totals.provisionedGpuMillis / 1000,

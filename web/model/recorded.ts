@@ -31,6 +31,7 @@ export function stretchOfRecord(history: History): Stretch {
     sessions,
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
+    needed: cells.length === 0 ? history.levels : [],
   };
 }
 

@@ -12,6 +12,8 @@ export interface View {
   readonly isPast: boolean;
   /** why it is read from the record and not from the scheduler's books; '' when it is not */
   readonly note: string;
+  /** lists that the record cannot fill truthfully, and that the page leaves out */
+  readonly unrecorded: readonly ('hosts' | 'notebooks')[];
   readonly policy: string;
   readonly totals: ViewTotals;
   /** in order of arrival; hosts that are gone are left out */
