@@ -4,8 +4,8 @@ import { messageOf, newHeader, streamNote } from './headers.ts';
 import { type Channel, type JupyterMessage, sizeOf } from './message.ts';
 
 const INBOX = {
-  maxQueued: [1_000, "clients' messages, cells apart, that may wait for a kernel's process"],
-  maxQueuedBytes: [64 * 2 ** 20, '… and how much they may take; further messages are refused'],
+  maxQueued: [1_000, 'most client messages, except cells, waiting for a kernel process'],
+  maxQueuedBytes: [64 * 2 ** 20, 'largest size of client messages waiting for a kernel process'],
 } as const;
 
 /** The same limits hold wherever messages wait: in the gateway, and on the kernel's host. */

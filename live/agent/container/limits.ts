@@ -1,18 +1,15 @@
 import { defaultsOf, optionsOf } from '../../limits.ts';
 
 const ENGINE = {
-  engineMs: [30_000, 'the container engine must answer a request within so long'],
-  engineQuickMs: [5_000, '… and must signal or pause a container within so long'],
-  engineGoneMs: [15_000, 'kernels count as dead when their engine is away for so long'],
-  pullStallMs: [60_000, 'the pull of an image fails when nothing has come for so long'],
-  containerEndMs: [20_000, 'a container must end within so long when it is told to'],
-  containerRemoveMs: [
-    1_800_000,
-    "a container that stays for so long is left to the host's next agent",
-  ],
-  containerLogLines: [60, "lines a minute of a container's output that go to the host's log"],
-  containerLogBytes: [2 ** 20, '… and how much of its output is read in a minute'],
-  containerLineLength: [500, 'characters of such a line'],
+  engineMs: [30_000, 'timeout of a request to the container engine'],
+  engineQuickMs: [5_000, 'timeout of signalling or pausing a container'],
+  engineGoneMs: [15_000, 'engine outage after which its kernels count as dead'],
+  pullStallMs: [60_000, 'time after which a stalled image pull fails'],
+  containerEndMs: [20_000, 'timeout of stopping a container'],
+  containerRemoveMs: [1_800_000, 'time after which removing a container is left to the next agent'],
+  containerLogLines: [60, "most lines of a container's output logged per minute"],
+  containerLogBytes: [2 ** 20, 'most output of a container read per minute'],
+  containerLineLength: [500, 'most characters of a logged container line'],
 } as const;
 
 /** Limits of a host's work with its container engine, with their defaults. */

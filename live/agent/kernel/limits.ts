@@ -2,60 +2,50 @@ import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 
 const PROCESS = {
-  processStartMs: [
-    60_000,
-    'a process must answer within so long after its start, waits for a core apart',
-  ],
-  answerMs: [30_000, 'it must answer a small question within so long'],
-  loadMs: [600_000, 'it must have loaded variables within so long'],
-  shutdownMs: [5_000, 'it must end within so long when it is asked to'],
-  interruptMs: [1_000, 'it must answer an interrupt within so long, or gets a signal'],
-  idleMs: [10_000, 'a cell that has replied must be idle within so long, and the other way round'],
+  processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
+  answerMs: [30_000, 'timeout of a small request to a kernel process'],
+  loadMs: [600_000, 'timeout of loading variables into a process'],
+  shutdownMs: [5_000, "timeout of a process's shutdown"],
+  interruptMs: [1_000, 'timeout of an interrupt request, after which a signal is sent'],
+  idleMs: [10_000, "longest time between a cell's reply and its idle status"],
   coreWaitMs: [
     600_000,
-    'the most that waits for a core add to processStartMs',
+    'most that waiting for a CPU adds to processStartMs',
     { min: 0, max: 86_400_000 },
   ],
   recordBytes: [
     16 * 2 ** 20,
-    'a longer list of changes is refused; large values are in files apart from it',
+    "largest record of a cell's changes, excluding blobs",
     { min: 8 * 2 ** 20, max: 2 ** 28 },
   ],
   outputBytes: [
     64 * 2 ** 20,
-    'a larger output is replaced by a note',
+    'largest output; a larger one is replaced by a note',
     { min: 2 ** 20, max: 2 ** 28 },
   ],
-  outputBuffers: [10_000, '… and so is a message with more binary buffers'],
+  outputBuffers: [10_000, 'most binary buffers in an output'],
   frameBytes: [
     2 ** 30,
-    'a larger part of a message from a kernel is not read, and its connection is closed',
+    'largest ZeroMQ frame from a kernel; a larger one closes the connection',
     { min: 2 ** 20, max: 2 ** 31 - 1 },
   ],
-  processLogBytes: [16 * 2 ** 20, 'the file of what a process writes past Jupyter is then emptied'],
+  processLogBytes: [16 * 2 ** 20, "size at which a process's kernel.log is emptied"],
   headStartMs: [
     500,
-    'a new cell comes before older cells for so long (plain processes of root); 0: not',
+    'how long a new cell has CPU priority (plain processes of root); 0: off',
     OR_ZERO,
   ],
-  standbysAtOnce: [0, 'standbys that a host starts at the same time; 0: one for each core'],
-  standbyTurnMs: [
-    30_000,
-    'after so long, a standby that is still starting lets the next one start',
-  ],
-  standbyDelayMs: [
-    400,
-    'a standby starts so much later where processes cannot have less priority',
-    OR_ZERO,
-  ],
+  standbysAtOnce: [0, 'standbys that a host starts concurrently; 0: one per CPU'],
+  standbyTurnMs: [30_000, 'longest time that a starting standby holds up the next'],
+  standbyDelayMs: [400, "delay of a standby's start where CPU priorities are unavailable", OR_ZERO],
 } as const;
 
 const OUTPUTS = {
   memoryBytes: [
     8 * 2 ** 20,
-    'outputs of a kernel that its host keeps in memory; older ones go to files',
+    'outputs per kernel that a host keeps in memory before spilling to disk',
   ],
-  fileBytes: [256 * 2 ** 20, 'outputs of a kernel in files; the oldest are given up'],
+  fileBytes: [256 * 2 ** 20, 'outputs per kernel kept on disk; the oldest are dropped'],
 } as const;
 
 /** Limits on what is kept of outputs, with their defaults. */

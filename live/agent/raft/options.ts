@@ -10,16 +10,16 @@ export interface Logger {
 }
 
 const LOG = {
-  commitMs: [10_000, "an entry of a kernel's log must be committed within so long"],
-  forwardedMs: [5_000, '… and an entry that another host has passed on within so long'],
-  catchUpMs: [60_000, "a new replica must have caught up with its kernel's log within so long"],
-  lostQuorumMs: [5_000, 'a log that can commit nothing for so long counts as without a majority'],
-  electionTicks: [10, 'ticks (tickMs) without a leader until an election begins', { min: 4 }],
-  snapshotEntries: [256, 'a log is compacted after so many entries'],
-  snapshotBytes: [16_777_216, '… or after so many bytes of entries'],
-  mostEntryBytes: [16_777_216, 'a larger entry is refused', { min: 2 ** 22, max: 2 ** 26 }],
-  keptEntries: [64, 'entries that compaction keeps for replicas that lag a little'],
-  commitTicks: [4, 'ticks until a commit index is written when nothing else is to be written'],
+  commitMs: [10_000, 'timeout of committing a log entry'],
+  forwardedMs: [5_000, 'timeout of committing an entry forwarded by another host'],
+  catchUpMs: [60_000, 'timeout for a new replica to catch up with the log'],
+  lostQuorumMs: [5_000, 'time without a commit after which a log has lost its quorum'],
+  electionTicks: [10, 'Raft election timeout, in ticks of tickMs', { min: 4 }],
+  snapshotEntries: [256, 'entries after which a log is compacted'],
+  snapshotBytes: [16_777_216, 'size of entries after which a log is compacted'],
+  mostEntryBytes: [16_777_216, 'largest log entry', { min: 2 ** 22, max: 2 ** 26 }],
+  keptEntries: [64, 'entries that compaction keeps for lagging replicas'],
+  commitTicks: [4, 'ticks until an otherwise idle log writes its commit index'],
 } as const;
 
 const DEFAULTS = defaultsOf(LOG);

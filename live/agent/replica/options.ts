@@ -5,24 +5,31 @@ import type { ReplicaParts } from '../agent-options.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
 
 const KERNEL = {
-  fenceMarginMs: [
-    500,
-    'a cell on a host that is cut off stands still so long before it is given up',
+  fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
+  contactMs: [500, 'time in contact after which a paused cell resumes'],
+  applyMs: [60_000, 'timeout of applying a state change, plus 1 s per 10 MB'],
+  collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
+  collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
+  maxStarts: [5, 'most consecutive failed starts of a process'],
+  restartMs: [250, 'backoff before restarting a process; doubles each time'],
+  healthyMs: [10_000, 'uptime after which a process counts as started successfully'],
+  entryBytes: [
+    1_048_576,
+    'largest state change stored inline in the log; larger ones become blobs',
   ],
-  contactMs: [500, '… and goes on when the host was heard again for so long'],
-  applyMs: [60_000, 'a process must take over variables within so long, plus 1 s per 10 MB'],
-  collectAfterMs: [1_000, 'so long after a cell it is looked what changed since'],
-  collectEveryMs: [2_000, '… and this often while threads or timers live on'],
-  maxStarts: [5, 'starts of a process in a row that may fail'],
-  restartMs: [250, 'wait before a second start; doubled for each one after'],
-  healthyMs: [10_000, 'a process that lived so long did not fail at its start'],
-  entryBytes: [1_048_576, 'a change of variables that is larger goes to files'],
-  tableBytes: [4_194_304, '… and so do further ones when all variables together have more'],
-  mostTableBytes: [33_554_432, 'a cell fails that makes the list of variables and files larger'],
-  replyBytes: [262_144, 'a longer reply is cut to how the cell ended', { min: 1, max: 2 ** 22 }],
-  devicesMs: [2_000, 'a cell whose GPUs are not free by then runs elsewhere'],
+  tableBytes: [4_194_304, 'most inline state per kernel; further changes become blobs'],
+  mostTableBytes: [
+    33_554_432,
+    'largest table of variables and blobs; a cell that exceeds it fails',
+  ],
+  replyBytes: [
+    262_144,
+    'largest cell reply; a larger one is cut to its status',
+    { min: 1, max: 2 ** 22 },
+  ],
+  devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
   // A process that ends says itself whether its cell had begun, and user code may lie.
-  maxYields: [2, 'a cell that was given back so often counts as begun'],
+  maxYields: [2, 'yields after which a cell counts as started'],
 } as const;
 
 const DEFAULTS = { ...defaultsOf(KERNEL), ...INBOX_LIMITS };

@@ -3,11 +3,11 @@ import { defaultsOf, optionsOf } from '../../limits.ts';
 const MIB = 1024 * 1024;
 
 const WORKLOADS = {
-  workloadSilentMs: [30_000, 'a workload whose player is silent for so long has failed'],
-  workloadsKept: [100, 'most workloads in the list; those that ended first are forgotten'],
+  workloadSilentMs: [30_000, 'silence after which a trace replay counts as failed'],
+  workloadsKept: [100, 'most trace replays listed; the oldest finished one is dropped'],
   traceBytes: [256 * MIB, 'largest trace that may be uploaded'],
-  tracesKept: [20, 'most traces that were uploaded or made up; the oldest goes'],
-  traceCheckMs: [120_000, 'a trace must have been checked within so long'],
+  tracesKept: [20, 'most uploaded or synthetic traces; the oldest is dropped'],
+  traceCheckMs: [120_000, 'timeout of checking a trace'],
 } as const;
 
 /** Limits of the workloads that are played on a system, with their defaults. */
