@@ -3,33 +3,43 @@ import * as assert from 'uvu/assert';
 import { OPTIONS } from '../core/config/options.ts';
 import { ERROR_CODES } from '../core/errors.ts';
 import { REASONS, REFUSALS } from '../core/record/reasons.ts';
-import { type Source, sources } from './source-files.ts';
+import { sources } from './source-files.ts';
 
 const PROGRAM = sources().filter(({ path }) => !path.startsWith('test/'));
 
-/** The entries of a list that nothing outside the files of `except` mentions as `written`. */
-function unused(
-  list: object,
-  except: RegExp,
-  written: (entry: string, text: string) => boolean,
-): string[] {
-  const users = PROGRAM.filter(({ path }: Source) => !except.test(path));
-  return Object.keys(list).filter((entry) => !users.some(({ text }) => written(entry, text)));
+/** The entries of a list for which no source outside the list's own file matches `useOf`. */
+function unused(list: object, ownFile: string, useOf: (entry: string) => string): string[] {
+  const users = PROGRAM.filter(({ path }) => path !== ownFile);
+  // If the list moved, its own text would count as a use of every entry.
+  assert.is(users.length, PROGRAM.length - 1, `${ownFile} does not exist`);
+  return Object.keys(list).filter((entry) => {
+    const use = new RegExp(useOf(entry));
+    return !users.some(({ text }) => use.test(text));
+  });
 }
 
-const quoted = (entry: string, text: string): boolean => text.includes(`'${entry}'`);
-
 test('every option is read', () => {
-  const member = (entry: string, text: string): boolean => new RegExp(`\\b${entry}\\b`).test(text);
-  assert.equal(unused(OPTIONS, /^core\/config\/options\.ts$/, member), []);
+  const mention = (name: string): string => `\\b${name}\\b`;
+  assert.equal(unused(OPTIONS, 'core/config/options.ts', mention), []);
 });
 
 test('every error code is thrown', () => {
-  assert.equal(unused(ERROR_CODES, /^core\/errors\.ts$/, quoted), []);
+  const mention = (code: string): string => `'${code}'`;
+  assert.equal(unused(ERROR_CODES, 'core/errors.ts', mention), []);
 });
 
-test('every reason and refusal is given', () => {
-  assert.equal(unused({ ...REASONS, ...REFUSALS }, /^core\/reasons\.ts$/, quoted), []);
+// A mention is not enough for reasons and refusals: core ranks the reasons in a second list, and
+// words such as 'draining' and 'prewarmed' also name states.
+test('every reason is given to some cell', () => {
+  const given = (code: string): string =>
+    `(\\b(noteReason|reject|giveUp)\\([^;]*|\\breason(:| =) )'${code}'`;
+  assert.equal(unused(REASONS, 'core/record/reasons.ts', given), []);
+});
+
+test('every refusal is returned for some host', () => {
+  const returned = (code: string): string =>
+    `: Refusal \\| null \\{((?!\\n\\})[^])*return '${code}'`;
+  assert.equal(unused(REFUSALS, 'core/record/reasons.ts', returned), []);
 });
 
 test.run();
