@@ -3,11 +3,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { nearestWord } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
+import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import { interruption, type Program } from './arguments.ts';
-import { addExperimentCommands } from './experiments/commands.ts';
-import { addLiveCommands } from './live/commands.ts';
-import { addSimulationCommands } from './simulate/commands.ts';
-import { addTraceCommands } from './trace/commands.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
@@ -22,14 +19,13 @@ function version(): string {
   return (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version;
 }
 
-/** The whole program: every folder adds its commands. */
+/** The whole program. */
 function build(words: readonly string[]): Program {
   const program: Program = yargs([...words])
     .scriptName('nbos')
     .usage('Usage: $0 <command> [options]')
     .parserConfiguration({ 'camel-case-expansion': false, 'strip-dashed': true })
-    .option('json', { type: 'boolean', describe: 'print results as JSON', global: true })
-    .option('quiet', { type: 'boolean', describe: 'print errors only', global: true })
+    .options(GLOBAL_FLAGS)
     .strict()
     .demandCommand(1, 'name a command; nbos --help lists them')
     .version(version())
@@ -41,18 +37,7 @@ function build(words: readonly string[]): Program {
       throw error ?? usageError(message, program);
     })
     .completion('completion', 'print the script that completes nbos in bash or zsh');
-  addTraceCommands(program);
-  addSimulationCommands(program);
-  addExperimentCommands(program);
-  addLiveCommands(program, {
-    writeRun: async (run) =>
-      (await import('../experiments/fidelity/write-run.ts')).writeRecordedRun(run),
-    loadPolicy: async (nameOrPath, layers) => {
-      const { configFor, resolvePolicy } = await import('../sim/policy-file.ts');
-      const { policy } = await resolvePolicy(nameOrPath);
-      return { policy, config: configFor(policy, ...layers) };
-    },
-  });
+  addAllCommands(program);
   return program;
 }
 

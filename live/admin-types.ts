@@ -2,28 +2,7 @@ import type { ProcessState } from './wire/messages.ts';
 
 export type { JournalLine } from '../core/record/journal.ts';
 
-/**
- * The admin API under /nbos, read by the commands. All routes need a token; what is not one's own
- * kernel needs an admin's. Errors: a fitting status with {code, message, hint}.
- *
- *   GET    /nbos/status                    SystemStatus
- *   GET    /nbos/kernels                   ids of all kernels, those too that may come back
- *   GET    /nbos/kernels/ID/cells          CellRecord[], oldest first
- *   GET    /nbos/kernels/ID/cells/MSGID    {outputs}: nbformat outputs of one cell so far
- *   POST   /nbos/kernels/ID/migrate        MigrateRequest, answered by MigrateAnswer when done
- *   POST   /nbos/kernels/ID/sleep          SleepRequest, 204: its processes end until it is needed
- *   POST   /nbos/kernels/ID/recover        RecoverRequest of an admin, answered by RecoverAnswer
- *   POST   /nbos/workspace                {mark}, answered by HostSight[]
- *   POST   /nbos/hosts/ID/drain          HostStatus: takes no new work and is being emptied
- *   POST   /nbos/hosts/ID/enable         HostStatus: may have work again
- *   POST   /nbos/faults                    FaultRequest, 204
- *   GET    /nbos/journal                   NDJSON of JournalLine, oldest first
- *   GET    /nbos/tokens                    TokenRecord[]
- *   POST   /nbos/tokens                    {name, label, admin, days}, answered by a TokenRecord
- *   DELETE /nbos/tokens/NAME               204; with ?label=L that one only
- *   GET    /nbos/users                     UserUsage[]; who is no admin gets their own
- *   PUT    /nbos/users/NAME                QuotaChange, answered by UserUsage
- */
+/** Requests and responses of the admin API. docs/reference/http-api.md lists its routes. */
 
 /** GET /nbos/status */
 export interface SystemStatus {

@@ -1,18 +1,7 @@
 /**
  * Workloads: traces that are played on a system as its users would. The gateway keeps the list.
  * Each is played by a process of its own, which reports once a second and reads in the answer what
- * it is to do. Only admins may use these routes.
- *
- *   GET    /nbos/workloads                 Workload[]
- *   POST   /nbos/workloads                 StartWorkload → 201 and a Workload
- *   GET    /nbos/workloads/NAME            Workload with its rows
- *   PATCH  /nbos/workloads/NAME            ChangeWorkload → Workload
- *   DELETE /nbos/workloads/NAME            204; a running one must be stopped before
- *   POST   /nbos/workloads/NAME/report     PlayerReport → PlayerOrders
- *   GET    /nbos/traces                    TraceFile[]
- *   PUT    /nbos/traces/NAME               a file → TraceCheck; 201 if it is kept, 422 if not
- *   POST   /nbos/traces/NAME               SyntheticTrace → 201 and a TraceCheck
- *   GET    /nbos/traces/NAME/check         TraceCheck
+ * it is to do. docs/reference/http-api.md lists the routes.
  */
 
 /** Moments at which charts of a workload have values, from its start to a little after its end. */

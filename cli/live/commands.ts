@@ -59,7 +59,7 @@ const KERNEL: OptionTable = {
 const DATA = word('data directory (default ~/.local/share/nbos)');
 
 /** What a gateway can be told, alone or in `nbos up`. */
-const GATEWAY_FLAGS: OptionTable = {
+export const GATEWAY_FLAGS: OptionTable = {
   port: tcpPort(0, 'TCP port of the Jupyter API (default: that of before, else a free one)'),
   host: word('address to listen on (default 127.0.0.1)'),
   data: DATA,
@@ -88,7 +88,7 @@ const GATEWAY_FLAGS: OptionTable = {
   ...SIGN_IN_FLAGS,
 };
 
-const HOST_FLAGS: OptionTable = {
+export const HOST_FLAGS: OptionTable = {
   'gpus-per-host': count('gpus-per-host', 0, 'pretend GPUs of a host (default 2)'),
   'gpu-device': {
     type: 'array',

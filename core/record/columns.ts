@@ -1,6 +1,6 @@
 /**
- * The columns of every report, in order: name, kind and meaning. `npm run docs` prints the
- * same tables, and a test keeps both equal.
+ * The columns of every report, in order: name, kind and meaning. `npm run docs` writes them to
+ * docs/reference/columns.md.
  */
 export type ColumnKind = 'text' | 'integer' | 'number';
 export interface Column {

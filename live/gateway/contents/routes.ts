@@ -11,17 +11,17 @@ import { FileTurns } from './turns.ts';
 import { type Entry, Workspace } from './workspace.ts';
 
 const TYPE = z.enum(['notebook', 'file', 'directory']);
-const SAVE = z.object({
+export const SAVE = z.object({
   type: TYPE,
   format: z.enum(['json', 'text', 'base64']).nullish(),
   chunk: z.number().nullish(),
 });
-const NEW = z.object({
+export const NEW = z.object({
   type: TYPE.nullish(),
   ext: z.string().max(32).nullish(),
   copy_from: z.string().nullish(),
 });
-const RENAME = z.object({ path: z.string() });
+export const RENAME = z.object({ path: z.string() });
 const QUERY = z.object({
   type: TYPE.optional(),
   format: z.enum(['json', 'text', 'base64']).optional(),

@@ -17,7 +17,7 @@ import { usageRoutes } from './usage-routes.ts';
 
 const NAME = z.string().min(1).max(256);
 const MS = z.number().int().min(0).max(86_400_000);
-const FAULT = z.discriminatedUnion('fault', [
+export const FAULT = z.discriminatedUnion('fault', [
   z.strictObject({ fault: z.literal('fail-next'), kernel: NAME }),
   z.strictObject({
     fault: z.literal('yield-next'),
@@ -39,10 +39,10 @@ const FAULT = z.discriminatedUnion('fault', [
   z.strictObject({ fault: z.literal('disk-full'), host: NAME, forMs: MS.exactOptional() }),
   z.strictObject({ fault: z.literal('move-every-cell'), on: z.boolean() }),
 ]);
-const MIGRATE = z.strictObject({ replica: NAME.exactOptional(), to: NAME.exactOptional() });
-const SLEEP = z.strictObject({ force: z.boolean().exactOptional() });
-const RECOVER = z.strictObject({ from: NAME });
-const MARK = z.strictObject({ mark: z.string().regex(WORKSPACE_MARK) });
+export const MIGRATE = z.strictObject({ replica: NAME.exactOptional(), to: NAME.exactOptional() });
+export const SLEEP = z.strictObject({ force: z.boolean().exactOptional() });
+export const RECOVER = z.strictObject({ from: NAME });
+export const MARK = z.strictObject({ mark: z.string().regex(WORKSPACE_MARK) });
 const TOKEN = z.strictObject({
   name: z.string(),
   label: z.string().max(64).default(''),
@@ -216,10 +216,15 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
   };
 }
 
-function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[] {
-  const wish = TOKEN.extend({
+/** The body of a request for a new token. */
+export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
+  return TOKEN.extend({
     days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
   });
+}
+
+function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[] {
+  const wish = tokenRequest(limits);
   return [
     {
       method: 'GET',

@@ -65,7 +65,16 @@ export function httpApp(parts: AppParts): App {
   const app: App = new Hono({ getPath: (request) => routingPath(pathnameOf(request.url)) });
   app.onError((error, context) => refuse(context as ApiContext, refusalOf(error, parts.log)));
   guard(app, parts);
-  register(app, [
+  register(app, guardedRoutes(parts));
+  app.notFound((context) =>
+    refuse(context as ApiContext, new Refusal(404, `Not found: ${context.req.path.slice(0, 200)}`)),
+  );
+  return app;
+}
+
+/** The routes that need a token. `npm run docs` describes them in the reference. */
+export function guardedRoutes(parts: AppParts): Route[] {
+  return [
     ...pageRoutes(),
     ...(parts.signIn?.routes() ?? []),
     ...serverRoutes(parts.service, parts.registry, parts.version, new Date()),
@@ -76,11 +85,7 @@ export function httpApp(parts: AppParts): App {
     ...adminRoutes(parts),
     ...parts.streams.routes(),
     ...workloadRoutes(parts.workloads, parts.limits),
-  ]);
-  app.notFound((context) =>
-    refuse(context as ApiContext, new Refusal(404, `Not found: ${context.req.path.slice(0, 200)}`)),
-  );
-  return app;
+  ];
 }
 
 /** The path as it was sent: routes decode their parameters themselves, once. */

@@ -34,7 +34,7 @@ const ENV = z
       .refine((env) => Object.keys(env).length <= MOST_ENV, `has more than ${MOST_ENV} variables`),
   );
 
-const CREATE = z.object({
+export const CREATE = z.object({
   name: z.string().max(256).nullish(),
   path: z.string().max(4096).nullish(),
   env: ENV.nullish(),

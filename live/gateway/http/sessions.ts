@@ -18,11 +18,11 @@ function flattened(body: unknown): unknown {
   return place.success ? { type: 'notebook', ...place.data, ...rest } : rest;
 }
 
-const CREATE = z.preprocess(
+export const CREATE = z.preprocess(
   flattened,
   z.object({ path: TEXT, type: TEXT, name: TEXT.nullish(), kernel: KERNEL.nullish() }),
 );
-const PATCH = z.preprocess(
+export const PATCH = z.preprocess(
   flattened,
   z.object({
     path: TEXT.nullish(),

@@ -7,7 +7,7 @@ import type { HttpLimits } from './limits.ts';
 import type { Route } from './responses.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
-const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });
+export const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });
 
 /** /nbos/users: what users have, and how much they may have. */
 export function usageRoutes(parts: {

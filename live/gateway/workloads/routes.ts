@@ -13,18 +13,18 @@ const MS = z.number().min(0);
 const SPEED = z.number().min(1).max(1_000);
 const GPUS = z.array(z.number().min(0)).max(CHART_COLUMNS);
 
-const START = z.strictObject({
+export const START = z.strictObject({
   name: NAME,
   trace: z.string().max(100),
   speed: SPEED,
   oversize: z.enum(['error', 'drop', 'clip']).exactOptional(),
 });
-const CHANGE = z.strictObject({
+export const CHANGE = z.strictObject({
   speed: SPEED.exactOptional(),
   isPaused: z.boolean().exactOptional(),
   isStopped: z.literal(true).exactOptional(),
 });
-const SYNTHETIC = z.strictObject({
+export const SYNTHETIC = z.strictObject({
   sessions: z.number().int().min(1).max(10_000),
   hours: z.number().min(1).max(719),
   pauses: z.number().min(0).max(1_000),
@@ -35,7 +35,7 @@ const ROW = z.object({
   reason: TEXT,
   host: TEXT,
 });
-const REPORT: z.ZodType<PlayerReport> = z.object({
+export const REPORT: z.ZodType<PlayerReport> = z.object({
   player: TEXT,
   isFirst: z.boolean(),
   trace: TEXT,

@@ -1,0 +1,27 @@
+import type { OptionTable, Program } from './arguments.ts';
+import { addExperimentCommands } from './experiments/commands.ts';
+import { addLiveCommands } from './live/commands.ts';
+import { addSimulationCommands } from './simulate/commands.ts';
+import { addTraceCommands } from './trace/commands.ts';
+
+/** Flags that every command takes. */
+export const GLOBAL_FLAGS: OptionTable = {
+  json: { type: 'boolean', describe: 'print results as JSON', global: true },
+  quiet: { type: 'boolean', describe: 'print errors only', global: true },
+};
+
+/** Adds every command of `nbos`. The generated reference lists what this function adds. */
+export function addAllCommands(program: Program): void {
+  addTraceCommands(program);
+  addSimulationCommands(program);
+  addExperimentCommands(program);
+  addLiveCommands(program, {
+    writeRun: async (run) =>
+      (await import('../experiments/fidelity/write-run.ts')).writeRecordedRun(run),
+    loadPolicy: async (nameOrPath, layers) => {
+      const { configFor, resolvePolicy } = await import('../sim/policy-file.ts');
+      const { policy } = await resolvePolicy(nameOrPath);
+      return { policy, config: configFor(policy, ...layers) };
+    },
+  });
+}

@@ -1,0 +1,40 @@
+import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
+import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
+import { REASONS, REFUSALS } from '../../core/record/reasons.ts';
+import { code, page, table } from './markdown.ts';
+
+export function columnsPage(): string {
+  return page('CSV columns', [
+    'Simulated and live runs write the same reports. Times count from the start of the trace, ' +
+      'GPUs may be fractional, and shares range from 0 to 1. A name ends in its unit, unless ' +
+      'the unit is given in parentheses.',
+    ...(Object.keys(REPORTS) as ReportName[]).flatMap((report) => [
+      `## ${report}`,
+      table(['Column', 'Meaning'], rowsOf(report)),
+    ]),
+    '## Reason codes',
+    'Why a cell started when it did, or never ran.',
+    codeTable(REASONS),
+    '## Refusal codes',
+    'Why a host did not take a cell, as `nbos explain` and `events.csv` report it.',
+    codeTable(REFUSALS),
+  ]);
+}
+
+function rowsOf(report: ReportName): string[][] {
+  const present = REPORTS[report].map(({ name, meaning }) => {
+    const unit = unitOf(name);
+    const isInName = unit !== '$' && (unit !== 'share' || name.endsWith('share'));
+    return [code(name), isInName ? meaning : `${meaning} (${unit})`];
+  });
+  const deprecated = DEPRECATED_COLUMNS[report].map(({ name, meaning, use }) => [
+    code(name),
+    `(deprecated) ${meaning.endsWith(use) ? meaning : `${meaning}; use ${use}`}`,
+  ]);
+  return [...present, ...deprecated];
+}
+
+function codeTable(meanings: Readonly<Record<string, string>>): string {
+  const rows = Object.entries(meanings).map(([name, meaning]) => [code(name), meaning]);
+  return table(['Code', 'Meaning'], rows);
+}

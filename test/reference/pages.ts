@@ -1,0 +1,27 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { PROJECT_ROOT } from '../skip.ts';
+import { columnsPage } from './columns.ts';
+import { commandsPage } from './commands.ts';
+import { errorsPage } from './errors.ts';
+import { httpPage, openApi } from './http-api.ts';
+import { optionsPage } from './options.ts';
+import { describedRoutes } from './routes.ts';
+import { formatsPage } from './stored-formats.ts';
+
+export const REFERENCE_FOLDER = join(PROJECT_ROOT, 'docs', 'reference');
+
+/** The files of docs/reference by name, as the present code describes itself. */
+export function referenceFiles(): Record<string, string> {
+  const { version } = JSON.parse(readFileSync(join(PROJECT_ROOT, 'package.json'), 'utf8'));
+  const routes = describedRoutes();
+  return {
+    'columns.md': columnsPage(),
+    'commands.md': commandsPage(),
+    'errors.md': errorsPage(),
+    'http-api.md': httpPage(routes),
+    'openapi.json': openApi(routes, version),
+    'options.md': optionsPage(),
+    'stored-formats.md': formatsPage(),
+  };
+}

@@ -1,0 +1,60 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { sources } from '../source-files.ts';
+import { REFERENCE_FOLDER, referenceFiles } from './pages.ts';
+import { describedRoutes, registeredRoutes } from './routes.ts';
+import { formatsPage } from './stored-formats.ts';
+
+const committed = (name: string): string => readFileSync(join(REFERENCE_FOLDER, name), 'utf8');
+
+test('docs/reference is what the code generates', () => {
+  const files = referenceFiles();
+  assert.equal(readdirSync(REFERENCE_FOLDER).sort(), Object.keys(files).sort());
+  for (const [name, text] of Object.entries(files))
+    assert.fixture(committed(name), text, `${name} is out of date: run npm run docs and commit`);
+});
+
+test('every column of every report has a row with its meaning', () => {
+  for (const report of Object.keys(REPORTS) as ReportName[]) {
+    const section = committed('columns.md').split(`## ${report}\n`)[1]!.split('\n## ')[0]!;
+    for (const { name } of columnsInFile(report))
+      assert.match(section, new RegExp(`\\n\`${name}\` \\| \\S`), `${report}: ${name}`);
+  }
+});
+
+test('a route without a description fails, and so does a description without a route', () => {
+  const more = registeredRoutes().set('GET /nbos/new', 'user');
+  assert.throws(() => describedRoutes(more), /lacks GET \/nbos\/new$/);
+  const fewer = registeredRoutes();
+  fewer.delete('GET /healthz');
+  assert.throws(() => describedRoutes(fewer), /must drop GET \/healthz$/);
+});
+
+test('only the health check and the login need no token', () => {
+  const open = [...registeredRoutes()].filter(([, access]) => access === 'open');
+  assert.equal(
+    open.map(([route]) => route),
+    ['GET /healthz', 'GET /nbos/sign-in', 'GET /nbos/sign-in/callback'],
+  );
+});
+
+test('the response types that the reference names exist', () => {
+  const types = sources()
+    .filter(({ path }) => /^live\/(admin|workload)-types\.ts$/.test(path))
+    .map(({ text }) => text)
+    .join('');
+  for (const { returns } of describedRoutes())
+    if (returns !== undefined)
+      assert.match(types, `export interface ${returns.replace('[]', '')} `);
+});
+
+test('a versioned format without a description fails', () => {
+  const added = { path: 'live/new.ts', text: 'const NEW_FORMAT = 1;\n', lines: [] };
+  assert.throws(() => formatsPage([...sources(), added]), /lacks live\/new\.ts$/);
+});
+
+test.run();

@@ -1,0 +1,201 @@
+import { z } from 'zod';
+import * as contents from '../../live/gateway/contents/routes.ts';
+import * as admin from '../../live/gateway/http/admin-routes.ts';
+import * as kernels from '../../live/gateway/http/kernel-routes.ts';
+import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
+import * as sessions from '../../live/gateway/http/sessions.ts';
+import * as usage from '../../live/gateway/http/usage-routes.ts';
+import * as workloads from '../../live/gateway/workloads/routes.ts';
+
+export interface RouteDescription {
+  readonly summary: string;
+  /** The status of a success. Default: 200. */
+  readonly status?: number;
+  /** The TypeScript type of a JSON response. */
+  readonly returns?: string;
+  /** The schema with which the route checks its JSON body, or the media type of another body. */
+  readonly body?: z.ZodType | string;
+  readonly query?: readonly string[];
+}
+
+type Descriptions = Readonly<Record<string, RouteDescription>>;
+
+/** The gateway registers these for the workspace's root and for every path below it. */
+function contentsAt(path: string, where: string): Descriptions {
+  return {
+    [`GET ${path}`]: { summary: `Read or list ${where}`, query: ['type', 'format', 'content'] },
+    [`PUT ${path}`]: {
+      summary: `Save ${where}; 201 if new`,
+      body: contents.SAVE.extend({ content: z.unknown().optional() }),
+    },
+    [`POST ${path}`]: { summary: `Create or copy into ${where}`, status: 201, body: contents.NEW },
+    [`PATCH ${path}`]: { summary: `Rename ${where}`, body: contents.RENAME },
+    [`DELETE ${path}`]: { summary: `Delete ${where}`, status: 204 },
+  };
+}
+
+const JUPYTER: Descriptions = {
+  'GET /api': { summary: 'API and gateway versions' },
+  'GET /api/status': { summary: 'Activity of your kernels' },
+  'GET /api/me': { summary: 'Your identity', query: ['permissions'] },
+  'GET /api/kernelspecs': { summary: 'List kernelspecs' },
+  'GET /api/kernelspecs/{name}': { summary: 'One kernelspec' },
+  'GET /kernelspecs/{name}/{file}': { summary: "A kernelspec's resource, such as its logo" },
+  'GET /api/kernels': { summary: 'List kernels' },
+  'POST /api/kernels': {
+    summary: "Start a kernel, or reclaim the notebook's",
+    status: 201,
+    body: kernels.CREATE,
+  },
+  'GET /api/kernels/{id}': { summary: 'One kernel' },
+  'DELETE /api/kernels/{id}': {
+    summary: 'Shut down; the state is retained unless `final` is given',
+    status: 204,
+    query: ['final'],
+  },
+  'POST /api/kernels/{id}/interrupt': { summary: 'Interrupt', status: 204 },
+  'POST /api/kernels/{id}/restart': { summary: 'Restart without variables' },
+  'GET /api/kernels/{id}/channels': {
+    summary: 'WebSocket, with or without the subprotocol `v1.kernel.websocket.jupyter.org`',
+    status: 101,
+    query: ['session_id'],
+  },
+  'GET /api/sessions': { summary: 'List your sessions' },
+  'POST /api/sessions': { summary: 'Open a session', status: 201, body: sessions.CREATE },
+  'GET /api/sessions/{session}': { summary: 'One session' },
+  'PATCH /api/sessions/{session}': { summary: 'Change path or kernel', body: sessions.PATCH },
+  'DELETE /api/sessions/{session}': { summary: 'Close, and shut the kernel down', status: 204 },
+  ...contentsAt('/api/contents', 'the root'),
+  ...contentsAt('/api/contents/{path}', 'a path'),
+};
+
+const SYSTEM: Descriptions = {
+  'GET /healthz': { summary: 'Health check; 503 while starting, draining or on standby' },
+  'GET /metrics': { summary: 'Prometheus metrics' },
+  'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
+  'POST /nbos/hosts/{id}/drain': { summary: 'Take out of service', returns: 'HostStatus' },
+  'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
+  'POST /nbos/hosts/{id}/revoke': { summary: "Revoke the host's key", returns: 'HostStatus' },
+  'POST /nbos/faults': {
+    summary: 'Inject a fault; needs `--enable-faults`',
+    status: 204,
+    body: admin.FAULT,
+  },
+  'POST /nbos/workspace': {
+    summary: 'Ask which hosts see a marker file',
+    returns: 'HostSight[]',
+    body: admin.MARK,
+  },
+  'POST /nbos/drain': { summary: 'Refuse new kernels and wait for running cells' },
+  'GET /nbos/journal': { summary: 'The whole journal, as NDJSON' },
+  'GET /nbos/stream': {
+    summary: "The journal as server-sent events, without other users' names",
+    query: ['from'],
+  },
+  'GET /nbos/parts': { summary: "List the journal's parts, oldest first" },
+  'GET /nbos/parts/{part}': { summary: 'One part, as NDJSON' },
+};
+
+const KERNELS: Descriptions = {
+  'GET /nbos/kernels': { summary: 'Ids of all kernels, including retained ones' },
+  'GET /nbos/kernels/{id}/cells': { summary: 'Recent cells', returns: 'CellRecord[]' },
+  'GET /nbos/kernels/{id}/cells/{message}': {
+    summary: "A cell's nbformat outputs, by message id or `last`",
+  },
+  'GET /nbos/kernels/{id}/log': { summary: 'Recent outputs as text' },
+  'POST /nbos/kernels/{id}/migrate': {
+    summary: 'Move a replica; 409 if refused',
+    returns: 'MigrateAnswer',
+    body: admin.MIGRATE,
+  },
+  'POST /nbos/kernels/{id}/sleep': {
+    summary: 'Hibernate; 409 if refused',
+    status: 204,
+    body: admin.SLEEP,
+  },
+  'POST /nbos/kernels/{id}/recover': {
+    summary: 'Recover from a replica or from `store`',
+    returns: 'RecoverAnswer',
+    body: admin.RECOVER,
+  },
+};
+
+const USERS: Descriptions = {
+  'GET /nbos/tokens': { summary: 'List tokens', returns: 'TokenRecord[]' },
+  'POST /nbos/tokens': {
+    summary: 'Create a token',
+    status: 201,
+    returns: 'TokenRecord',
+    body: admin.tokenRequest(HTTP_LIMITS),
+  },
+  'DELETE /nbos/tokens/{name}': {
+    summary: "Revoke a user's tokens, or one of them",
+    status: 204,
+    query: ['label'],
+  },
+  'GET /nbos/users': { summary: "Your usage; everyone's for admins", returns: 'UserUsage[]' },
+  'PUT /nbos/users/{name}': {
+    summary: 'Set quotas; null restores the default',
+    returns: 'UserUsage',
+    body: usage.CHANGE,
+  },
+  'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
+  'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
+  'GET /nbos/account': { summary: 'Token form for OpenID users' },
+  'POST /nbos/account': { summary: 'Submit that form', body: 'application/x-www-form-urlencoded' },
+};
+
+const REPLAYS: Descriptions = {
+  'GET /nbos/workloads': { summary: 'List replays', returns: 'Workload[]' },
+  'POST /nbos/workloads': {
+    summary: 'Start a replay',
+    status: 201,
+    returns: 'Workload',
+    body: workloads.START,
+  },
+  'GET /nbos/workloads/{name}': { summary: 'One replay, with its rows', returns: 'Workload' },
+  'PATCH /nbos/workloads/{name}': {
+    summary: 'Pause, stop or change speed',
+    returns: 'Workload',
+    body: workloads.CHANGE,
+  },
+  'DELETE /nbos/workloads/{name}': { summary: 'Delete a finished replay', status: 204 },
+  'POST /nbos/workloads/{name}/report': {
+    summary: 'Progress report of the replaying process',
+    returns: 'PlayerOrders',
+    body: workloads.REPORT,
+  },
+  'GET /nbos/traces': { summary: 'List traces', returns: 'TraceFile[]' },
+  'GET /nbos/traces/{name}/check': { summary: 'Check a trace', returns: 'TraceCheck' },
+  'PUT /nbos/traces/{name}': {
+    summary: 'Upload a trace; 422 if unusable',
+    status: 201,
+    returns: 'TraceCheck',
+    body: 'application/octet-stream',
+  },
+  'POST /nbos/traces/{name}': {
+    summary: 'Synthesise a trace',
+    status: 201,
+    returns: 'TraceCheck',
+    body: workloads.SYNTHETIC,
+  },
+};
+
+const DASHBOARD: Descriptions = {
+  'GET /': { summary: 'The dashboard; instructions for other clients' },
+  'GET /favicon.ico': { summary: 'No icon', status: 204 },
+  'GET /web/page.js': { summary: 'Script' },
+  'GET /web/worker.js': { summary: 'Web worker' },
+  'GET /web/page.css': { summary: 'Style sheet' },
+  'GET /web/policy.js': { summary: "The operator's own policy, if any" },
+};
+
+/** Every route by section. The generator fails unless these are the routes of the gateway. */
+export const ROUTE_SECTIONS: Readonly<Record<string, Descriptions>> = {
+  'Jupyter API': JUPYTER,
+  'System and hosts': SYSTEM,
+  Kernels: KERNELS,
+  'Users and login': USERS,
+  'Trace replays': REPLAYS,
+  Dashboard: DASHBOARD,
+};

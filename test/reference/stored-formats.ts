@@ -1,0 +1,83 @@
+import { type Source, sources } from '../source-files.ts';
+import { assertAllDescribed, page, table } from './markdown.ts';
+
+/** What is stored and what it holds, by the source file that declares its version. */
+type Formats = Readonly<Record<string, readonly [stored: string, content: string]>>;
+
+const SECTIONS: Readonly<Record<string, Formats>> = {
+  'Traces and results': {
+    'traces/native/header.ts': [
+      '`trace.json`',
+      'header of a [trace](../traces.md#the-native-format)',
+    ],
+    'traces/files/columns.ts': ['`columns.bin`', 'binary copy of a trace'],
+    'traces/files/run-folder.ts': [
+      '`run.json`',
+      'options, seed and trace of a run and its [CSV files](columns.md); written last',
+    ],
+    'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
+    'core/record/journal.ts': ['journal', "the scheduler's events, as NDJSON"],
+    'core/books/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
+  },
+  Gateway: {
+    'cli/live/serve/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
+    'live/gateway/users.ts': ['`keys/tokens.json`', 'hashed tokens'],
+    'live/wire/keys.ts': ['key files in `keys/`', 'CURVE keys'],
+    'live/wire/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
+    'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
+    'live/gateway/kernels/forgotten.ts': ['`gateway/stored-kernels.json`', 'archived kernels'],
+    'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
+    'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
+    'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
+    'live/client/running.ts': ['`PID.json`', 'how commands find a local system'],
+  },
+  'Hosts and store': {
+    'live/agent/host-files.ts': ['`agent.json`', 'addresses of this host and its peers'],
+    'live/agent/links/following.ts': ['`gateway-state.json`', "a voter's copy of gateway state"],
+    'core/raft/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
+    'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
+    'live/log/entries.ts': ['kernel log entry', 'cells and state changes'],
+    'live/log/log-state.ts': ['kernel state', 'the table of variables, in snapshots and the store'],
+    'live/agent/kernel/records.ts': [
+      'helper record',
+      "[one cell's changes](../helper-protocol.md)",
+    ],
+    'live/stores/seal.ts': ['`kernels/ID/tables/`', 'encrypted kernel state in the store'],
+    'live/stores/redis-store.ts': ['Redis object', 'the head of an object stored in chunks'],
+    'live/wire/messages.ts': ['wire protocol', 'messages between gateway and agents; not stored'],
+  },
+};
+
+/** The ways in which sources declare a version: a constant, a schema or a member of a type. */
+const DECLARATIONS = [
+  /^(?:export )?const \w*(?:FORMAT|VERSION) = (\d+);/m,
+  /^(?:export )?const \w*FORMAT\b[^=]*= \{\s*format: '[^']+',\s*version: (\d+)/m,
+  /\bv: z\.literal\((\d+)\)/,
+  /^ {2}v: (\d+);/m,
+];
+
+/** Throws when a source declares a version and has no description here. */
+export function formatsPage(all: readonly Source[] = sources()): string {
+  const versions = new Map<string, string>();
+  for (const { path, text } of all) {
+    const version = DECLARATIONS.map((form) => form.exec(text)?.[1]).find(Boolean);
+    if (version !== undefined && !path.startsWith('test/')) versions.set(path, version);
+  }
+  const described = Object.values(SECTIONS).flatMap((formats) => Object.keys(formats));
+  assertAllDescribed('stored-formats.ts', described, [...versions.keys()]);
+  return page('Stored formats', [
+    'This release writes the versions below. It reads what earlier releases wrote, and refuses ' +
+      'newer versions. Each version links to the source that defines the format.',
+    ...Object.entries(SECTIONS).flatMap(([heading, formats]) => [
+      `## ${heading}`,
+      table(
+        ['Stored', 'Version', 'Content'],
+        Object.entries(formats).map(([path, [stored, content]]) => [
+          stored,
+          `[${versions.get(path)}](../../${path})`,
+          content,
+        ]),
+      ),
+    ]),
+  ]);
+}
