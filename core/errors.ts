@@ -43,7 +43,7 @@ export const ERROR_CODES = {
   'message-invalid': 'A Jupyter message or frame that is not one.',
   'request-invalid': 'A request to the gateway with a missing or wrong field.',
   'spec-unknown': 'A kernelspec that is not installed.',
-  quota: 'A user who has as many kernels as allowed.',
+  quota: 'A user who has reached a quota.',
   'kernel-failed': 'A kernel that did not start or answer.',
   'migrate-refused': 'A replica that cannot move.',
   'bind-insecure': 'An address that others reach, without TLS.',

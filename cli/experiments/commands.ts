@@ -106,7 +106,7 @@ function addExperimentGroup(program: Program): void {
     addCommand(
       group,
       'show <file>',
-      'its runs, with keys, and which results are there',
+      "list an experiment's runs, their keys and existing results",
       { ...STUDY, out: word('folder of results to look into') },
       run('showExperiment'),
       EXPERIMENT,

@@ -60,7 +60,7 @@ const DATA = word('data directory (default ~/.local/share/nbos)');
 
 /** What a gateway can be told, alone or in `nbos up`. */
 export const GATEWAY_FLAGS: OptionTable = {
-  port: tcpPort(0, 'TCP port of the Jupyter API (default: that of before, else a free one)'),
+  port: tcpPort(0, 'TCP port of the Jupyter API (default: the previous one, else a free one)'),
   host: word('address to listen on (default 127.0.0.1)'),
   data: DATA,
   policy: word('name of a policy (default notebookos), or the path of a .ts or .js file'),
@@ -89,7 +89,11 @@ export const GATEWAY_FLAGS: OptionTable = {
 };
 
 export const HOST_FLAGS: OptionTable = {
-  'gpus-per-host': count('gpus-per-host', 0, 'pretend GPUs of a host (default 2)'),
+  'gpus-per-host': count(
+    'gpus-per-host',
+    0,
+    'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
+  ),
   'gpu-device': {
     type: 'array',
     string: true,
@@ -116,7 +120,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
   addCommand(
     program,
     'doctor',
-    'look whether this machine can be a host, or at what ended a kernel',
+    'check whether this machine can be a host, or diagnose why a kernel died',
     { data: DATA, ...DOCTOR_FLAGS, ...DOCKER_FLAGS },
     async (given) => (await import('./doctor-actions.ts')).examineHost(given),
   );
@@ -128,7 +132,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'up',
-    'a gateway and hosts on this machine, kernels as plain processes or in containers',
+    'start a gateway and hosts on this machine',
     {
       hosts: count('hosts', 1, 'number of hosts (default 4, or as before)'),
       ...GATEWAY_FLAGS,
@@ -141,7 +145,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'gateway',
-    'a gateway alone; on a data directory in use before it takes up where that one left',
+    'start a gateway; it resumes from an existing data directory',
     {
       ...GATEWAY_FLAGS,
       ...HOST_FLAGS,
@@ -157,7 +161,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'agent',
-    'one host alone, for the gateway of the same data directory or, with --join, elsewhere',
+    'start one host, for the gateway of the same data directory or the one at --join',
     {
       host: word('id of the host, such as h1 (with --join: that of its keys)'),
       data: DATA,
@@ -174,7 +178,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'keys',
-    "on the gateway's machine: the keys with which hosts of other machines join",
+    "create keys for hosts on other machines; run it on the gateway's machine",
     {
       data: DATA,
       hosts: word('ids of hosts, joined by commas (without: the shared keys agents.keys only)'),
@@ -190,21 +194,21 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'status',
-    'hosts, kernels, replicas, executors, GPUs, log positions, what is not replicated',
-    { watch: flag('again each second, until Ctrl-C') },
+    'show hosts, GPUs, kernels, replicas and variables that are not replicated',
+    { watch: flag('refresh every second, until Ctrl-C') },
     inspect('showStatus'),
   );
   addCommand(
     program,
     'hosts [change] [host]',
-    'hosts and their GPUs; drain, enable or revoke one',
+    'list hosts and their GPUs, or drain, enable or revoke one',
     {},
     inspect('showHosts'),
     {
       change: {
         type: 'string',
         choices: ['drain', 'enable', 'revoke'],
-        describe: 'take it out of service, put it back into it, or shut its key out for good',
+        describe: 'drain: take it out of service; enable: undo that; revoke: remove its key',
       },
       host: { type: 'string', describe: 'id of the host' },
     },
@@ -212,16 +216,16 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'kernels',
-    'kernels, where they are and what they do',
+    'list kernels with their hosts and states',
     {},
     inspect('showKernels'),
   );
   addCommand(
     program,
     'logs <kernel>',
-    'output of the cell that runs, or ran last',
+    'print the output of the running or latest cell',
     {
-      cells: count('cells', 1, 'of so many cells', { default: '1' }),
+      cells: count('cells', 1, 'number of cells to show', { default: '1' }),
       follow: flag('go on until the cell ends'),
     },
     inspect('showLogs'),
@@ -249,15 +253,15 @@ function addChanging(program: Program): void {
   addCommand(
     program,
     'sleep <kernel>',
-    'end the processes of a kernel until its next cell; its variables stay',
-    { force: flag('also when it holds open files or the like, which are lost') },
+    'hibernate a kernel: end its processes until its next cell, and keep its variables',
+    { force: flag('also if it holds values that cannot move, which are then lost') },
     change('putToSleep'),
     KERNEL,
   );
   addCommand(
     program,
     'recover <kernel>',
-    'go on from one replica, or the store, when most are lost for good; what only they knew is lost',
+    'recover a kernel that lost most of its replicas, from a survivor or the store',
     {
       from: word('id of the replica, or `store`: with what was saved of it', {
         demandOption: true,
@@ -278,11 +282,11 @@ function addChanging(program: Program): void {
       days: count('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
-    addCommand(group, 'list', 'whose tokens there are', {}, change('listTokens'));
+    addCommand(group, 'list', 'list tokens', {}, change('listTokens'));
     return addCommand(
       group,
       'remove <name>',
-      'take tokens back',
+      "revoke a user's tokens",
       { label },
       change('removeToken'),
       name,
@@ -291,7 +295,7 @@ function addChanging(program: Program): void {
   addCommand(
     program,
     'shell <kernel>',
-    'a shell beside the executor: its folder, its environment',
+    "open a shell in the kernel's directory and environment",
     {},
     change('openShell'),
     KERNEL,
@@ -310,10 +314,10 @@ function addFaultGroup(program: Program): void {
       options: OptionTable,
       positionals: OptionTable,
     ): Program => addCommand(group, name, summary, options, change('causeFault'), positionals);
-    fault('fail-next <kernel>', 'its process ends as its next cell begins', {}, KERNEL);
+    fault('fail-next <kernel>', "kill a kernel's process when its next cell begins", {}, KERNEL);
     fault(
       'yield-next <kernel>',
-      'its replicas refuse the next cell',
+      "make a kernel's replicas refuse its next cell",
       { times: count('times', 1, 'how many times', { default: '1' }) },
       KERNEL,
     );
@@ -326,14 +330,14 @@ function addFaultGroup(program: Program): void {
     fault('disconnect-host <host>', 'cut a host off', { for: lasting }, host);
     fault(
       'slow-host <host>',
-      'delay all that a host says',
+      "delay a host's messages",
       { delay: duration('delay', 'by how much', { default: '200ms' }), for: lasting },
       host,
     );
-    fault('disk-full <host>', "a host's disk takes nothing more", { for: lasting }, host);
+    fault('disk-full <host>', 'simulate a full disk on a host', { for: lasting }, host);
     return fault(
       'move-every-cell <state>',
-      'a new executor before each cell',
+      'change the executor before each cell',
       {},
       { state: { type: 'string', choices: ['on', 'off'], describe: 'on or off' } },
     );
@@ -361,7 +365,7 @@ function addKernelspecGroup(program: Program): void {
     addCommand(
       group,
       'uninstall',
-      'remove it again',
+      'remove the kernelspec',
       { name, prefix: word('where it was installed') },
       run('uninstallKernelspec'),
     );
@@ -382,7 +386,7 @@ function addImageGroup(program: Program): void {
     addCommand(
       group,
       'build',
-      'build it, unless the engine has it already',
+      'build the kernel image, unless the engine has it already',
       {
         engine: word('unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)'),
         tag: word('name of the image (default notebookos/kernel:1)'),

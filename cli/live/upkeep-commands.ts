@@ -21,7 +21,7 @@ export function addUpkeepCommands(program: Program): void {
   addCommand(
     program,
     'backup <file>',
-    'save what a lost gateway machine would take with it: keys, tokens, options, lists',
+    "back up the gateway's keys, tokens, options and lists",
     { data: SERVED },
     backup('backUp'),
     FILE,
@@ -29,19 +29,19 @@ export function addUpkeepCommands(program: Program): void {
   addCommand(
     program,
     'restore <file>',
-    'make a data directory from a backup, for a gateway that takes the place of a lost one',
-    { data: DATA, replace: flag('also where there is something; that is moved aside') },
+    "create a gateway's data directory from a backup",
+    { data: DATA, replace: flag('restore over existing data, which is moved aside') },
     backup('restore'),
     FILE,
   );
   addCommand(
     program,
     'gc',
-    'remove what nobody needs: stray kernels in the store, old logs, what backups replaced',
+    'collect garbage: stray kernels in the store, old logs, data that a restore replaced',
     {
       data: SERVED,
-      'dry-run': flag('only say what'),
-      'keep-days': count('keep-days', 1, 'leave what has changed within so long', {
+      'dry-run': flag('only list what would be removed'),
+      'keep-days': count('keep-days', 1, 'keep whatever changed within this many days', {
         default: '30',
       }),
     },
@@ -53,17 +53,11 @@ export function addUpkeepCommands(program: Program): void {
 function addUserCommands(program: Program): void {
   const users = (action: 'listUsers' | 'changeQuota') => async (given: Arguments) =>
     (await import('./user-actions.ts'))[action](given);
-  addCommand(
-    program,
-    'users',
-    'who uses the system, how much, and what limits',
-    {},
-    users('listUsers'),
-  );
+  addCommand(program, 'users', 'list users with their usage and quotas', {}, users('listUsers'));
   addCommand(
     program,
     'quota <name>',
-    'change what one user may have (0: without limit; default: as all others)',
+    "set a user's quotas (0: unlimited; default: the general limit)",
     {
       kernels: word('most kernels'),
       gpus: word('most GPUs that the kernels may bind, together'),

@@ -71,7 +71,7 @@ export function addSimulationCommands(program: Program): void {
   );
   addPlan(program);
   addGroup(program, 'policy', 'list the policies, or check a file of your own', (group) => {
-    addCommand(group, 'list', 'policies and placements', {}, run('listPolicies'));
+    addCommand(group, 'list', 'list policies and placements', {}, run('listPolicies'));
     return addCommand(
       group,
       'check <file>',
@@ -85,7 +85,7 @@ export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
     'config',
-    'every option: unit, default, legal values, source of the default, meaning',
+    'list every option with its unit, default, legal values, source and meaning',
     { defaults: flag('show the defaults, which is also done without it') },
     run('showConfig'),
   );
@@ -95,7 +95,7 @@ function addPlan(program: Program): void {
   addCommand(
     program,
     'plan',
-    'how many hosts each policy needs for what users did, and what that costs',
+    'estimate the hosts and cost that each policy needs for a recorded workload',
     {
       from: word('journal or run folder (default: the journal of the running system)'),
       target: word("what is to be achieved, such as 'delay.p95<30s'", { demandOption: true }),

@@ -51,7 +51,7 @@ export function addTraceCommands(program: Program): void {
     addCommand(
       group,
       'describe <path>',
-      'distributions, load and warnings',
+      "show a trace's distributions, load and warnings",
       {
         ...CLUSTER,
         ...TRACE_FLAGS,
@@ -62,7 +62,7 @@ export function addTraceCommands(program: Program): void {
     addCommand(
       group,
       'synthesize',
-      'a workload with the marginals and the burstiness of a published one',
+      'generate a workload with the distributions and burstiness of a published one',
       {
         profile: word('adobe-15s or adobe-60s', { default: 'adobe-15s' }),
         sessions: count('sessions', 1, 'sessions', { default: '50' }),

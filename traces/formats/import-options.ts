@@ -167,8 +167,7 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning:
-      'a session ends when so many GPU samples, and as many CPU samples as the next option says, are missing',
+    meaning: 'missing GPU samples that end a session, together with --raw-cpu-missing',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
@@ -178,7 +177,7 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning: 'see the option before',
+    meaning: 'missing CPU samples that end a session, together with --raw-gpu-missing',
   },
   nodes: {
     flag: 'nodes',
