@@ -129,7 +129,7 @@ export interface MigrateRequest {
 
 /** POST /nbos/kernels/ID/sleep */
 export interface SleepRequest {
-  /** also when it holds something that cannot be brought back, such as an open file */
+  /** also when it holds something that cannot be brought back, such as a socket */
   force?: boolean;
 }
 

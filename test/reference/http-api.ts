@@ -82,7 +82,7 @@ function operationOf(route: DescribedRoute): object {
     parameters: parameters.length > 0 ? parameters : undefined,
     requestBody: body === undefined ? undefined : { content: contentOf(body) },
     responses: {
-      [status]: { description: returns === undefined ? 'Success' : `JSON of type ${returns}` },
+      [status]: { description: returns === undefined ? summary : `JSON of type ${returns}` },
       default: { $ref: '#/components/responses/Error' },
     },
   };

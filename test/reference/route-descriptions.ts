@@ -9,7 +9,7 @@ import * as workloads from '../../live/gateway/workloads/routes.ts';
 
 export interface RouteDescription {
   readonly summary: string;
-  /** The status of a success. Default: 200. */
+  /** The usual status. Default: 200. */
   readonly status?: number;
   /** The TypeScript type of a JSON response. */
   readonly returns?: string;
@@ -20,19 +20,8 @@ export interface RouteDescription {
 
 type Descriptions = Readonly<Record<string, RouteDescription>>;
 
-/** The gateway registers these for the workspace's root and for every path below it. */
-function contentsAt(path: string, where: string): Descriptions {
-  return {
-    [`GET ${path}`]: { summary: `Read or list ${where}`, query: ['type', 'format', 'content'] },
-    [`PUT ${path}`]: {
-      summary: `Save ${where}; 201 if new`,
-      body: contents.SAVE.extend({ content: z.unknown().optional() }),
-    },
-    [`POST ${path}`]: { summary: `Create or copy into ${where}`, status: 201, body: contents.NEW },
-    [`PATCH ${path}`]: { summary: `Rename ${where}`, body: contents.RENAME },
-    [`DELETE ${path}`]: { summary: `Delete ${where}`, status: 204 },
-  };
-}
+const READ_QUERY = ['type', 'format', 'content'];
+const NOT_FOR_ROOT = 'Refused for the root';
 
 const JUPYTER: Descriptions = {
   'GET /api': { summary: 'API and gateway versions' },
@@ -65,8 +54,27 @@ const JUPYTER: Descriptions = {
   'GET /api/sessions/{session}': { summary: 'One session' },
   'PATCH /api/sessions/{session}': { summary: 'Change path or kernel', body: sessions.PATCH },
   'DELETE /api/sessions/{session}': { summary: 'Close, and shut the kernel down', status: 204 },
-  ...contentsAt('/api/contents', 'the root'),
-  ...contentsAt('/api/contents/{path}', 'a path'),
+  'GET /api/contents': { summary: "List the workspace's root", query: READ_QUERY },
+  'POST /api/contents': {
+    summary: 'Create or copy into the root',
+    status: 201,
+    body: contents.NEW,
+  },
+  'PUT /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
+  'PATCH /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
+  'DELETE /api/contents': { summary: NOT_FOR_ROOT, status: 400 },
+  'GET /api/contents/{path}': { summary: 'Read a file or list a directory', query: READ_QUERY },
+  'POST /api/contents/{path}': {
+    summary: 'Create or copy into a directory',
+    status: 201,
+    body: contents.NEW,
+  },
+  'PUT /api/contents/{path}': {
+    summary: 'Save; 201 if new',
+    body: contents.SAVE.extend({ content: z.unknown().optional() }),
+  },
+  'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME },
+  'DELETE /api/contents/{path}': { summary: 'Delete', status: 204 },
 };
 
 const SYSTEM: Descriptions = {

@@ -16,6 +16,13 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'options, seed and trace of a run and its [CSV files](columns.md); written last',
     ],
     'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
+    'experiments/run/store.ts': ['`result.json`', 'the measures of one run of an experiment'],
+    'experiments/run/mark.ts': ['`experiment.json`', 'the experiment last begun in a directory'],
+    'experiments/report/report-index.ts': ['`report.json`', 'index of tables and figures'],
+    'experiments/report/deprecated-files.ts': [
+      '`compare.json`',
+      '(deprecated) index of a comparison',
+    ],
     'core/record/journal.ts': ['journal', "the scheduler's events, as NDJSON"],
     'core/books/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
   },
