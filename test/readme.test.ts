@@ -61,7 +61,9 @@ test('the example of a policy passes the suite that every policy passes', () =>
 
 test('the commands that pages show exist, with their options', async () => {
   const options = new Map<string, Set<string>>();
-  for (const [page, text] of PAGES)
+  // The reference is generated from the commands themselves.
+  const written = [...PAGES].filter(([page]) => !page.startsWith('docs/reference/'));
+  for (const [page, text] of written)
     for (const [, words, rest] of text.matchAll(/\bnbos ((?:[a-z]+ ?)+)([^\n`#]*)/g)) {
       const command = words!.trim().split(' ');
       const isGroup = /^(trace|policy|experiment|fault|token|kernelspec|image)$/.test(command[0]!);
