@@ -13,6 +13,8 @@ import { FOLDERS } from './source-files.ts';
 const PAGES = new Map(
   [
     'README.md',
+    'CHANGELOG.md',
+    'CONTRIBUTING.md',
     ...[...FOLDERS, 'docs'].flatMap((folder) =>
       (readdirSync(join(PROJECT_ROOT, folder), { recursive: true }) as string[])
         .filter((file) => file.endsWith('.md'))
