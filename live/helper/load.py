@@ -25,7 +25,7 @@ class Archive(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):
         return importlib.util.spec_from_loader(name, self) if name in self.texts else None
 
     def is_package(self, name):
-        return name == PACKAGE
+        return any(each.startswith(name + '.') for each in self.texts)
 
     def get_source(self, name):
         return self.texts[name]

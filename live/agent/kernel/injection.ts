@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { lstat, mkdir, readdir, readFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname, join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../../core/errors.ts';
 
@@ -27,11 +27,12 @@ export function helperProgram(): Promise<HelperProgram> {
 }
 
 async function readProgram(folder: string): Promise<HelperProgram> {
-  const files = (await readdir(join(folder, PACKAGE))).filter((name) => name.endsWith('.py'));
+  const all = await readdir(join(folder, PACKAGE), { recursive: true });
+  const files = all.filter((name) => name.endsWith('.py'));
   const modules = files.sort().map(async (name) => {
     const text = await readFile(join(folder, PACKAGE, name), 'utf8');
-    const module = name.slice(0, -'.py'.length);
-    return [module === '__init__' ? PACKAGE : `${PACKAGE}.${module}`, text];
+    const module = `${PACKAGE}.${name.slice(0, -'.py'.length).replaceAll(sep, '.')}`;
+    return [module.replace(/\.__init__$/, ''), text];
   });
   const archive = JSON.stringify(Object.fromEntries(await Promise.all(modules)));
   const digest = createHash('sha256').update(archive).digest('hex');

@@ -1,6 +1,4 @@
-"""The helper inside a kernel; see docs/helper-protocol.md.
+"""The helper inside a kernel; docs/helper-protocol.md describes its messages and formats.
 
-`install` puts it in place; nothing else has an effect when it is imported. Other modules are in
-the order in which they build on each other: `wire` and the modules that take objects apart,
-`capture` and `apply` for the state of a namespace, `records` for a cell's, `handlers` for messages.
+Importing `install` puts it in place. Each subpackage says its job in its `__init__.py`.
 """

@@ -46,7 +46,8 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
 
 test('modules of the helper import each other at their top: later they cannot be found', () => {
   const folder = join(PROJECT_ROOT, 'live', 'helper', 'nbos_helper');
-  for (const file of readdirSync(folder))
+  const files = readdirSync(folder, { recursive: true }) as string[];
+  for (const file of files.filter((each) => each.endsWith('.py')))
     assert.not.match(readFileSync(join(folder, file), 'utf8'), /^ +from \./m, file);
 });
 

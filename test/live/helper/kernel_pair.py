@@ -39,8 +39,8 @@ LIMIT_S = 120
 def injection(folder):
     """What an agent runs to put the helper in, with the package as a file of `folder`."""
     texts = {}
-    for path in glob.glob(os.path.join(HELPER, 'nbos_helper', '*.py')):
-        name = 'nbos_helper.' + os.path.basename(path)[:-len('.py')]
+    for path in glob.glob(os.path.join(HELPER, 'nbos_helper', '**', '*.py'), recursive=True):
+        name = os.path.relpath(path, HELPER)[:-len('.py')].replace(os.sep, '.')
         with open(path, encoding='utf-8') as file:
             texts[name.replace('.__init__', '')] = file.read()
     source = os.path.join(folder, 'helper.json')

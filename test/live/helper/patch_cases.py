@@ -9,7 +9,7 @@ import random
 import sys
 
 from state_side import Side  # isort: skip It makes the helper known.
-from nbos_helper import witness
+from nbos_helper.namespace import witness
 
 NODES = 1000
 CHANGES = 40

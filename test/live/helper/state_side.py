@@ -16,9 +16,9 @@ import traceback
 import types
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
-from nbos_helper.apply import apply_state  # noqa: E402
-from nbos_helper.capture import capture  # noqa: E402
-from nbos_helper.registry import Registry  # noqa: E402
+from nbos_helper.namespace.apply import apply_state  # noqa: E402
+from nbos_helper.namespace.capture import capture  # noqa: E402
+from nbos_helper.namespace.registry import Registry  # noqa: E402
 
 del sys.path[0]
 INLINE_BYTES = 64 * 1024

@@ -14,9 +14,9 @@ import tempfile
 from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
-from nbos_helper import blobs, pages, tracker as buffer_tracker  # noqa: E402
+from nbos_helper.buffers import blobs, pages, tracker as buffer_tracker  # noqa: E402
 from nbos_helper.kernel import HELPER  # noqa: E402
-from nbos_helper.tracker import BufferTracker  # noqa: E402
+from nbos_helper.buffers.tracker import BufferTracker  # noqa: E402
 
 HELPER.key = b'key'
 MB = 1 << 20

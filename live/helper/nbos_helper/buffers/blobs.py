@@ -9,7 +9,7 @@ import os
 import time
 import weakref
 
-from .kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
+from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
 
 CHUNK_BYTES = 1 << 20
 # What waits in memory for the disk holds up the syncs of every other file of that disk.

@@ -6,7 +6,7 @@ the disks of all its hosts busy for minutes.
 
 import hashlib
 
-from .kernel import INLINE_BYTES
+from ..kernel import INLINE_BYTES
 
 # A unit with fewer small buffers keeps them apart, so that a change sends only its own buffer.
 PACKED_FROM = 256

@@ -5,16 +5,16 @@ import linecache
 import pickle
 import sys
 
-from . import wire
+from .. import wire
 from .capture import remove_unit, replace_unit
-from .class_making import BY_NAME_ONLY, make_class, set_attribute
-from .classes import can_become
-from .packs import unpack
+from ..class_making import BY_NAME_ONLY, make_class, set_attribute
+from ..pickling.classes import can_become
+from ..buffers.packs import unpack
 from .patches import apply_patch
 from .registry import UnitRecord, cell_numbers
-from .set_order import fill_in_order
+from ..pickling.set_order import fill_in_order
 from .units import LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKELETON_FORMAT
-from .wire import Placeholder
+from ..wire import Placeholder
 from .witness import Look
 
 # Of a name whose value was lost with what led to it.

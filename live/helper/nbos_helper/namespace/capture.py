@@ -5,13 +5,13 @@ import os
 import sys
 import types
 
-from . import wire
-from .own_dicts import find_shared
-from .packs import Pack
-from .pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
-from .reducers import HANDLERS, classify
+from .. import wire
+from ..pickling.own_dicts import find_shared
+from ..buffers.packs import Pack
+from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
+from ..pickling.reducers import HANDLERS, classify
 from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
-from .shell_parts import parts_of_shell, reduce_shell_part
+from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
     LAST_OUTPUTS, OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, join, question_of,
     values_of,

@@ -16,12 +16,12 @@ import hashlib
 import pickle
 import types
 
-from .classes import declared_class
-from .memory import address_of_buffer
-from .packs import Pack, pack
-from .naming import is_importable, is_made_by_hand, type_name
-from .pickler import dump_roots
-from .wire import ClassContent
+from ..pickling.classes import declared_class
+from ..buffers.memory import address_of_buffer
+from ..buffers.packs import Pack, pack
+from ..naming import is_importable, is_made_by_hand, type_name
+from ..pickling.pickler import dump_roots
+from ..wire import ClassContent
 
 SKELETON_FORMAT = 1
 # A patch for a skeleton, which is the first of the unit's buffers.

@@ -23,11 +23,11 @@ import types
 import weakref
 from operator import attrgetter
 
-from .made_again import Plain
-from .naming import MADE_BY_HAND, share_freely
+from ..pickling.made_again import Plain
+from ..naming import MADE_BY_HAND, share_freely
 from .patches import PATCHED_KINDS, is_data, patch_of
-from .set_order import IS_LAYOUT_KNOWN as IS_SET_KNOWN
-from .set_order import TABLE_OFFSET
+from ..pickling.set_order import IS_LAYOUT_KNOWN as IS_SET_KNOWN
+from ..pickling.set_order import TABLE_OFFSET
 
 # Smaller units are pickled faster than they are looked through.
 WORTH_BYTES = 32 * 1024

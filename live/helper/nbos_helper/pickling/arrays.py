@@ -8,12 +8,12 @@ import contextlib
 import pickle
 import sys
 
-from .memory import (
+from ..buffers.memory import (
     OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, address_of_buffer, memory_source, owner_of,
     untyped_storage,
 )
 from .pickler import SharedLate
-from .wire import make_array_owner, make_array_view, make_memmap, set_array_state
+from ..wire import make_array_owner, make_array_view, make_memmap, set_array_state
 
 # NPY_ARRAY_WRITEABLE
 WRITEABLE = 0x0400

@@ -6,9 +6,9 @@ with something in the place of the function that gives the results back.
 
 import gc
 
-from .class_making import BY_NAME_ONLY
-from .naming import is_importable, is_plain, type_name
-from .wire import make_remembering, set_remembered
+from ..class_making import BY_NAME_ONLY
+from ..naming import is_importable, is_plain, type_name
+from ..wire import make_remembering, set_remembered
 
 # More results than this are made again.
 MOST_RESULTS = 10_000

@@ -11,11 +11,11 @@ import enum
 import sys
 import types
 
-from .class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
+from ..class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
-from .naming import is_importable, type_name
+from ..naming import is_importable, type_name
 from .pickler import StatePickler, pickle_with
-from .wire import class_by_id, class_methods, class_rest, named_type
+from ..wire import class_by_id, class_methods, class_rest, named_type
 
 METHODS = (types.FunctionType, classmethod, staticmethod, property)
 

@@ -4,8 +4,8 @@ import itertools
 import types
 
 from .functions import names_source
-from .memory import PICKLE_PROTOCOL
-from .wire import make_error, set_error
+from ..buffers.memory import PICKLE_PROTOCOL
+from ..wire import make_error, set_error
 
 # Of a traceback, from where it was caught and from where it was raised.
 MOST_STEPS = 50

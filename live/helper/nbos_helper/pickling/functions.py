@@ -6,9 +6,9 @@ import sys
 import types
 
 from .idle_parts import made_again
-from .naming import is_importable, is_made_by_hand, is_of_notebook, is_replaced, share_freely
+from ..naming import is_importable, is_made_by_hand, is_of_notebook, is_replaced, share_freely
 from .refused import refusal_of
-from .wire import (
+from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
     original_function, set_cell, set_function, the_shell, user_module,
 )

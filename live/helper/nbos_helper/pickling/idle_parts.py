@@ -10,13 +10,13 @@ import os
 import re
 import stat
 
-from .memory import PICKLE_PROTOCOL
-from .naming import full_name
-from .wire import (
+from ..buffers.memory import PICKLE_PROTOCOL
+from ..naming import full_name
+from ..wire import (
     connect_again, ended_future, idle_pool, make_bare, make_context_variable, make_local, make_lock,
     make_thread, open_again, set_context_variable, set_factories, set_loose, set_plain,
 )
-from .wire_idle import THREAD_STATE
+from ..wire.idle import THREAD_STATE
 
 # A text file up to this size is read to find the place in it.
 TEXT_BYTES = 16 * 1024 * 1024

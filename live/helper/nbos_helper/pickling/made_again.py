@@ -6,10 +6,10 @@ import sys
 import types
 
 from .idle_parts import made_again
-from .memory import PICKLE_PROTOCOL
-from .naming import is_importable, is_installed, type_name
+from ..buffers.memory import PICKLE_PROTOCOL
+from ..naming import is_importable, is_installed, type_name
 from .refused import refusal_of
-from .wire import (
+from ..wire import (
     CarriedHash, LinesLeft, csv_reader, csv_writer, element_at, library_object, make_bare,
     match_again, parse_element, set_plain, tree_of,
 )

@@ -7,7 +7,7 @@ the attributes of an object, so after a move a change of one would not show in t
 import copyreg
 import types
 
-from .memory import PICKLE_PROTOCOL
+from ..buffers.memory import PICKLE_PROTOCOL
 
 
 def find_shared(run):

@@ -17,10 +17,10 @@ import time
 import types
 
 from .made_again import plain_reduction, reduce_bare, reduce_library_object
-from .memory import PICKLE_PROTOCOL
-from .naming import place_in_library, type_name
+from ..buffers.memory import PICKLE_PROTOCOL
+from ..naming import place_in_library, type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
-from .wire import Placeholder, user_namespace
+from ..wire import Placeholder, user_namespace
 
 # Depth of nesting that the Python pickler follows, and the stack of the thread that it runs in.
 DEEP_RECURSION = 120_000

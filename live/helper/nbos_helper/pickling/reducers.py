@@ -19,7 +19,7 @@ from .made_again import (
     delegates, is_made_bare, reduce_bare, reduce_csv_reader, reduce_csv_writer, reduce_delegating,
     reduce_element, reduce_element_tree, reduce_hash, reduce_match, reduce_struct,
 )
-from .naming import full_name, share_freely
+from ..naming import full_name, share_freely
 from .own_dicts import may_take_dict, reduce_attribute_dict
 from .refused import reduce_placeholder, reduce_refused, refusal_of
 from .tensors import (
@@ -31,7 +31,7 @@ from .values import (
     reduce_proxy, reduce_sentinel, reduce_type_variable, reduce_view, reduce_weak_container,
     reduce_weakref, reduce_wrapped,
 )
-from .wire import ClassContent, ModuleSpace, Placeholder
+from ..wire import ClassContent, ModuleSpace, Placeholder
 
 
 def classify(cls):

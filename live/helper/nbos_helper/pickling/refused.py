@@ -4,8 +4,8 @@ import enum
 import sys
 
 from .idle_parts import made_again
-from .naming import full_name, type_name
-from .wire import STREAMS, closed_file, standard_stream
+from ..naming import full_name, type_name
+from ..wire import STREAMS, closed_file, standard_stream
 
 
 def of_file(file):
@@ -78,7 +78,7 @@ REFUSED_PACKAGES = {
     'comm': 'comm',
 }
 # Whoever finds an object of ours, as by gc.get_objects(), must not have all that hangs on it sent.
-OWN = __name__.rpartition('.')[0]
+OWN = __name__.partition('.')[0]
 
 
 def refusal_of(cls):

@@ -3,8 +3,8 @@
 On a standby they hold that part of its own IPython, and no copy, which nothing would heed.
 """
 
-from .registry import the_shell
-from .wire import part_of_shell
+from ..namespace.registry import the_shell
+from ..wire import part_of_shell
 
 PARTS = (
     'Completer alias_manager compile display_formatter display_pub displayhook events'

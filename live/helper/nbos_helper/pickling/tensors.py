@@ -10,9 +10,9 @@ import pickle
 import sys
 
 from .arrays import vars_of
-from .memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
-from .naming import loaded
-from .wire import (
+from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
+from ..naming import loaded
+from ..wire import (
     make_result, make_storage, make_tensor, make_torch_generator, set_scheduled, set_tensor,
     storage_on_array,
 )

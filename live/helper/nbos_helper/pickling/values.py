@@ -11,10 +11,10 @@ import types
 import typing
 import weakref
 
-from .class_making import BY_NAME_ONLY
-from .memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL
-from .naming import share_freely
-from .wire import (
+from ..class_making import BY_NAME_ONLY
+from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL
+from ..naming import share_freely
+from ..wire import (
     dataclass_sentinel, fill_weak_container, made_once, make_array,
     make_cached_property, make_log_handler, make_weak_container, make_weakref, set_log_handler,
     the_environment, view_of,

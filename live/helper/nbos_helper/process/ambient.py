@@ -9,10 +9,10 @@ import os
 import pickle
 import sys
 
-from .activity import BENIGN_PACKAGES
-from .blobs import read_blob, write_blob
-from .kernel import HELPER
-from .packages import packages_at_rest
+from ..shell.activity import BENIGN_PACKAGES
+from ..buffers.blobs import read_blob, write_blob
+from ..kernel import HELPER
+from ..packages import packages_at_rest
 
 # Keys of the environment that belong to a process or its host.
 OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')

@@ -11,11 +11,11 @@ import sys
 import types
 import warnings
 
-from .class_making import BY_NAME_ONLY
-from .kernel import HELPER
-from .naming import is_importable, is_made_by_hand, is_plain, type_name
+from ..class_making import BY_NAME_ONLY
+from ..kernel import HELPER
+from ..naming import is_importable, is_made_by_hand, is_plain, type_name
 from .portable import library_of, package_of_library, portable
-from .wire import ORIGINALS, Absent, Placeholder
+from ..wire import ORIGINALS, Absent, Placeholder
 
 # name → place
 PLACES = {}

@@ -3,7 +3,7 @@
 import sys
 
 from .attached import place
-from .naming import loaded
+from ..naming import loaded
 
 
 @place('open figures')

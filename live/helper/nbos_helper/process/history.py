@@ -3,8 +3,8 @@
 import pickle
 
 from .ambient import AMBIENT, ambient_unit
-from .blobs import read_blob
-from .kernel import HELPER
+from ..buffers.blobs import read_blob
+from ..kernel import HELPER
 
 HISTORY_PREFIX = 'history-'
 # Inputs a unit; each cell sends those of its own unit again.

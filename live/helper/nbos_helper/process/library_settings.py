@@ -6,8 +6,8 @@ import sys
 import warnings
 
 from .ambient import ABSENT, adapter
-from .kernel import HELPER
-from .naming import is_plain, loaded
+from ..kernel import HELPER
+from ..naming import is_plain, loaded
 
 
 @adapter('numpy-random')

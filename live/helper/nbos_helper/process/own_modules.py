@@ -6,10 +6,10 @@ import types
 
 from .ambient import START
 from .attached import place
-from .caches import is_data
-from .naming import is_installed
+from ..pickling.caches import is_data
+from ..naming import is_installed
 from .settings import Autoreload
-from .wire import Placeholder
+from ..wire import Placeholder
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
 

@@ -4,8 +4,8 @@ import ast
 import sys
 import types
 
-from .kernel import HELPER
-from .naming import is_importable, is_plain, place_in_library
+from ..kernel import HELPER
+from ..naming import is_importable, is_plain, place_in_library
 
 IMPORT = '__import__("importlib").import_module(%r)'
 # Longer text than this is data rather than a setting.

@@ -14,10 +14,10 @@ from collections import deque
 
 from .ambient import AMBIENT, ambient_unit
 from .attached import watch_changes, watch_target
-from .blobs import read_blob
-from .kernel import HELPER
+from ..buffers.blobs import read_blob
+from ..kernel import HELPER
 from .portable import MOST_CHARACTERS, library_of, package_of_library, portable
-from .reach import READ_CHARACTERS, no_syntax_warnings
+from ..shell.reach import READ_CHARACTERS, no_syntax_warnings
 
 SETS_UP = re.compile(
     r'(?:un)?(?:set|use|register|enable|disable|install|reset|reload|switch|activate|patch'

@@ -5,7 +5,7 @@ import sys
 import warnings
 
 from .ambient import ABSENT, adapter
-from .kernel import HELPER
+from ..kernel import HELPER
 
 
 @adapter('random')

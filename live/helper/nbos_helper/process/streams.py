@@ -3,7 +3,7 @@
 import sys
 
 from .attached import place
-from .wire import STREAMS
+from ..wire import STREAMS
 
 
 @place('output streams')

@@ -12,8 +12,8 @@ import threading
 import time
 import types
 
-from .kernel import HELPER
-from .wire import Placeholder
+from ..kernel import HELPER
+from ..wire import Placeholder
 
 # Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
 BENIGN_PACKAGES = frozenset(

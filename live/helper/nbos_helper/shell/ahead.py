@@ -7,10 +7,10 @@ import sys
 import time
 from importlib.machinery import PathFinder
 
-from .ambient import AMBIENT, Imports, ambient_unit
-from .kernel import HELPER, RECORD_FORMAT
-from .naming import loaded
-from .packages import PACKAGE_FOLDERS
+from ..process.ambient import AMBIENT, Imports, ambient_unit
+from ..kernel import HELPER, RECORD_FORMAT
+from ..naming import loaded
+from ..packages import PACKAGE_FOLDERS
 from .reach import READ_CHARACTERS, no_syntax_warnings
 from .records import put_record
 from .user_module import tell_agent

@@ -9,20 +9,20 @@ import platform
 import sys
 
 from .ahead import Loaded, loaded_record, tell_imports
-from .ambient import START, remember_start
-from .attached import remember_before
-from .history import begin_input
-from .kernel import HELPER, no_interrupts, on_main_thread
+from ..process.ambient import START, remember_start
+from ..process.attached import remember_before
+from ..process.history import begin_input
+from ..kernel import HELPER, no_interrupts, on_main_thread
 from .orphan import start_orphan_timer
-from .packages import search_user_site
+from ..packages import search_user_site
 from .publishing import keep_all_output, leave_out_huge_output
 from .reach import ALL_NAMES, names_reached
 from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
 )
-from .set_up import look_before, note_set_up
+from ..process.set_up import look_before, note_set_up
 from .shortcuts import can_skip_announcement, take_shortcuts
-from .tensors import cuda_has_started, to_devices
+from ..pickling.tensors import cuda_has_started, to_devices
 from .told import waiting_note
 from .user_module import add_user_module, say
 

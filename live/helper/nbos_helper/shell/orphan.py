@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 
-from .kernel import HELPER
+from ..kernel import HELPER
 
 ORPHAN_TICKS = 10
 

@@ -2,7 +2,7 @@
 
 import json
 
-from .kernel import HELPER
+from ..kernel import HELPER
 
 # Signature, header, parent, metadata, content and buffers follow this frame.
 DELIMITER = b'<IDS|MSG>'

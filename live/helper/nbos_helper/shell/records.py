@@ -5,25 +5,25 @@ import os
 import time
 
 from .activity import activity, mark_gone, open_controls, pins
-from .ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
-from .attached import PLACES, attach, attached_values
-from .apply import apply_state
-from .blobs import read_blob, write_whole
-from .capture import capture
-from .history import HistoryRecord, apply_history, capture_history
-from .kernel import (
+from ..process.ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
+from ..process.attached import PLACES, attach, attached_values
+from ..namespace.apply import apply_state
+from ..buffers.blobs import read_blob, write_whole
+from ..namespace.capture import capture
+from ..process.history import HistoryRecord, apply_history, capture_history
+from ..kernel import (
     HELPER, RECORD_FORMAT, RECORD_INLINE_BYTES, REPLY_RECORD_BYTES, no_interrupts, no_output,
     no_warnings,
 )
-from .own_modules import reload_changed
-from .packages import LOADED_PACKAGES
+from ..process.own_modules import reload_changed
+from ..packages import LOADED_PACKAGES
 from .reach import ALL_NAMES
-from .registry import Registry
-from .set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
-from .streams import put_streams
-from .tensors import cuda_has_started
+from ..namespace.registry import Registry
+from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
+from ..process.streams import put_streams
+from ..pickling.tensors import cuda_has_started
 from .told import note_unreplicated
-from .tracker import BufferTracker
+from ..buffers.tracker import BufferTracker
 
 REGISTRY = Registry(places=PLACES, attached=attached_values)
 TRACKER = BufferTracker()

@@ -1,9 +1,9 @@
 """Says once, under the cell that made it, what cannot go to another host with the notebook."""
 
 from .activity import has_ended
-from .ambient import ABSENT, adapter
-from .kernel import HELPER
-from .wire import Placeholder
+from ..process.ambient import ABSENT, adapter
+from ..kernel import HELPER
+from ..wire import Placeholder
 
 # What libraries keep for their code in C, and no cell uses.
 UNUSED = 'object of type PyCapsule'

@@ -5,8 +5,8 @@ import sys
 import time
 import types
 
-from .ambient import adapter
-from .kernel import HELPER, on_main_thread
+from ..process.ambient import adapter
+from ..kernel import HELPER, on_main_thread
 from .reach import ALL_NAMES
 from .records import write_record
 

@@ -15,22 +15,22 @@ import sys
 import types
 import weakref
 
-from .class_making import fill_class, set_attribute
-from .memory import untyped_storage
-from .wire_arrays import (  # noqa: F401 Pickles look for them here.
+from ..class_making import fill_class, set_attribute
+from ..buffers.memory import untyped_storage
+from .arrays import (  # noqa: F401 Pickles look for them here.
     make_array_owner, make_array_view, make_memmap, make_storage, make_torch_generator,
     set_array_state, storage_on_array,
 )
-from .wire_caches import make_remembering, set_remembered  # noqa: F401 Pickles look for them here.
-from .wire_csv import LinesLeft, csv_reader, csv_writer  # noqa: F401 Pickles look for them here.
-from .wire_elements import (  # noqa: F401 Pickles look for them here.
+from .caches import make_remembering, set_remembered  # noqa: F401 Pickles look for them here.
+from .csv import LinesLeft, csv_reader, csv_writer  # noqa: F401 Pickles look for them here.
+from .elements import (  # noqa: F401 Pickles look for them here.
     element_at, parse_element, tree_of,
 )
-from .wire_errors import make_error, set_error  # noqa: F401 Pickles look for them here.
-from .wire_modules import (  # noqa: F401 Pickles look for them here.
+from .errors import make_error, set_error  # noqa: F401 Pickles look for them here.
+from .modules import (  # noqa: F401 Pickles look for them here.
     ORIGINALS, ModuleSpace, list_module, original_function,
 )
-from .wire_idle import (  # noqa: F401 Pickles look for them here.
+from .idle import (  # noqa: F401 Pickles look for them here.
     connect_again, ended_future, idle_pool, make_context_variable, make_local, make_lock,
     make_thread, set_context_variable, set_factories, set_loose, set_scheduled,
 )

@@ -1,9 +1,9 @@
-"""The part of wire.py that makes arrays and their memory; its rules hold here too."""
+"""The part of wire/ that makes arrays and their memory; its rules hold here too."""
 
 import importlib
 import sys
 
-from .memory import as_shape, flat_memory, storage_bytes
+from ..buffers.memory import as_shape, flat_memory, storage_bytes
 
 
 def set_array_state(array, state):

@@ -1,4 +1,4 @@
-"""The part of wire.py that makes functions with a cache; its rules hold here too."""
+"""The part of wire/ that makes functions with a cache; its rules hold here too."""
 
 import ctypes
 import functools

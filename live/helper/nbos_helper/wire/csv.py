@@ -1,4 +1,4 @@
-"""Readers and writers of the module `csv`; part of wire.py."""
+"""Readers and writers of the module `csv`; part of wire/."""
 
 import csv
 

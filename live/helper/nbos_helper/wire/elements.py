@@ -1,4 +1,4 @@
-"""Elements and trees of lxml; part of wire.py."""
+"""Elements and trees of lxml; part of wire/."""
 
 import importlib
 

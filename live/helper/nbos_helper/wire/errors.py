@@ -1,4 +1,4 @@
-"""The part of wire.py that makes exceptions; its rules hold here too."""
+"""The part of wire/ that makes exceptions; its rules hold here too."""
 
 import types
 

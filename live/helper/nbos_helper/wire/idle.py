@@ -1,4 +1,4 @@
-"""What pickles refer to for objects with which nothing runs; see wire.py and idle_parts.py."""
+"""What pickles refer to for objects with which nothing runs; see wire/ and idle_parts.py."""
 
 import asyncio
 import contextvars

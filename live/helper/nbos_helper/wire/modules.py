@@ -1,4 +1,4 @@
-"""What pickles say of modules that cells made or changed; part of wire.py."""
+"""What pickles say of modules that cells made or changed; part of wire/."""
 
 import importlib
 import sys

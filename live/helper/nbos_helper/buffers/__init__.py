@@ -1,0 +1,1 @@
+"""Large memory: whether it changed, its hash, and its files."""

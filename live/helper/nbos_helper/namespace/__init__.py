@@ -1,0 +1,1 @@
+"""Variables as units: which objects belong together, what changed, how they come back."""

@@ -1,0 +1,1 @@
+"""State that no variable holds: settings, generators, and what cells put into libraries."""

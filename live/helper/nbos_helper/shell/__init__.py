@@ -1,0 +1,1 @@
+"""The helper's place in the kernel: messages, records of cells, pins and notes."""
