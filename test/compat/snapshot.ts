@@ -1,5 +1,5 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** The committed snapshots. This file runs from dist/test/compat. */
@@ -29,14 +29,10 @@ export function assertOnlyGrows(
   for (const entry of present)
     if (entry === '' || entry.includes('\n'))
       throw new Error(`snapshot ${name}: ${JSON.stringify(entry)} is not one line of text`);
-  const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
-  const recorded = new Set(lines.filter((line) => line !== ''));
+  const recorded = recordedIn(file);
   const gone = [...recorded].filter((entry) => !present.has(entry));
   const added = [...present].filter((entry) => !recorded.has(entry));
-  if (record && added.length > 0) {
-    mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, `${[...recorded, ...added].sort().join('\n')}\n`);
-  }
+  if (record && added.length > 0) addToSnapshot(name, added, folder);
   const problems: string[] = [];
   if (gone.length > 0)
     problems.push(
@@ -49,6 +45,18 @@ export function assertOnlyGrows(
         `Every later release must keep them. If that is meant, record them: ${RECORD_COMMAND}`,
     );
   if (problems.length > 0) throw new Error(problems.join('\n'));
+}
+
+/** Adds entries to a snapshot without any check, as for the entries of an earlier release. */
+export function addToSnapshot(name: string, entries: Iterable<string>, folder = SNAPSHOTS): void {
+  const file = join(folder, `${name}.txt`);
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(file, `${[...new Set([...recordedIn(file), ...entries])].sort().join('\n')}\n`);
+}
+
+function recordedIn(file: string): Set<string> {
+  const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
+  return new Set(lines.filter((line) => line !== ''));
 }
 
 function listed(entries: readonly string[]): string {

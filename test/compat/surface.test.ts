@@ -1,0 +1,25 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { inFolder } from '../cli/nbos.ts';
+import { assertOnlyGrows } from './snapshot.ts';
+import { SURFACES, THIS_BUILD } from './surface.ts';
+
+for (const [name, entriesOf] of Object.entries(SURFACES))
+  test(`nothing of the snapshot "${name}" is gone, and nothing new is missing from it`, () =>
+    inFolder(async (scratch) => assertOnlyGrows(name, await entriesOf(THIS_BUILD, scratch))));
+
+test('a snapshot refuses what is gone and what is new, and recording only adds', () =>
+  inFolder((folder) => {
+    const check = (entries: string[], record: boolean) => () =>
+      assertOnlyGrows('names', entries, { folder, record });
+    check(['b', 'a'], true)();
+    check(['a', 'b'], false)();
+    assert.throws(check(['a'], false), /are gone:\n {2}b\n/);
+    assert.throws(check(['a', 'b', 'c'], false), /new entries:\n {2}c\n.*NBOS_RECORD=1/);
+    assert.throws(check(['c'], true), /are gone:\n {2}a\n {2}b\n/);
+    assert.is(readFileSync(join(folder, 'names.txt'), 'utf8'), 'a\nb\nc\n');
+  }));
+
+test.run();
