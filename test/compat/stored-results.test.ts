@@ -1,0 +1,249 @@
+import { cpSync, existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
+import { FolderStore } from '../../experiments/run/store.ts';
+import { readRun } from '../../traces/files/run-folder.ts';
+import { refuses, works } from '../cli/here.ts';
+import { filesBelow } from '../cli/nbos.ts';
+import { dataFile, put, refuses as rejects, scratchFolder } from '../traces/scratch.ts';
+import { rowsIn } from './csv.ts';
+
+const SCRATCH = scratchFolder();
+const RELEASES = ['0d53d31', '9af94fa'] as const;
+
+/** A copy of what `record-simulator.ts` had a release write. */
+function storedBy(release: string, part = 'simulator'): string {
+  const folder = mkdtempSync(join(SCRATCH, `${release}-`));
+  cpSync(dataFile(`releases/${release}/${part}`), folder, { recursive: true });
+  return folder;
+}
+
+const textOf = (...path: string[]) => readFileSync(join(...path), 'utf8');
+const jsonOf = (...path: string[]) => JSON.parse(textOf(...path));
+const nbos = (line: string, cwd: string) => works(line.split(' '), cwd);
+const COMPARE = 'compare --trace trace --config config.json --out comparison';
+
+async function pageOf(folder: string, cwd: string): Promise<string> {
+  await nbos(`report ${folder}`, cwd);
+  return textOf(cwd, folder, 'report.html');
+}
+
+/** The numbers in one row of a page's tables. */
+function shownRow(page: string, label: string): number[] {
+  const [, cells = ''] = new RegExp(`<th scope="row">${label}</th>(.*?)</tr>`).exec(page) ?? [];
+  return [...cells.matchAll(/>([^<]+)<\/td>/g)].map(([, text]) => Number(text));
+}
+
+for (const release of RELEASES) {
+  test(`${release}: a trace opens, from its binary columns and from its CSV files`, async () => {
+    const folder = join(storedBy(release), 'trace');
+    const { hash } = jsonOf(folder, 'trace.json');
+    const { trace } = await loadTrace(folder);
+    assert.equal([trace.sessions.count, trace.cells.count, trace.hash], [4, 25, hash]);
+    const bare = `${folder}-bare`;
+    cpSync(folder, bare, { recursive: true, filter: (path) => !path.endsWith('columns.bin') });
+    assert.is((await loadTrace(bare)).trace.hash, hash);
+  });
+
+  test(`${release}: every stored value of a run is read, and every present column`, async () => {
+    const run = join(storedBy(release), 'run');
+    for (const report of Object.keys(REPORTS) as ReportName[]) {
+      const [table, stored] = [await readReport(run, report), rowsIn(join(run, report))];
+      assert.ok(stored.length > 0, report);
+      const texts = REPORTS[report].filter(({ kind }) => kind === 'text').map(({ name }) => name);
+      const read = (name: string) =>
+        texts.includes(name)
+          ? table.texts(name)
+          : Array.from(table.numbers(name), (value) => (Number.isNaN(value) ? '' : String(value)));
+      for (const name of Object.keys(stored[0]!))
+        assert.equal(
+          read(name),
+          stored.map((row) => row[name]),
+          `${report}: ${name}`,
+        );
+      for (const { name } of REPORTS[report]) assert.is(read(name).length, stored.length, name);
+    }
+    const { trace, seed, resample } = readRun(run)['source'] as Record<string, unknown>;
+    const path = '/tmp/nbos-release/trace';
+    const window = { windowHours: 1.5, fromHours: 1 / 6, windowSeed: 1 };
+    assert.equal(
+      [trace, seed, resample],
+      [{ path, format: 'auto', import: {}, ...window }, 1, false],
+    );
+    assert.is((await loadTrace(run)).trace.cells.count, 23);
+  });
+
+  test(`${release}: reports show the stored numbers, and change no stored file`, async () => {
+    const cwd = storedBy(release);
+    const stored = filesBelow(cwd).filter((name) => /\.(csv|json|bin|svg)$/.test(name));
+    const before = stored.map((name) => textOf(cwd, name));
+    const isFirst = release === '0d53d31';
+    const run = await pageOf('run', cwd);
+    assert.equal(shownRow(run, 'GPU-hours provisioned'), [isFirst ? 59.9 : 60]);
+    assert.equal(shownRow(run, 'GPU-hours bound to running cells'), [10.9]);
+    assert.equal(shownRow(run, 'when the trace ends: GPU-hours provisioned'), [59.9]);
+    const comparison = await pageOf('comparison', cwd);
+    assert.match(comparison, '<h1>lcp, reservation on ');
+    assert.equal(shownRow(comparison, 'GPU-hours bound to running cells'), [
+      isFirst ? 15.3 : 15.4,
+      21.4,
+    ]);
+    assert.is(comparison.includes('count until the trace ends'), isFirst);
+    assert.is(comparison.includes('count until every cell is answered'), !isFirst);
+    const experiment = await pageOf('experiment', cwd);
+    const { figures, tables } = jsonOf(cwd, 'experiment', 'report.json');
+    for (const { name } of figures) {
+      const svg = textOf(cwd, 'experiment', 'figures', `${name}.svg`).trim();
+      assert.ok(experiment.includes(svg.slice(-400)), name);
+    }
+    for (const { title } of tables) assert.ok(experiment.includes(title), title);
+    assert.not.match(run + comparison + experiment, /undefined|NaN/);
+    assert.equal(
+      stored.map((name) => textOf(cwd, name)),
+      before,
+    );
+  });
+
+  test(`${release}: the report of a recorded live run shows its numbers`, async () => {
+    const cwd = storedBy(release, 'recorded-live');
+    const [summary] = rowsIn(join(cwd, 'summary.csv'));
+    const page = await pageOf('.', cwd);
+    assert.match(page, `<h1>${summary!['policy']} on ${summary!['trace']}</h1>`);
+    assert.equal(shownRow(page, 'cold starts'), [Number(summary!['cold_starts'])]);
+    assert.not.match(page, /undefined|NaN/);
+  });
+
+  test(`${release}: files of options and of experiments are understood`, async () => {
+    const cwd = storedBy(release);
+    await nbos('simulate --trace trace --config every-option.json --out all', cwd);
+    const { config } = jsonOf(cwd, 'all', 'run.json');
+    for (const [name, value] of Object.entries(jsonOf(cwd, 'every-option.json')))
+      assert.equal(config[name], value, name);
+    await nbos('simulate --trace trace --config config.json --out some', cwd);
+    assert.is(jsonOf(cwd, 'some', 'run.json').config.scaleInHoldMs, 300_000);
+    const { policies, seeds, clusters } = readExperiment(join(cwd, 'experiment-file.json'));
+    assert.equal(
+      policies.map(({ label }) => label),
+      ['reservation', 'notebookos'],
+    );
+    assert.equal([seeds, clusters[0]!.config], [[1, 2], { hosts: 8, timelineMs: 1_200_000 }]);
+  });
+
+  test(`${release}: an experiment keeps its results, but is not resumed`, async () => {
+    const cwd = storedBy(release);
+    const line = 'experiment run experiment-file.json --out experiment';
+    await refuses(
+      `${line} --resume`.split(' '),
+      /^run-mismatch: .*another version .* leave --resume out/,
+      cwd,
+    );
+    const rows = rowsIn(join(cwd, 'experiment', 'results.csv'));
+    assert.is(JSON.parse(await nbos(`${line} --json`, cwd)).performed, 4);
+    const store = new FolderStore(join(cwd, 'experiment'));
+    assert.equal(
+      rows.map((row) => store.read(row['run']!).summary['cost']),
+      rows.map((row) => Number(row['cost'])),
+    );
+  });
+
+  test(`${release}: --replace removes all earlier results, and no file of the user`, async () => {
+    const cwd = storedBy(release);
+    await nbos('report comparison', cwd);
+    const lcp = filesBelow(join(cwd, 'comparison')).find((name) => /lcp[^/]*$/.test(name))!;
+    const mine = ['notes.csv', 'figures/mine.svg', 'runs/mine/notes.txt', `${lcp}/notes.txt`];
+    for (const name of mine) put(join(cwd, 'comparison', name), 'mine');
+    const line = `${COMPARE} --policies notebookos --reports summary`;
+    await refuses(line.split(' '), /^file-exists: .*--replace/, cwd);
+    await nbos(`${line} --replace`, cwd);
+    await nbos(line.replace('--out comparison', '--out fresh'), cwd);
+    const filesOf = (folder: string) =>
+      filesBelow(join(cwd, folder)).filter((name) => /\.[a-z]+$/.test(name));
+    assert.equal(filesOf('comparison'), [...filesOf('fresh'), ...mine].sort());
+  });
+}
+
+test('0d53d31: a run is read under the present names', async () => {
+  const cwd = storedBy('0d53d31');
+  const read = async (run: string, report: ReportName, name: string) => [
+    ...(await readReport(join(cwd, run), report, [name])).numbers(name),
+  ];
+  const reserved = 'comparison/reservation';
+  assert.equal(await read(reserved, 'summary.csv', 'allocated_gpu_hours'), [41.92053444444444]);
+  assert.equal(await read(reserved, 'summary.csv', 'bound_gpu_hours'), [21.36558]);
+  assert.equal(await read('run', 'summary.csv', 'allocated_gpu_hours'), [10.865748611111112]);
+  assert.equal(await read('run', 'summary.csv', 'trace_end_ms'), [5_400_000]);
+  assert.equal(await read('run', 'summary.csv', 'done_ms'), [Number.NaN]);
+  assert.equal((await read('run', 'timeline.csv', 'allocated_gpus')).slice(0, 3), [9, 0, 9]);
+});
+
+test('9af94fa: the columns of every CSV file keep their positions', async () => {
+  const cwd = storedBy('9af94fa');
+  await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
+  await nbos(COMPARE.replace('comparison', 'new/comparison --policies lcp'), cwd);
+  const reports = Object.keys(REPORTS).map((name) => `run/${name}`);
+  for (const file of [...reports, 'comparison/results.csv', 'comparison/intervals.csv']) {
+    const [then, now] = ['.', 'new'].map((at) => Object.keys(rowsIn(join(cwd, at, file))[0]!));
+    assert.equal(now!.slice(0, then!.length), then, file);
+  }
+});
+
+test('replacing a run or a trace keeps the files of the user', async () => {
+  const cwd = storedBy('0d53d31');
+  await nbos('report run', cwd);
+  put(join(cwd, 'run', 'figures', 'mine.svg'), 'mine');
+  await nbos('report run', cwd);
+  await nbos('simulate --trace trace --reports summary --out run --replace', cwd);
+  assert.equal(filesBelow(join(cwd, 'run')), [
+    'figures',
+    'figures/mine.svg',
+    'run.json',
+    'summary.csv',
+  ]);
+  put(join(cwd, 'trace', 'notes', 'origin.txt'), 'mine');
+  await nbos('trace synthesize --sessions 2 --hours 1 --out trace --replace', cwd);
+  assert.is(textOf(cwd, 'trace', 'notes', 'origin.txt'), 'mine');
+  assert.is((await loadTrace(join(cwd, 'trace'))).trace.sessions.count, 2);
+});
+
+test('results never overwrite a file of the user that has the name of one of theirs', async () => {
+  const cwd = storedBy('9af94fa');
+  const line = `${COMPARE} --policies lcp --replace`;
+  const mine = put(join(cwd, 'comparison', 'compare.json'), '{"runs":[]}');
+  const { warnings } = JSON.parse(await nbos(`${line} --json`, cwd));
+  assert.match(warnings.join(), 'compare.json is no part of this comparison');
+  assert.is(textOf(mine), '{"runs":[]}');
+  cpSync(join(cwd, 'experiment-file.json'), join(cwd, 'experiment.json'));
+  await refuses('experiment run experiment.json --out .'.split(' '), /would overwrite it/, cwd);
+  assert.not(existsSync(join(cwd, 'runs')));
+});
+
+test('a file of a newer release is refused, whatever its format', async () => {
+  const cwd = storedBy('9af94fa');
+  const compare = `${COMPARE} --policies lcp --replace`;
+  await nbos(compare, cwd);
+  const [key] = jsonOf(cwd, 'comparison', 'experiment.json').runs;
+  const readers = [
+    ['trace/trace.json', 'trace describe trace'],
+    ['run/run.json', 'report run'],
+    ['comparison/report.json', 'report comparison'],
+    ['comparison/report.json', compare],
+    ['comparison/compare.json', compare],
+    ['comparison/experiment.json', compare],
+    [`comparison/runs/${key}/result.json`, compare],
+  ] as const;
+  for (const [file, line] of readers) {
+    const text = textOf(cwd, file);
+    const stored = JSON.parse(text);
+    writeFileSync(join(cwd, file), JSON.stringify({ ...stored, version: stored.version + 1 }));
+    const said = new RegExp(`^format-version: .*${file}: version ${stored.version + 1}; .*Update`);
+    await refuses(line.split(' '), said, cwd);
+    if (file === 'run/run.json')
+      await rejects(() => readReport(join(cwd, 'run'), 'cells.csv'), 'format-version', /version 3/);
+    writeFileSync(join(cwd, file), text);
+  }
+});
+
+test.run();
