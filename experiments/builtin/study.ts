@@ -1,5 +1,5 @@
 import type { Matrix } from '../matrix/matrix.ts';
-import type { Findings } from '../report/findings.ts';
+import type { StudyFindings } from '../report/findings.ts';
 import type { ResultRow } from '../run/result.ts';
 
 /** An experiment: one or several products of runs, and what is made of their results. */
@@ -12,7 +12,7 @@ export interface Study {
   /** whether that command can repeat a single run with `--only`; default true */
   readonly takesOnly?: boolean;
   /** default: compare the policies of each part */
-  readonly conclude?: (rows: readonly ResultRow[]) => Promise<Findings>;
+  readonly conclude?: (rows: readonly ResultRow[]) => Promise<StudyFindings>;
 }
 
 export function studyOf(matrix: Matrix, file: string): Study {

@@ -1,3 +1,5 @@
+import type { Figure } from './figure.ts';
+
 /** Figures that are also written under an earlier file name, because programs of users copy them. */
 export const DEPRECATED_FIGURES = [
   { name: 'subscription-ratio', use: 'subscription' },
@@ -8,4 +10,16 @@ export const DEPRECATED_FIGURES = [
 /** The deprecated names of a figure. */
 export function deprecatedNamesOf(figure: string): string[] {
   return DEPRECATED_FIGURES.filter(({ use }) => use === figure).map(({ name }) => name);
+}
+
+/** @deprecated Give a `Figure`, with `draw`. A figure of a user's study as one finished drawing. */
+export interface SvgFigure extends Pick<Figure, 'name' | 'title'> {
+  readonly svg: string;
+}
+
+/** The figure in its present form. */
+export function presentFigure(figure: Figure | SvgFigure): Figure {
+  if ('draw' in figure) return figure;
+  const { name, title, svg } = figure;
+  return { name, title, caption: '', policies: [], draw: () => [svg] };
 }

@@ -1,11 +1,12 @@
 import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import type { Study } from '../builtin/study.ts';
+import { presentFigure } from '../figures/deprecated.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../run/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';
 import { writePage } from './files.ts';
-import type { Findings } from './findings.ts';
+import type { StudyFindings } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
 
@@ -18,7 +19,7 @@ import { removeListed, writeReportIndex } from './report-index.ts';
 export function writeAssembled(
   study: Study,
   rows: readonly ResultRow[],
-  findings: Findings,
+  findings: StudyFindings,
   out: string,
 ): string[] {
   const { tables, figures, verdicts = [], remarks } = findings;
@@ -32,7 +33,7 @@ export function writeAssembled(
     verdicts,
     remarks,
     tables,
-    figures,
+    figures: figures.map(presentFigure),
     settings: [
       ['command', study.command],
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),

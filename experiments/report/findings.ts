@@ -1,3 +1,4 @@
+import type { SvgFigure } from '../figures/deprecated.ts';
 import type { Figure } from '../figures/figure.ts';
 import type { Verdict } from './verdict.ts';
 
@@ -9,6 +10,11 @@ export interface Table {
   readonly isForPeople?: true;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly (string | number)[])[];
+}
+
+/** What a study of a user may conclude. */
+export interface StudyFindings extends Omit<Findings, 'figures'> {
+  readonly figures: readonly (Figure | SvgFigure)[];
 }
 
 /** What is made of the results of an experiment, beyond results.csv. */

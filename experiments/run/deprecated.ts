@@ -19,6 +19,7 @@ export const DEPRECATED_LIBRARY_FIELDS = [
   { name: 'ComparedPolicy.busyGpuHours', use: 'runs[].summary.busy_gpu_hours' },
   { name: 'ComparedPolicy.busyDifference', use: 'ComparedPolicy.isSameWork' },
   { name: 'ComparedMeasure.isMarked', use: 'ComparedPolicy.isSameWork' },
+  { name: 'Study.conclude(): figures[].svg', use: 'figures[].draw' },
 ] as const;
 
 export interface CompareOptions extends run.CompareOptions {

@@ -3,7 +3,15 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Core } from '../../core/scheduler.ts';
-import { type Comparison, compare, loadTrace, simulate } from '../../experiments/index.ts';
+import {
+  type Comparison,
+  compare,
+  loadTrace,
+  parseExperiment,
+  runExperiment,
+  simulate,
+  studyOf,
+} from '../../experiments/index.ts';
 import { readRun } from '../../traces/files/run-folder.ts';
 import { works } from '../cli/here.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
@@ -157,6 +165,18 @@ test('compare --check checks the invariants, also where an unchecked result is s
   } finally {
     Core.prototype.check = check;
   }
+});
+
+test('a study may conclude with a finished drawing', async () => {
+  const out = join(SCRATCH, 'study');
+  const file = { name: 'own', traces: [{ path: TRACE }], policies: ['lcp'], seeds: 1 };
+  const svg = '<svg xmlns="http://www.w3.org/2000/svg"><text>mine</text></svg>';
+  const figures = [{ name: 'mine', title: 'Mine', svg }];
+  const conclude = async () => ({ tables: [], figures, remarks: [] });
+  const study = studyOf(parseExperiment(file, 'own.json', SCRATCH), 'own.json');
+  await runExperiment({ ...study, conclude }, { out, jobs: 0 });
+  assert.is(readFileSync(join(out, 'figures', 'mine.svg'), 'utf8'), svg);
+  assert.ok(readFileSync(join(out, 'report.html'), 'utf8').includes(svg));
 });
 
 test.run();
