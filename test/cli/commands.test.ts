@@ -33,7 +33,7 @@ test('completion knows commands and options', async () => {
 test('config shows every option, for people and for machines', async () => {
   const table = await works(['config', '--defaults']);
   assert.match(table, /^replicas\s+replicas\s+1\s+code\s/m);
-  assert.match(table, /^maxCellMs .*never, as for the next\s+two \(a whole number from 0 ms\)$/m);
+  assert.match(table, /^maxCellMs .*0: never \(a whole number from\s+0 ms\)$/m);
   assert.match(table, /^Times in ms may be given as a duration such as 250ms/m);
   for (const value of ['littles-law', 'colab', 'host-loss', 'maxHosts', 'sjf'])
     assert.match(table, value);

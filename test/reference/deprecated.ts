@@ -4,12 +4,14 @@ import { DEPRECATED_COMPARISON_FILES } from '../../experiments/report/deprecated
 import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
 import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';
 import { DEPRECATED_LIBRARY_FIELDS } from '../../experiments/run/deprecated.ts';
+import { DEPRECATED_RUN_FIELDS } from '../../traces/files/run-version-1.ts';
 import { code, page, table } from './markdown.ts';
 
 const SECTIONS: Readonly<Record<string, readonly { name: string; use: string }[]>> = {
   Commands: DEPRECATED_IN_COMMANDS,
   'JavaScript API': DEPRECATED_LIBRARY_FIELDS,
   'Files of a comparison': DEPRECATED_COMPARISON_FILES,
+  'Fields of run.json': DEPRECATED_RUN_FIELDS,
   Measures: DEPRECATED_MEASURES,
   'Columns of intervals.csv': DEPRECATED_INTERVAL_COLUMNS,
   Figures: DEPRECATED_FIGURES,
@@ -18,7 +20,9 @@ const SECTIONS: Readonly<Record<string, readonly { name: string; use: string }[]
 export function deprecatedPage(): string {
   return page('Deprecated names', [
     'These names keep working, but new programs should use their successors. Deprecated ' +
-      'columns of a run are marked under [CSV columns](columns.md).',
+      'columns of a run are marked under [CSV columns](columns.md). Deprecated columns and rows ' +
+      'come last in their files. Deprecated savings are always against `reservation`, and ' +
+      '`differences.csv` is in seconds and percent.',
     ...Object.entries(SECTIONS).flatMap(([heading, names]) => [
       `## ${heading}`,
       table(
