@@ -53,7 +53,8 @@ function lineOf(happening: Happening): Line[] {
   if (notebook !== '' && path === undefined) return [];
   const text = textOf(happening);
   const isBad = what === 'replica-lost' || text === 'is lost' || detail === 'aborted';
-  const name = path === undefined ? `Host ${host}` : nameOf({ path, id: notebook });
+  const name =
+    path === undefined ? `Host ${host.replace(/^host /, '')}` : nameOf({ path, id: notebook });
   return [{ notebook, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
 }
 

@@ -167,7 +167,8 @@ type Figures = Pick<WhatIfAnswer, 'provisionedGpuHours' | 'cells' | 'delay'>;
 function figuresText({ provisionedGpuHours, cells, delay }: Figures): string {
   const hours = `${short(provisionedGpuHours)} GPU-hours`;
   if (cells === 0) return `${hours}, no cells answered`;
-  return `${hours}, ${short(cells)} cell${cells === 1 ? '' : 's'} answered, a mean delay of ${short(delay)} s`;
+  const answered = `${short(cells)} cell${cells === 1 ? '' : 's'} answered`;
+  return `${hours}, ${answered}, a mean delay of ${short(delay)} s`;
 }
 
 function short(value = 0): string {

@@ -20,8 +20,8 @@ const PART_CELLS = 10_000;
 
 /**
  * Writes a simulated run into `folder`, in parts for the page. Where simulating the run again gives
- * its record, the parts are a journal as a gateway writes it; else they hold the record. Returns the
- * line that says why they hold the record, or ''.
+ * its record, the parts are a journal as a gateway writes it; else they hold the record. Returns
+ * the line that says why they hold the record, or ''.
  */
 export async function simulatedParts(
   given: Arguments,
@@ -45,8 +45,8 @@ export async function simulatedParts(
 }
 
 /**
- * The same for a live run. The parts of a gateway that the scheduler does not repeat are replaced by
- * the run's reports where those cover that gateway, else by what its journal holds.
+ * The same for a live run. The parts of a gateway that the scheduler does not repeat are replaced
+ * by the run's reports where those cover that gateway, else by what its journal holds.
  */
 export async function recordedParts(folder: string, run: string): Promise<string> {
   const parts = await readJournal(run);
@@ -62,7 +62,11 @@ export async function recordedParts(folder: string, run: string): Promise<string
     if (whys[at] !== '') note = writeRecord(folder, historyOf(part), whys[at]!);
     else writePart(folder, start.epochMs, start.snapshot?.now ?? 0, [start, ...lines]);
   }
-  return replaced === -1 ? note : writeRecord(folder, reports!, whys[replaced]!);
+  if (reports === undefined || replaced === -1) return note;
+  // The reports number the hosts; only the journal names them.
+  const names = new Map(parts.filter(isReported).flatMap((part) => [...part.hosts]));
+  const hosts = reports.hosts.map((host) => ({ ...host, name: names.get(host.host) ?? host.name }));
+  return writeRecord(folder, { ...reports, hosts }, whys[replaced]!);
 }
 
 /** Divides a record by time, so that the page holds only some thousand cells at once. */

@@ -32,8 +32,8 @@ export interface RecordedRun {
 /**
  * Makes a run folder of a recorded journal: the journal itself and every report, by the simulator's
  * own recorder over the events of the live run. Of several parts (the gateway was started again in
- * between) reports tell the last. The journal of a gateway whose scheduler decides differently gives
- * cells.csv and summary.csv only, from the record.
+ * between) reports tell the last. The journal of a gateway whose scheduler decides differently
+ * gives cells.csv and summary.csv only, from the record.
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(

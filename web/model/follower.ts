@@ -179,8 +179,9 @@ export class Follower {
   async #try(wanted: WhatIf): Promise<void> {
     this.#wanted = wanted;
     if (this.#live === undefined || this.#isLoading) return;
-    const { policy, config, mostHosts } = this.#live.part;
+    const { policy, config } = this.#live.part;
     const { stretches: parts, fromMs, untilMs } = this.#shown(this.#live);
+    const mostHosts = Math.max(...parts.map((part) => part.mostHosts ?? 0));
     const reality = { parts, fromMs, untilMs, policy, config, mostHosts };
     const answer = await tryOut(wanted, reality, async () => {
       await new Promise((resolve) => setTimeout(resolve));

@@ -8,6 +8,8 @@ import type { Work } from './work.ts';
 export interface Stretch extends Work {
   /** oldest first; the last is at its end */
   readonly samples: readonly Sample[];
+  /** the most hosts that were up at once */
+  readonly mostHosts?: number;
   /** cells that run at its end */
   readonly running?: readonly CellRow[];
   /** for a record without cells: the GPUs that they needed, each until its moment */

@@ -1,5 +1,5 @@
 import type { Config } from '../../core/config/options.ts';
-import { fromRecordText, isThere, type RecordLine } from '../../core/record/history.ts';
+import { fromRecordText, type RecordLine } from '../../core/record/history.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
 import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
@@ -23,8 +23,6 @@ export interface Part {
   /** name of the policy, or path of its file */
   readonly policy: string;
   readonly config: Config;
-  /** the most hosts that were up at once */
-  readonly mostHosts: number;
   /** @throws NbosError for an event that contradicts the books */
   take(line: JournalLine): void;
   look(wanted: Wanted): View;
@@ -43,14 +41,12 @@ export function repeatedPart(start: JournalStart): Part {
     get at() {
       return replay.at;
     },
-    get mostHosts() {
-      return core.state.totals.hostsPeak;
-    },
     take: (line) => replay.take(line),
     look: (wanted) => look(replay, wanted),
     stretch: (until = replay.at) => ({
       epochMs,
       cells,
+      mostHosts: core.state.totals.hostsPeak,
       sessions: replay.sessions(),
       samples: [...samples.list, samples.upTo(until)],
       running: core.state.executions.slots
@@ -62,19 +58,12 @@ export function repeatedPart(start: JournalStart): Part {
 
 export function recordedPart(record: RecordLine): Part {
   const { history } = record;
-  const { hosts, levels } = history;
-  const upAt = (at: number): number =>
-    hosts.filter((host) => isThere(host.upAt, host.endAt, at)).length;
   let stretch: Stretch | undefined;
   return {
     epochMs: history.epochMs,
     policy: history.policy,
     config: history.config,
     at: history.untilMs,
-    get mostHosts() {
-      const counts = [...hosts.map((host) => upAt(host.upAt)), ...levels.map((at) => at.hosts)];
-      return counts.reduce((most, count) => Math.max(most, count), 0);
-    },
     take: () => undefined,
     look: (wanted) => lookAtRecord(record, wanted),
     stretch: () => {

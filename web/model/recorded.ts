@@ -1,5 +1,5 @@
 import { STEP } from '../../core/books/execution-book.ts';
-import { type History, type PastCell, runSpan } from '../../core/record/history.ts';
+import { type History, isThere, type PastCell, runSpan } from '../../core/record/history.ts';
 import type { CellRow } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import type { Sample } from './samples.ts';
@@ -22,16 +22,20 @@ interface Change {
 
 /** What the chart and "what if" need of a record that is not repeated. */
 export function stretchOfRecord(history: History): Stretch {
-  const { epochMs, sessions, fromMs, untilMs } = history;
+  const { epochMs, hosts, sessions, levels, fromMs, untilMs } = history;
+  const upAt = (at: number): number =>
+    hosts.filter((host) => isThere(host.upAt, host.endAt, at)).length;
+  const counts = [...hosts.map((host) => upAt(host.upAt)), ...levels.map((level) => level.hosts)];
   const cells = [...history.cells];
   // Cells that go on after this part are counted in the part in which they end.
   const ended = cells.filter(({ endedAt }) => endedAt >= fromMs && endedAt <= untilMs);
   return {
     epochMs,
     sessions,
+    mostHosts: counts.reduce((most, count) => Math.max(most, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
-    needed: cells.length === 0 ? history.levels : [],
+    needed: cells.length === 0 ? levels : [],
   };
 }
 

@@ -3,7 +3,8 @@ import type { Refusal } from '../../core/record/reasons.ts';
 
 /**
  * The whole cluster at one moment, as plain data: what the page shows. The scheduler's own books
- * are behind it, rebuilt from its journal, or else the record of the run. Times are ms since the epoch.
+ * are behind it, rebuilt from its journal, or else the record of the run. Times are ms since the
+ * epoch.
  */
 export interface View {
   /** the moment that is shown */

@@ -9,6 +9,7 @@ import * as assert from 'uvu/assert';
 import type { Event } from '../../../core/events.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import type { JournalLine } from '../../../core/record/journal.ts';
+import { REASONS } from '../../../core/record/reasons.ts';
 import { Core } from '../../../core/scheduler.ts';
 import { workOfHistories } from '../../../experiments/capacity/recorded-weeks.ts';
 import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
@@ -146,6 +147,18 @@ test('what users did is found in all parts together, each cell once', async () =
   assert.is(session!.cells.length, 5);
   assert.ok(session!.cells.every(({ repliedAt }) => repliedAt > 0));
   assert.ok(session!.cells.some(({ runMs }) => runMs > 0));
+});
+
+test('the journal says where and why each cell ran, without a scheduler', async () => {
+  await work();
+  const text = (await linesOf(journal)).map((line) => `${JSON.stringify(line)}\n`).join('');
+  const { cells, hosts } = historyOf((await parseJournal(text, 'journal')).at(-1)!);
+  assert.is(cells.length, 5);
+  assert.equal(new Set(cells.map(({ status }) => status)), new Set(['completed', 'aborted']));
+  for (const { status, reason, ranOn } of cells) {
+    assert.ok(Object.hasOwn(REASONS, reason), reason);
+    assert.ok(status === 'aborted' || hosts.some(({ host }) => host === ranOn));
+  }
 });
 
 test('a journal that could not be written goes on once it can', async () => {
