@@ -156,7 +156,7 @@ function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
       (dashed): <b>{figuresText(found)}</b>.{' '}
       {typeof unchanged === 'string'
         ? `The unchanged cluster cannot be simulated for comparison. ${unchanged}`
-        : `Compare with the unchanged cluster in the same simulator: ${figuresText(unchanged)}.`}{' '}
+        : `Compare with the unchanged cluster, simulated too: ${figuresText(unchanged)}.`}{' '}
       {real !== undefined && <span class="help">Recorded: {figuresText(real)}.</span>}
     </p>
   );
