@@ -150,10 +150,10 @@ function read(name: OptionName, text: string): unknown {
 function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
   if (trouble !== '') return <p class="trouble">{trouble}</p>;
   const real = chart.value?.totals;
-  const size = `${tried.hosts} host${tried.hosts === 1 ? '' : 's'}`;
+  const cluster = `${tried.policy} on at most ${tried.hosts} host${tried.hosts === 1 ? '' : 's'}`;
   return (
     <p role="status">
-      Simulated anew with {tried.policy} on at most {size} (dashed): <b>{figuresText(found)}</b>.{' '}
+      Simulated anew with {cluster} (dashed): <b>{figuresText(found)}</b>.{' '}
       {typeof unchanged === 'string'
         ? `The unchanged cluster cannot be simulated for comparison. ${unchanged}`
         : `Compare with the unchanged cluster, simulated too: ${figuresText(unchanged)}.`}{' '}
