@@ -18,6 +18,11 @@ const SLEEP = {
     0,
     'idle time until a kernel hibernates even if it loses values; 0: never',
   ],
+  hibernateGraphAfterMin: [
+    120,
+    'idle time after which a kernel that only autograd graphs pin hibernates without them; 0: never',
+    OR_ZERO,
+  ],
   forgetAfterDays: [30, 'idle time until a kernel is archived in the store; 0: never', OR_ZERO],
   keepDeletedDays: [
     7,

@@ -41,6 +41,21 @@ export function heldBy({ pinned, unreplicated }: Pick<Delta, 'pinned' | 'unrepli
   return pinned[0] ?? (held === undefined ? '' : `${held.name}: ${held.reason}`);
 }
 
+/** How the helper's reason begins for a tensor whose values travel without their autograd graph. */
+const GRAPH = 'graph of a tensor';
+
+/** Whether nothing but autograd graphs would be lost with a kernel's process. */
+export function holdsOnlyGraphs({
+  pinned,
+  unreplicated,
+}: Pick<Delta, 'pinned' | 'unreplicated'>): boolean {
+  const held = unreplicated.filter(({ isGone }) => !isGone);
+  return (
+    held.every(({ reason }) => reason.split('; ').every((part) => part.startsWith(GRAPH))) &&
+    pinned.every((pin) => held.some(({ name, reason }) => pin === `${name}: ${reason}`))
+  );
+}
+
 /** Blobs that lie in files rather than in the entry. */
 export function filesOf(units: readonly Unit[]): Blob[] {
   const blobs = new Map<string, Blob>();

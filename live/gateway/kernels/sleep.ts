@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { holdsOnlyGraphs } from '../../log/delta.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { GatewayLimits } from '../limits.ts';
@@ -176,10 +177,14 @@ export class Sleep {
       minutes > 0 && now - since > minutes * MINUTE_MS;
     const seenAt = Math.max(kernel.lastActivityMs, kernel.lastOpenMs);
     // Logs tell a new gateway only when the last cell began, not when a widget was last used.
+    const usedAt = Math.max(kernel.lastActivityMs, this.#startedAt);
     const isUnused =
       kernel.holds === ''
         ? isOver(hibernateAfterMin)
-        : isOver(hibernatePinnedAfterMin, Math.max(kernel.lastActivityMs, this.#startedAt));
+        : isOver(hibernatePinnedAfterMin, usedAt) ||
+          (holdsOnlyGraphs(kernel) &&
+            isOver(hibernateAfterMin) &&
+            isOver(limits.hibernateGraphAfterMin));
     const front = kernel.front();
     if (kernel.isAsleep && isOver(forgetAfterDays * DAY_MINUTES, seenAt))
       void forgotten.forget(kernel);

@@ -139,6 +139,18 @@ test('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async ()
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
 
+test('autograd graphs keep a kernel awake only until hibernateGraphAfterMin', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0.005, hibernateGraphAfterMin: 0.01 } });
+  const reason = 'graph of a tensor: backward() works only here';
+  const graph = { unreplicated: [{ name: 'pred', reason }], pinned: [`pred: ${reason}`] };
+  const busy = kit.brain.table.get(await create(kit))!;
+  Object.assign(busy, graph, { pinned: [...graph.pinned, 'a thread'] });
+  const id = await create(kit);
+  Object.assign(kit.brain.table.get(id)!, graph);
+  await asleep(id);
+  assert.not.ok(busy.isAsleep, 'the thread still keeps the older kernel awake');
+});
+
 test('the next gateway cannot know when a widget was used, and waits the whole time', async () => {
   const limits = { hibernateAfterMin: 0, hibernatePinnedAfterMin: 60 };
   kit = startKit({ limits });
