@@ -1,4 +1,3 @@
-import { readdirSync, readFileSync } from 'node:fs';
 import type { KernelStatus } from '../../live/admin-types.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
@@ -6,6 +5,7 @@ import type { BenchResult } from './bench.ts';
 import { median } from './bench.ts';
 import { replyMs } from './live-cell.bench.ts';
 import { hasModule, PYTHON, StockServer } from './live-peers.ts';
+import { childrenOf, proportionalMb } from './process-tree.ts';
 
 const ROUNDS = 5;
 const NOTEBOOKS = 100;
@@ -106,18 +106,4 @@ function until(system: System, id: string, processes: number): Promise<unknown> 
     return kernel.replicas.length === 3 && running(kernel) === processes;
   };
   return system.until(`${processes} processes`, isSo, SETTLE_MS);
-}
-
-/** Of a process and its children: each page divided by how many processes share it. */
-function proportionalMb(pid: number): number {
-  const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8');
-  const own = Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0) / 1024;
-  return own + childrenOf(pid).reduce((sum, child) => sum + proportionalMb(child), 0);
-}
-
-function childrenOf(pid: number): number[] {
-  return readdirSync(`/proc/${pid}/task`)
-    .flatMap((task) => readFileSync(`/proc/${pid}/task/${task}/children`, 'utf8').split(' '))
-    .filter(Boolean)
-    .map(Number);
 }

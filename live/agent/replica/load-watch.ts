@@ -1,0 +1,67 @@
+import type { KernelRuntime, LoadProgress } from '../kernel/runtime.ts';
+
+/** How often the process is asked, and how long a load takes before the user is told of it. */
+const ASK_MS = 1_000;
+/** A module name comes from the user's process, and goes into every heartbeat. */
+const MODULE_NAME = /^[\p{L}\p{N}_.-]{1,200}$/u;
+
+/**
+ * Watches one process while it loads variables, to tell a slow load from a stalled one. The process
+ * makes progress while it computes, and while it imports a module: an import may wait for a network
+ * file system or a download without using the CPU.
+ */
+export class LoadWatch {
+  readonly #runtime: KernelRuntime;
+  readonly #stallMs: number;
+  readonly #now: () => number;
+  readonly #startedAt: number;
+  #progressAt: number;
+  /** undefined while a question is unanswered */
+  #askAt: number | undefined;
+  #last: LoadProgress | undefined;
+
+  constructor(runtime: KernelRuntime, stallMs: number, now: () => number) {
+    this.#runtime = runtime;
+    this.#stallMs = stallMs;
+    this.#now = now;
+    this.#startedAt = now();
+    this.#progressAt = this.#startedAt;
+    this.#askAt = this.#nextQuestion();
+  }
+
+  get isStalled(): boolean {
+    return this.#now() - this.#progressAt >= this.#stallMs;
+  }
+
+  /** Whether the load has taken long enough to be worth telling. */
+  get isSlow(): boolean {
+    return this.#now() - this.#startedAt >= ASK_MS;
+  }
+
+  /** What the process is doing, for people. */
+  get activity(): string {
+    const name = this.#last?.importing ?? '';
+    return MODULE_NAME.test(name) ? `loading variables (importing ${name})` : 'loading variables';
+  }
+
+  tick(): void {
+    // An extension module keeps Python from answering while it loads: the last answer stands.
+    if (this.#last?.importing) this.#progressAt = this.#now();
+    if (this.#askAt === undefined || this.#now() < this.#askAt) return;
+    this.#askAt = undefined;
+    void this.#ask();
+  }
+
+  async #ask(): Promise<void> {
+    // No answer is no progress, which `isStalled` tells in time.
+    const progress = await this.#runtime.progress?.().catch(() => undefined);
+    this.#askAt = this.#nextQuestion();
+    if (progress === undefined) return;
+    if (progress.cpuMs !== this.#last?.cpuMs) this.#progressAt = this.#now();
+    this.#last = progress;
+  }
+
+  #nextQuestion(): number {
+    return this.#now() + Math.min(ASK_MS, this.#stallMs / 4);
+  }
+}

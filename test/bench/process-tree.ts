@@ -1,0 +1,27 @@
+import { readdirSync, readFileSync } from 'node:fs';
+
+/** Linux counts CPU time in ticks of this length. */
+const TICK_MS = 10;
+
+/** Of a process and its children: each page divided by how many processes share it. */
+export function proportionalMb(pid: number): number {
+  const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8');
+  const own = Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0) / 1024;
+  return own + childrenOf(pid).reduce((sum, child) => sum + proportionalMb(child), 0);
+}
+
+export function childrenOf(pid: number): number[] {
+  return readdirSync(`/proc/${pid}/task`)
+    .flatMap((task) => readFileSync(`/proc/${pid}/task/${task}/children`, 'utf8').split(' '))
+    .filter(Boolean)
+    .map(Number);
+}
+
+/** User and system time of a process, its threads and all its descendants so far. */
+export function cpuMs(pid: number): number {
+  const line = readFileSync(`/proc/${pid}/stat`, 'utf8');
+  // After the name: utime, stime, and the same of children that have ended.
+  const ticks = line.slice(line.lastIndexOf(')') + 2).split(' ').slice(11, 15);
+  const own = ticks.reduce((sum, each) => sum + Number(each) * TICK_MS, 0);
+  return own + childrenOf(pid).reduce((sum, child) => sum + cpuMs(child), 0);
+}
