@@ -97,8 +97,11 @@ export function notebookRows(
 ): NotebookRow[] {
   const kernels = new Map(view?.isPast ? [] : status?.kernels.map((each) => [each.id, each]));
   const known = view?.notebooks.filter(({ isKnown }) => isKnown) ?? [];
-  const rows = known.map((notebook): NotebookRow => {
-    const kernel = kernels.get(notebook.id);
+  const rows = known.map((booked): NotebookRow => {
+    const kernel = kernels.get(booked.id);
+    // The scheduler counts a cell as running while its process still loads the variables.
+    const isLoading = booked.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
+    const notebook: NotebookView = isLoading ? { ...booked, state: 'waiting' } : booked;
     kernels.delete(notebook.id);
     const { id, user, host, gpus, replicas } = notebook;
     return {

@@ -23,6 +23,7 @@ import type { AdminService, DrainAnswer, Health } from './admin-service.ts';
 import type { Brain } from './brain.ts';
 import { type Cell, isUnstarted } from './cells/cell.ts';
 import { isFailure, sourceOf } from './cells/request.ts';
+import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
 import { isWorthKeeping } from './kernels/kept.ts';
@@ -134,10 +135,11 @@ export class Admin implements AdminService {
 
   #queued(kernel: LiveKernel, cell: Cell, at: number): KernelStatus['queue'][number] {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
-    const running = !isUnstarted(cell);
+    const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
+    const running = !isUnstarted(cell) && !isLoading;
     let reason = '';
     if (!running) {
-      const isFirst = at === 0 && kernel.running === undefined;
+      const isFirst = isLoading || (at === 0 && kernel.running === undefined);
       reason = isFirst ? this.#options.brain.waiting.reasonOf(kernel) : 'behind another cell';
     }
     const state = running ? 'running' : 'waiting';

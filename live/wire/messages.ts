@@ -316,6 +316,8 @@ export interface KernelPosition {
    */
   process: ProcessState;
   pid: number;
+  /** what the process is doing while it is slow to load variables, for people */
+  loading?: string;
   /**
    * where the kernel's state in the store stands; only of the leader, and where there is a store
    */

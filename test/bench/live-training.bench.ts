@@ -161,7 +161,14 @@ async function onPlainKernel(folder: string): Promise<Costs & { saveMs: number; 
 
 async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
   const noPool = ['--set', 'prewarmPool=none'];
-  const system = await System.up(['--python', PYTHON, '--workspace', folder, ...noPool, ...PATIENT]);
+  const system = await System.up([
+    '--python',
+    PYTHON,
+    '--workspace',
+    folder,
+    ...noPool,
+    ...PATIENT,
+  ]);
   try {
     const { id, client } = await system.notebook();
     const { pid } = (await system.status()).gateway;

@@ -21,7 +21,10 @@ export function childrenOf(pid: number): number[] {
 export function cpuMs(pid: number): number {
   const line = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // After the name: utime, stime, and the same of children that have ended.
-  const ticks = line.slice(line.lastIndexOf(')') + 2).split(' ').slice(11, 15);
+  const ticks = line
+    .slice(line.lastIndexOf(')') + 2)
+    .split(' ')
+    .slice(11, 15);
   const own = ticks.reduce((sum, each) => sum + Number(each) * TICK_MS, 0);
   return own + childrenOf(pid).reduce((sum, child) => sum + cpuMs(child), 0);
 }

@@ -123,6 +123,8 @@ export interface ContainersOf {
   folder: string;
   /** folders that no kernel sees, also where they lie in the workspace */
   hidden: readonly string[];
+  /** names of --kernel-env */
+  kernelEnv: readonly string[];
   /** of a live system, as far as given */
   limits: GivenLimits;
   log: Logger;
@@ -138,6 +140,7 @@ export async function containersOf(place: ContainersOf): Promise<RuntimeFactory>
   return containerFactory({
     ...{ engine, image, workspace, host, user, network, gpus, hidden, waits, log },
     data: folder,
+    named: place.kernelEnv,
     system: createHash('sha256').update(gateway).digest('hex').slice(0, 12),
     limits: { cpus, memoryMb, pids, shmMb },
     quotaBytes: 0,

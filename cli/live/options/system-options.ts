@@ -16,6 +16,7 @@ import { type ClusterFile, readCluster } from '../serve/cluster-file.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
+import { describedKernelEnv } from './kernel-env.ts';
 import { describedSecond } from './second-gateway.ts';
 
 /**
@@ -64,6 +65,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
     config: { ...before?.config, ...options.config },
     limits: consistentLimits({ ...before?.limits, ...options.limits }),
     python,
+    kernelEnv: describedKernelEnv(given) ?? before?.kernelEnv ?? [],
     kernelSpec: textOf(given, 'kernel-spec') ?? before?.kernelSpec ?? '',
     workspace: resolve(workspace),
     store: describedStore(textOf(given, 'store')) ?? before?.store ?? '',

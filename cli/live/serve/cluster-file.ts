@@ -51,6 +51,8 @@ export interface ClusterFile {
   limits: GivenLimits;
   /** path of the interpreter; '' to look for one */
   python: string;
+  /** names of further variables that kernels get from their agent's environment */
+  kernelEnv: string[];
   /** kernelspec for clients that name none; '' for the gateway's choice */
   kernelSpec: string;
   workspace: string;
@@ -90,6 +92,7 @@ const CLUSTER = z.object({
   config: z.record(z.string(), z.unknown()),
   limits: z.record(z.string(), z.number()).default({}),
   python: z.string(),
+  kernelEnv: z.array(z.string()).default([]),
   kernelSpec: z.string(),
   workspace: z.string(),
   store: z.string().default(''),

@@ -26,6 +26,7 @@ import {
 } from '../../arguments.ts';
 import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
 import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
+import { checkKernelEnv, describedKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
 import {
   addressOf,
@@ -157,10 +158,16 @@ async function runtimesOf(
   const { id, data, keys, reach, workspace, log } = place;
   const docker = describedDocker(given, undefined);
   const { limits } = describedOptions(given);
+  const kernelEnv = describedKernelEnv(given) ?? [];
+  checkKernelEnv(kernelEnv, log);
   if (docker !== undefined) {
     checkWorkspace(docker, workspace, log);
     return containersOf({
-      ...{ docker, workspace, limits, log },
+      docker,
+      workspace,
+      kernelEnv,
+      limits,
+      log,
       host: id,
       folder: join(data, 'hosts', id),
       gateway: keys.gateway,
@@ -175,7 +182,7 @@ async function runtimesOf(
         'this user may',
       'Add --docker, or --trust-network when all who use the system may be this user here.',
     );
-  return processesOf({ workspace, python: textOf(given, 'python') ?? '', limits }, log);
+  return processesOf({ workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits }, log);
 }
 
 /** @throws NbosError usage, gateway-unreachable when no way leads to the gateway */

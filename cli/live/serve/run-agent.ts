@@ -11,6 +11,7 @@ import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/wire/keys.
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { containersOf } from '../options/docker-options.ts';
 import { gpusOf } from '../options/gpu-options.ts';
+import { checkKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders } from '../options/own-folders.ts';
 import { kernelStoreOf } from '../options/system-options.ts';
 import { workspaceFolder } from '../options/workspace-folder.ts';
@@ -66,7 +67,8 @@ function runtimesOf(
   gpus: GpuAccess | undefined,
 ): Promise<RuntimeFactory> {
   const { cluster, data, host, log } = place;
-  const { docker, workspace, limits } = cluster;
+  const { docker, workspace, limits, kernelEnv } = cluster;
+  checkKernelEnv(kernelEnv, log);
   if (docker === undefined) return processesOf(cluster, log);
   const folder = join(data, 'hosts', host.id);
   const hidden = ownFolders(data, cluster.store);
@@ -78,6 +80,7 @@ function runtimesOf(
     gpus,
     folder,
     hidden,
+    kernelEnv,
     limits,
     log,
   });
@@ -85,7 +88,7 @@ function runtimesOf(
 
 /** Kernels as processes of this machine. @throws NbosError python-missing, file-not-found */
 export async function processesOf(
-  cluster: Pick<ClusterFile, 'workspace' | 'python' | 'limits'>,
+  cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits'>,
   log: Logger,
 ): Promise<ProcessFactory> {
   const { workspace } = cluster;
@@ -93,6 +96,7 @@ export async function processesOf(
   const python = await findPython({ python: cluster.python, outer: process.env, cwd: workspace });
   return new ProcessFactory({
     outer: process.env,
+    named: cluster.kernelEnv,
     workspace,
     userSite: python.userSite,
     python: python.path,

@@ -189,7 +189,7 @@ function passedOn(given: Arguments): string[] {
     const isOn = switchOf(given, name);
     return isOn === undefined ? [] : [isOn ? `--${name}` : `--no-${name}`];
   });
-  const lists = ['set', 'gpu-device', 'traces'].flatMap((name) => {
+  const lists = ['set', 'gpu-device', 'kernel-env', 'traces'].flatMap((name) => {
     const all = wordsOf(given, name);
     return all.length === 0 ? [] : [`--${name}`, ...all];
   });

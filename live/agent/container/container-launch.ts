@@ -1,5 +1,5 @@
 import { delimiter, join, sep } from 'node:path';
-import { kernelEnvironment, userBase } from '../kernel/environment.ts';
+import { containerVariables, kernelEnvironment, userBase } from '../kernel/environment.ts';
 import { existing, historyOf } from '../kernel/launch.ts';
 import type { Launch, LaunchOptions } from '../kernel/place.ts';
 import { placeOf } from '../kernel/user-place.ts';
@@ -14,18 +14,22 @@ export interface InsideOptions {
   isHere: boolean;
   /** PATH of the image */
   searched: string;
+  /** environment of the agent, and the variables of it that the operator has named for kernels */
+  outer: NodeJS.ProcessEnv;
+  named: readonly string[];
 }
 
 /**
- * Command, environment and working directory of a kernel in a container. Nothing of this machine's
- * environment goes in; packages that it installs go to the workspace, as the user's.
+ * Command, environment and working directory of a kernel in a container. Packages that it installs
+ * go to the workspace, as the user's.
  */
 export async function launchInside(
-  { workspace, isHere, searched }: InsideOptions,
+  { workspace, isHere, searched, outer: all, named }: InsideOptions,
   { argv, env: kernel, hashSeed, cwd, ...user }: LaunchOptions,
 ): Promise<Launch> {
   const { reached, packages } = placeOf(workspace, user);
   const programs = packages === '' ? [searched] : [searched, join(userBase(packages), 'bin')];
+  const outer = containerVariables(all, named, reached);
   const env = {
     HOME,
     USER,
@@ -34,7 +38,7 @@ export async function launchInside(
     PIP_USER: '1',
     PIP_BREAK_SYSTEM_PACKAGES: '1',
     PIP_NO_CACHE_DIR: '1',
-    ...kernelEnvironment({ outer: {}, kernel, packages, hashSeed, userSite: '' }),
+    ...kernelEnvironment({ outer, named, kernel, packages, hashSeed, userSite: '' }),
   };
   const home = reached[0] || HOME;
   const isInside =

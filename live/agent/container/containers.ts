@@ -44,6 +44,8 @@ export interface ContainerHost extends SharedWorkspace {
   user: string;
   /** none, or a network of the engine */
   network: string;
+  /** variables of the agent's environment that the operator has named for kernels */
+  named?: readonly string[];
   limits: ContainerLimits;
   /** limits of kernels and of the engine that are not the usual ones */
   waits?: Partial<KernelLimits & EngineLimits>;
@@ -118,9 +120,10 @@ class ContainerPlace implements KernelPlace {
   }
 
   launch(options: LaunchOptions): Promise<Launch> {
-    const { workspace, workspaceMount } = this.#parts.host;
+    const { host, searched } = this.#parts;
+    const { workspace, workspaceMount, named = [] } = host;
     const isHere = workspaceMount === '';
-    return launchInside({ workspace, isHere, searched: this.#parts.searched }, options);
+    return launchInside({ workspace, isHere, searched, outer: process.env, named }, options);
   }
 
   async canPrioritize(): Promise<boolean> {

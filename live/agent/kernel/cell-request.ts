@@ -47,3 +47,18 @@ export function requestOf(
       ),
   };
 }
+
+const ASK_EXIT = Buffer.from('"ask_exit"');
+/** Only the small replies of ordinary cells are parsed for `exit()`, because parsing holds the loop. */
+const MOST_EXIT_REPLY_BYTES = 2 ** 20;
+
+/** Whether an execute_reply says that the cell has called `exit()` or `quit()` on the kernel. */
+export function asksToExit({ content }: JupyterMessage): boolean {
+  const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
+  if (bytes.length > MOST_EXIT_REPLY_BYTES || !bytes.includes(ASK_EXIT)) return false;
+  const payload = parseObject(content)?.['payload'];
+  return (
+    Array.isArray(payload) &&
+    payload.some((each) => each?.source === 'ask_exit' && !each.keepkernel)
+  );
+}

@@ -1,4 +1,4 @@
-import { delimiter, join } from 'node:path';
+import { delimiter, join, resolve, sep } from 'node:path';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -35,8 +35,6 @@ const INHERITED = new Set([
   'IPYTHONDIR',
   'MPLBACKEND',
   'MPLCONFIGDIR',
-  'HF_HOME',
-  'TORCH_HOME',
   'OMP_NUM_THREADS',
   'MKL_NUM_THREADS',
   'OPENBLAS_NUM_THREADS',
@@ -50,10 +48,52 @@ const INHERITED = new Set([
   'JULIA_DEPOT_PATH',
 ]);
 const INHERITED_PREFIXES = ['LC_', 'CONDA_', 'SSL_', 'XDG_', 'REQUESTS_CA_', 'CURL_CA_'];
+/** Settings of machine learning libraries. They mean the same inside a container. */
+const SETTINGS = new Set([
+  'HF_ENDPOINT',
+  'HF_HUB_OFFLINE',
+  'HF_HUB_DISABLE_PROGRESS_BARS',
+  'HF_HUB_DISABLE_TELEMETRY',
+  'HF_HUB_DISABLE_XET',
+  'HF_HUB_DOWNLOAD_TIMEOUT',
+  'HF_HUB_ENABLE_HF_TRANSFER',
+  'HF_HUB_ETAG_TIMEOUT',
+  'HF_DATASETS_OFFLINE',
+  'TRANSFORMERS_OFFLINE',
+  'TRANSFORMERS_VERBOSITY',
+  'TOKENIZERS_PARALLELISM',
+  'JAX_PLATFORMS',
+  'JAX_PLATFORM_NAME',
+  'JAX_ENABLE_X64',
+  'XLA_FLAGS',
+  'XLA_PYTHON_CLIENT_ALLOCATOR',
+  'XLA_PYTHON_CLIENT_MEM_FRACTION',
+  'XLA_PYTHON_CLIENT_PREALLOCATE',
+  'PYTORCH_ALLOC_CONF',
+  'PYTORCH_CUDA_ALLOC_CONF',
+  'CUBLAS_WORKSPACE_CONFIG',
+  'KERAS_BACKEND',
+  'TF_CPP_MIN_LOG_LEVEL',
+  'TF_FORCE_GPU_ALLOW_GROWTH',
+  'WANDB_MODE',
+  'DO_NOT_TRACK',
+]);
+/** Directories where these libraries keep models and data sets. */
+const CACHES = new Set([
+  'HF_HOME',
+  'HF_HUB_CACHE',
+  'HF_DATASETS_CACHE',
+  'TRANSFORMERS_CACHE',
+  'TORCH_HOME',
+  'KERAS_HOME',
+  'TFDS_DATA_DIR',
+  'JAX_COMPILATION_CACHE_DIR',
+]);
 const PROXIES = /^(https?|ftp|no|all)_proxy$/i;
+/** Variables whose value is an address, which may begin with `USER:PASSWORD@`. */
+const ADDRESSES = /_proxy$|^(PIP|UV)_.*(_URL|_INDEX|_LINKS)$|^HF_ENDPOINT$/i;
+const LOOPBACK = /^(\w+:\/\/)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
 const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
-/** An index with a password in its address. */
-const SECRET_ADDRESS = /:\/\/[^/\s]*@/;
 
 /** Names that a kernelspec or a client may not set: they decide what runs, or which GPUs are seen. */
 const RESERVED =
@@ -72,6 +112,8 @@ export interface PackagePlace {
 export interface EnvironmentOptions {
   /** environment of the program that starts the kernel */
   outer: Variables;
+  /** variables of `outer` that the operator has named: they reach the kernel whatever they hold */
+  named?: readonly string[] | undefined;
   /** KERNEL_* and the kernelspec's own variables, validated */
   kernel: Readonly<Record<string, string>>;
   /** where packages go that the kernel's user installs, see user-place.ts; '' for nowhere */
@@ -85,10 +127,11 @@ export interface EnvironmentOptions {
 
 /** The whole environment of a kernel process. */
 export function kernelEnvironment(options: EnvironmentOptions): Record<string, string> {
-  const { kernel, packages, hashSeed, userSite, place } = options;
-  const environment = inheritedEnvironment(options.outer);
-  for (const [name, value] of Object.entries(kernel))
-    if (!RESERVED.test(name)) environment[name] = value;
+  const { outer, named = [], kernel, packages, hashSeed, userSite, place } = options;
+  const environment = inheritedEnvironment(outer);
+  const given = named.map((name) => [name, outer[name]] as const);
+  for (const [name, value] of [...given, ...Object.entries(kernel)])
+    if (value !== undefined && !isReserved(name)) environment[name] = value;
   environment['PYTHONHASHSEED'] = String(hashSeed);
   // Output that a cell writes past Python (print of a child) must not wait in a buffer.
   environment['PYTHONUNBUFFERED'] = '1';
@@ -122,8 +165,46 @@ export function userBase(packages: string): string {
   return join(packages, 'python');
 }
 
+/** Whether NotebookOS alone decides this variable of a kernel. */
+export function isReserved(name: string): boolean {
+  return RESERVED.test(name);
+}
+
+/**
+ * The part of `outer` that applies in a container, which sees the directories `reached` and no
+ * others, and has a loopback of its own. What the operator has `named` always applies.
+ */
+export function containerVariables(
+  outer: Variables,
+  named: readonly string[],
+  reached: readonly string[],
+): Variables {
+  const isReached = (path: string): boolean =>
+    reached.some((folder) => folder !== '' && (resolve(path) + sep).startsWith(folder + sep));
+  const applies = ([name, value = '']: [string, string | undefined]): boolean => {
+    if (named.includes(name)) return true;
+    if (CACHES.has(name)) return isReached(value);
+    if (/^no_proxy$/i.test(name)) return true;
+    return (SETTINGS.has(name) || PROXIES.test(name)) && !LOOPBACK.test(value);
+  };
+  return Object.fromEntries(Object.entries(outer).filter(applies));
+}
+
+/** Names of variables that kernels would inherit if they held no password. */
+export function withheldVariables(outer: Variables): string[] {
+  return Object.keys(outer).filter((name) => isListed(name) && hasPassword(name, outer[name]));
+}
+
 function isInherited(name: string, value: string): boolean {
-  if (/^(PIP|UV)_/.test(name) && SECRET_ADDRESS.test(value)) return false;
-  if (INHERITED.has(name) || PROXIES.test(name)) return true;
+  return isListed(name) && !hasPassword(name, value);
+}
+
+function hasPassword(name: string, value = ''): boolean {
+  return ADDRESSES.test(name) && /(^|:\/\/)[^/\s]*@/.test(value);
+}
+
+function isListed(name: string): boolean {
+  if (INHERITED.has(name) || SETTINGS.has(name) || CACHES.has(name) || PROXIES.test(name))
+    return true;
   return INHERITED_PREFIXES.some((prefix) => name.startsWith(prefix)) && !SECRETS.test(name);
 }

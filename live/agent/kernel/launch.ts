@@ -7,6 +7,8 @@ import { OPERATOR, placeOf, type UserPlace } from './user-place.ts';
 /** What is the same for all kernel processes of a host. */
 export interface LaunchHost {
   readonly outer: Readonly<Record<string, string | undefined>>;
+  /** variables of `outer` that the operator has named for kernels */
+  readonly named?: readonly string[];
   /** directory that all replicas share, '' for none */
   readonly workspace: string;
   /** of the interpreter, see python.ts; '' for none */
@@ -25,13 +27,17 @@ export function prepareLaunch(host: LaunchHost): void {
 
 /** With what command, environment and working directory a kernel's process is started. */
 export async function launchOf(host: LaunchHost, options: LaunchOptions): Promise<Launch> {
-  const { outer, workspace, userSite } = host;
+  const { outer, named, workspace, userSite } = host;
   const { env: kernel, hashSeed, cwd } = options;
   const argv = [programOf(host, options.argv), ...options.argv.slice(1)];
   const user = placeOf(workspace, options);
   const place = await packagesOf(host, user, { ...options, argv });
   const env: Record<string, string> = kernelEnvironment({
-    ...{ outer, packages: user.packages, kernel, hashSeed },
+    outer,
+    named,
+    packages: user.packages,
+    kernel,
+    hashSeed,
     // In a place of our own it is part of that.
     userSite: place === undefined ? userSite : '',
     ...(place === undefined ? {} : { place }),

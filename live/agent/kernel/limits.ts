@@ -4,7 +4,7 @@ import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
   answerMs: [30_000, 'timeout of a small request to a kernel process'],
-  loadMs: [600_000, 'timeout of loading variables into a process'],
+  loadMs: [600_000, 'timeout of loading variables into a process, even with progress'],
   shutdownMs: [5_000, "timeout of a process's shutdown"],
   interruptMs: [1_000, 'timeout of an interrupt request, after which a signal is sent'],
   idleMs: [10_000, "longest time between a cell's reply and its idle status"],

@@ -9,7 +9,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta } from '../../log/entries.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
-import { requestOf } from './cell-request.ts';
+import { asksToExit, requestOf } from './cell-request.ts';
 import type { KernelChannel } from './client.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
@@ -21,6 +21,7 @@ import type {
   CellResult,
   CellRun,
   KernelRuntime,
+  LoadProgress,
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
@@ -75,6 +76,8 @@ export class ProcessRuntime implements KernelRuntime {
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
   #stopping = false;
+  /** The user has called `exit()`. */
+  #exits = false;
   #lastHeader: Uint8Array | undefined;
   #saves: Promise<void> = Promise.resolve();
   #pings: NodeJS.Timeout | undefined;
@@ -223,7 +226,8 @@ export class ProcessRuntime implements KernelRuntime {
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
       const runMs = performance.now() - startedAt;
-      return { reply, runMs, ...picked };
+      this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
+      return { reply, runMs, exits: this.#exits, ...picked };
     } finally {
       if (stopTelling) stopTelling();
       clearTimeout(running.timer);
@@ -296,6 +300,15 @@ export class ProcessRuntime implements KernelRuntime {
     } finally {
       this.#applying = false;
     }
+  }
+
+  async progress(): Promise<LoadProgress> {
+    const answer = await this.#kernel?.ask('control', 'nbos_progress_request', {});
+    const { importing, cpuMs } = answer ?? {};
+    return {
+      importing: typeof importing === 'string' ? importing : '',
+      cpuMs: typeof cpuMs === 'number' ? cpuMs : 0,
+    };
   }
 
   async collect(): Promise<Delta | null> {
@@ -428,7 +441,8 @@ export class ProcessRuntime implements KernelRuntime {
     this.#hurry.abort();
     clearInterval(this.#pings);
     const kernel = this.#kernel ?? this.#taken;
-    if (now) await kernel?.kill();
+    // After `exit()` Python writes open files and runs its exit handlers, as on a plain kernel.
+    if (now && !this.#exits) await kernel?.kill();
     else await kernel?.shutdown();
     this.#state = 'dead';
     await this.#exchange?.folders.remove();

@@ -21,6 +21,8 @@ export interface KernelRuntime {
   run(cell: CellRun): Promise<CellResult>;
   /** Brings the process to exactly this state, in one go; only on a process that runs nothing. */
   apply(state: StateUpdate): Promise<ApplyResult>;
+  /** What the process is doing during `apply`; left out where it cannot say. */
+  progress?(): Promise<LoadProgress>;
   /** What has changed since the last record while nothing ran; null for nothing. */
   collect(): Promise<Delta | null>;
   /** Passes a client's message on; what comes back is an event. */
@@ -76,6 +78,8 @@ export interface CellResult {
   helperError: string;
   /** CUDA has started in the process */
   cuda?: boolean;
+  /** the cell has called `exit()`: the process ends by itself, and the kernel's state with it */
+  exits?: boolean;
   runMs: number;
   captureMs: number;
 }
@@ -97,6 +101,13 @@ export interface StateUpdate {
   lost?: readonly LostUnit[];
   /** last execution count given */
   count: number;
+}
+
+export interface LoadProgress {
+  /** the module that is being imported, '' for none */
+  readonly importing: string;
+  /** CPU time so far of the thread that loads */
+  readonly cpuMs: number;
 }
 
 export interface ApplyResult {

@@ -87,7 +87,9 @@ export class Decider {
       ...whole,
       timings: { prepareMs, runMs, captureMs, saveMs: now() - from },
     };
-    await this.#propose(start, entry);
+    // The log ignores this RESET once a later cell has started, so it never clears newer state.
+    const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
+    await this.#propose(start, entry, ...reset);
   }
 
   async #abort(start: StartEntry, reason: AbortReason, message: string): Promise<void> {
@@ -101,8 +103,8 @@ export class Decider {
     }
   }
 
-  #propose(start: StartEntry, entry: LogEntry): Promise<void> {
-    return this.#untilDecided(start, () => this.#of.group.propose([entry]));
+  #propose(start: StartEntry, ...entries: LogEntry[]): Promise<void> {
+    return this.#untilDecided(start, () => this.#of.group.propose(entries));
   }
 
   /** Tries again while the log leaves the cell to this replica. */

@@ -7,7 +7,10 @@ import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts'
 const KERNEL = {
   fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
   contactMs: [500, 'time in contact after which a paused cell resumes'],
-  applyMs: [60_000, 'timeout of applying a state change, plus 1 s per 10 MB'],
+  applyMs: [
+    60_000,
+    'how long loading variables may make no progress, plus 1 s per 10 MB; doubles with each try',
+  ],
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
   maxStarts: [5, 'most consecutive failed starts of a process'],

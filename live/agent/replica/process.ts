@@ -9,6 +9,7 @@ import type { ProcessState } from '../../wire/messages.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import { Lane, ProcessEnded } from './lane.ts';
+import { LoadWatch } from './load-watch.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 import { type FailedUnit, ProcessUnits } from './units.ts';
@@ -53,9 +54,8 @@ interface Life {
   isTold: boolean;
   readonly lane: Lane;
   isSyncing: boolean;
-  /** units that it is loading, and until when that may take */
-  loading: readonly Unit[];
-  applyUntil: number;
+  /** undefined unless the process is loading units */
+  loading: { readonly units: readonly Unit[]; readonly watch: LoadWatch } | undefined;
 }
 
 /**
@@ -72,6 +72,8 @@ export class KernelProcess {
   #restartAt: number | undefined;
   /** starts in a row that came to nothing */
   #failures = 0;
+  /** loads in a row that timed out */
+  #timeouts = 0;
   #ending: Promise<void> = Promise.resolve();
   readonly #units = new ProcessUnits();
   #oneByOne = false;
@@ -97,6 +99,12 @@ export class KernelProcess {
     if (this.#life === undefined) return this.#mode === 'resting' ? 'resting' : 'dead';
     if (!this.#life.isUp) return 'starting';
     return this.#isBehind ? 'behind' : 'ready';
+  }
+
+  /** What the process is doing while a load takes long, for people; '' otherwise. */
+  get slowLoad(): string {
+    const watch = this.#life?.loading?.watch;
+    return watch?.isSlow ? watch.activity : '';
   }
 
   /** Units that this process could not load. */
@@ -130,9 +138,14 @@ export class KernelProcess {
       died: (exit) => mine() && this.crash(exit),
     });
     this.#life = {
-      ...{ generation, runtime, startedAt: now(), isUp: false, isTold: false },
-      ...{ lane: new Lane(), isSyncing: false },
-      ...{ loading: [], applyUntil: Number.POSITIVE_INFINITY },
+      generation,
+      runtime,
+      startedAt: now(),
+      isUp: false,
+      isTold: false,
+      lane: new Lane(),
+      isSyncing: false,
+      loading: undefined,
     };
     runtime.start().then(
       () => mine() && this.#started(this.#life!),
@@ -217,13 +230,10 @@ export class KernelProcess {
 
   tick(): void {
     const now = this.#of.now();
-    const life = this.#life;
+    const watch = this.#life?.loading?.watch;
+    watch?.tick();
     if (this.#restartAt !== undefined && now >= this.#restartAt) this.#begin(false);
-    else if (life !== undefined && now >= life.applyUntil)
-      this.#takeOverFailed(
-        life,
-        new NbosError('kernel-timeout', 'taking over changed state took too long'),
-      );
+    else if (watch?.isStalled) this.#timedOut(watch, 'applyMs');
     else if (this.#syncAt > 0 && now >= this.#syncAt) this.#sync();
   }
 
@@ -286,13 +296,12 @@ export class KernelProcess {
     await ensure(taken);
     if (life !== this.#life) return;
     const bytes = filesOf(taken).reduce((sum, file) => sum + file.bytes, 0);
-    life.applyUntil = now() + limits.applyMs + bytes / SLOW_BYTES_PER_MS;
-    life.loading = taken;
+    const stallMs = limits.applyMs * 2 ** this.#timeouts + bytes / SLOW_BYTES_PER_MS;
+    life.loading = { units: taken, watch: new LoadWatch(runtime, stallMs, now) };
     const update = { reset: false, units: taken, dropped, lost, count: table.log.count };
     const result = await runtime.apply(update);
     if (life !== this.#life) return;
-    life.loading = [];
-    life.applyUntil = Number.POSITIVE_INFINITY;
+    life.loading = undefined;
     // Upgraded packages that it has loaded would mix with their new files.
     if (result.outdated?.length) return this.restart();
     this.#units.took({ units: taken, dropped });
@@ -301,25 +310,36 @@ export class KernelProcess {
 
   /** State that cannot be had yet is asked for again; else a fresh process is tried. */
   #takeOverFailed(life: Life, error: unknown): void {
-    if (life.loading.length === 0) {
+    if (life.loading === undefined) {
       this.#warn(error, 'state cannot be had yet');
       this.#syncAt = this.#of.now() + this.#of.limits.restartMs;
-      return;
+    } else if (error instanceof NbosError && error.code === 'kernel-timeout')
+      this.#timedOut(life.loading.watch, 'loadMs');
+    else {
+      this.#blame(life, messageOf(error));
+      this.#giveUp(error, 'it could not take over changed state');
     }
-    this.#blame(life, messageOf(error));
-    this.#giveUp(error, 'it could not take over changed state');
+  }
+
+  /** Slowness says nothing against a value, so no unit is left out: a fresh process loads them all. */
+  #timedOut({ activity }: LoadWatch, option: 'applyMs' | 'loadMs'): void {
+    const why = `${activity} took too long; no variable is lost, and raising ${option} gives it more time`;
+    this.#timeouts++;
+    this.#giveUp(new NbosError('kernel-timeout', why), why);
   }
 
   /** What ended a process while it was loaded is found by loading one at a time, and left out. */
   #blame({ loading }: Life, message: string): void {
-    if (loading.length === 0) return;
-    if (this.#oneByOne) this.#units.shun(loading, message);
+    if (!loading?.units.length) return;
+    if (this.#oneByOne) this.#units.shun(loading.units, message);
     this.#oneByOne = true;
     this.#failures = 0;
   }
 
   #inStep(life: Life): void {
     this.#oneByOne = false;
+    if (this.#timeouts > 0) this.#failures = 0;
+    this.#timeouts = 0;
     if (!life.isTold) {
       life.isTold = true;
       this.#of.tell({ type: 'ready' });

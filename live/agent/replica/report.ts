@@ -34,8 +34,9 @@ export class Reporter {
     const { kernel, member, node, applied } = group;
     const learner = node.config.learners.includes(member);
     const role = learner ? 'learner' : node.role === 'pre-candidate' ? 'candidate' : node.role;
-    const { state, pid } = process;
-    return { kernel, member, role, applied, process: state, pid, ...saving.standing() };
+    const { state, pid, slowLoad } = process;
+    const loading = slowLoad === '' ? {} : { loading: slowLoad };
+    return { kernel, member, role, applied, process: state, pid, ...loading, ...saving.standing() };
   }
 
   /** All that the replica knows of its kernel. */

@@ -7,6 +7,7 @@ import { type Cell, headerOf } from './cell.ts';
 import { isCounted, isInteractive } from './request.ts';
 
 const LOOK_MS = 500;
+const WAITING = 'NotebookOS: waiting: ';
 
 /**
  * Tells people whose cell waits why, in one message under the cell that is replaced while it waits.
@@ -32,16 +33,17 @@ export class WaitNotices {
 
   /** A cell of this kernel waits. */
   watch(kernel: LiveKernel): void {
-    if (kernel.running !== undefined) return;
     this.#kernels.add(kernel);
     this.#timer ??= setInterval(() => this.#look(), LOOK_MS);
   }
 
   #look(): void {
     for (const kernel of this.#kernels) {
-      const first = kernel.waiting()[0];
+      const { running } = kernel;
+      const first = running ?? kernel.waiting()[0];
       if (first === undefined || kernel.closing) this.#kernels.delete(kernel);
-      else if (kernel.running === undefined) this.#say(kernel, first);
+      else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
+      else if (this.#said.get(running)?.startsWith(WAITING)) this.#sayStarted(kernel, running);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -71,18 +73,20 @@ export class WaitNotices {
       kernel.notice = '';
       this.#delivery.broadcast(kernel, note, cell.cell);
     }
-    const seconds = Math.round((performance.now() - cell.arrivedAt) / 1000);
     if (kernel.hasSlept && isInteractive(cell.submit)) {
       const lost =
         kernel.holds === '' ? '' : ` Sleep ended what cannot be saved (${kernel.holds}).`;
-      const text = `NotebookOS: the kernel had slept. It was back after ${seconds} s, with its variables.${lost}`;
+      const text = `NotebookOS: the kernel had slept. It was back after ${secondsOf(cell)} s, with its variables.${lost}`;
       this.#send(kernel, cell, text);
       kernel.hasSlept = false;
       return;
     }
     kernel.hasSlept = false;
-    if (!cell.noticed) return;
-    this.#send(kernel, cell, `NotebookOS: started after ${seconds} s.`);
+    if (cell.noticed) this.#sayStarted(kernel, cell);
+  }
+
+  #sayStarted(kernel: LiveKernel, cell: Cell): void {
+    this.#send(kernel, cell, `NotebookOS: started after ${secondsOf(cell)} s.`);
   }
 
   /** Why the kernel's first waiting cell waits, for people. */
@@ -95,6 +99,8 @@ export class WaitNotices {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
     }
+    const loading = loadingOf(kernel);
+    if (loading !== '' && execution?.state !== 'gpu-wait') return `${WAITING}${loading}.`;
     if (kernel.hasSlept && kernel.front() === undefined)
       return 'NotebookOS: the kernel had slept, and is waking up.';
     if (execution?.state === 'gpu-wait') {
@@ -111,4 +117,15 @@ export class WaitNotices {
     if (execution?.state === 'kernel-wait') return 'NotebookOS: waiting for the kernel to start.';
     return 'NotebookOS: waiting for the kernel.';
   }
+}
+
+/** What the process that a cell waits for is doing while it is slow to load variables, else ''. */
+export function loadingOf({ running, members }: LiveKernel): string {
+  const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
+  const loading = awaited.map((member) => member?.position?.loading);
+  return loading.find((each) => typeof each === 'string') ?? '';
+}
+
+function secondsOf({ arrivedAt }: Cell): number {
+  return Math.round((performance.now() - arrivedAt) / 1000);
 }

@@ -169,12 +169,30 @@ test('system calls: page tracking is allowed, the way to other namespaces is not
     assert.not(names.includes(name), name);
 });
 
-test("nothing of this machine's environment goes in", async () => {
-  const inside = { workspace: folder, isHere: true, searched: '/bin' };
+test("of this machine's environment only what applies in a container goes in", async () => {
+  const applies = {
+    HF_HUB_OFFLINE: '1',
+    HF_HOME: join(folder, 'models'),
+    https_proxy: 'http://proxy:3128',
+    no_proxy: 'localhost',
+    WANDB_API_KEY: 'named',
+  };
+  const staysOut = {
+    TORCH_HOME: `${folder}-outside`,
+    http_proxy: 'http://127.0.0.1:3128',
+    all_proxy: 'ann:secret@proxy:1080',
+    HF_TOKEN: 'secret',
+    LD_LIBRARY_PATH: '/opt/lib',
+  };
+  const outer = { ...applies, ...staysOut, HOME: '/root', PATH: '/host' };
+  const named = ['WANDB_API_KEY'];
+  const inside = { workspace: folder, isHere: true, searched: '/bin', outer, named };
   const python = { argv: KERNEL_ARGV, language: 'python', hashSeed: 3 };
   const asked = { ...python, env: { KERNEL_A: '1' }, userId: 'ann' };
   const { env, cwd, argv } = await launchInside(inside, { ...asked, cwd: join(folder, 'none') });
   assert.is(cwd, folder);
+  for (const [name, value] of Object.entries(applies)) assert.is(env[name], value, name);
+  for (const name of Object.keys(staysOut)) assert.is(env[name], undefined, name);
   assert.is(env['KERNEL_A'], '1');
   assert.is(env['PYTHONHASHSEED'], '3');
   assert.is(env['PATH'], `/bin:${folder}/.nbos/ann/python/bin`);

@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { describedKernelEnv } from '../../../cli/live/options/kernel-env.ts';
 import { writeConnection } from '../../../live/agent/kernel/connection-file.ts';
-import { kernelEnvironment } from '../../../live/agent/kernel/environment.ts';
+import { kernelEnvironment, withheldVariables } from '../../../live/agent/kernel/environment.ts';
 import { findKernelSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
 
@@ -79,6 +80,33 @@ test('kernels inherit what is on the list, and nothing else', () => {
   assert.is(placed['PIP_INDEX_URL'], undefined);
   assert.is(placed['PIP_CERT'], '/cert');
   assert.is(placed['UV_INDEX_URL'], 'https://i');
+});
+
+test('a password reaches kernels only when the operator names its variable', () => {
+  const outer = {
+    JAX_PLATFORMS: 'cpu',
+    HF_TOKEN: 'secret',
+    HTTP_PROXY: 'http://ann:secret@proxy',
+    HTTPS_PROXY: 'ann:secret@proxy:3128',
+    PIP_EXTRA_INDEX_URL: 'https://a https://ann:secret@b',
+  };
+  const given = (named: string[]): string[] => {
+    const options = { outer, named, kernel: {}, packages: '', hashSeed: 1, userSite: '' };
+    return Object.keys(kernelEnvironment(options)).filter((name) => name in outer);
+  };
+  assert.equal(given([]), ['JAX_PLATFORMS']);
+  assert.equal(given(['HF_TOKEN', 'HTTP_PROXY']), ['JAX_PLATFORMS', 'HF_TOKEN', 'HTTP_PROXY']);
+  assert.equal(withheldVariables(outer), ['HTTP_PROXY', 'HTTPS_PROXY', 'PIP_EXTRA_INDEX_URL']);
+});
+
+test('--kernel-env takes names, but neither values nor reserved names', () => {
+  const described = (word: string) => describedKernelEnv({ 'kernel-env': [word] });
+  assert.equal(described('none'), []);
+  assert.throws(() => described('NBOS_TOKEN'), /NBOS_TOKEN is reserved/);
+  assert.throws(
+    () => described('HF_TOKEN=hunter2'),
+    ({ message }: Error) => message.includes('without values') && !message.includes('hunter2'),
+  );
 });
 
 test('a directory too long for sockets is refused with the way out', async () => {

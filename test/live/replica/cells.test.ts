@@ -1,5 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
+import type { LoadProgress } from '../../../live/agent/kernel/runtime.ts';
+import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { LARGE } from './fake-python.ts';
 import { startOf, submitOf, World } from './world.ts';
@@ -191,6 +194,55 @@ test('a unit that ends every process that loads it is left out and told', async 
   const [told] = world.hosts[2]!.replica!.report().unreplicated;
   assert.is(told?.name, 'bad');
   assert.equal(world.hosts[2]!.python!.lost, ['bad']);
+  await world.close();
+});
+
+/** The third host's processes take `loadMs` for each load, and say so of their progress. */
+async function withSlowLoads(loadMs: number, progress: () => LoadProgress): Promise<World> {
+  const world = await started();
+  const host = world.hosts[2]!;
+  host.pythonOf.applyMs = loadMs;
+  host.makePython = (python) => Object.assign(python, { progress: async () => progress() });
+  host.makePython(host.python!);
+  await runCell(world, 0, 'model=42;other=1', 1);
+  return world;
+}
+
+const { applyMs } = REPLICA_LIMITS;
+let cpuMs = 0;
+const SLOW_LOADS = [
+  { how: 'imports', isKept: true, progress: () => ({ importing: 'slowlib', cpuMs: 0 }) },
+  { how: 'computes', isKept: true, progress: () => ({ importing: '', cpuMs: ++cpuMs }) },
+  { how: 'stands still', isKept: false, progress: () => ({ importing: '', cpuMs: 0 }) },
+];
+
+for (const { how, isKept, progress } of SLOW_LOADS)
+  test(`a load that ${how} for longer than applyMs costs no variable`, async () => {
+    const world = await withSlowLoads(1.1 * applyMs, progress);
+    const host = world.hosts[2]!;
+    const first = host.python;
+    await world.run(5_000);
+    const said = how === 'imports' ? 'loading variables (importing slowlib)' : 'loading variables';
+    assert.is(host.replica!.position().loading, said);
+    assert.is((await runCell(world, 1, 'model+=1', 3, 3 * applyMs))?.type, 'end');
+    assert.equal(Object.fromEntries(host.python!.vars), { model: 43, other: 1 });
+    assert.is(host.python === first, isKept);
+    assert.is(host.replica!.position().loading, undefined);
+    await world.close();
+  });
+
+test('a load that always times out fails its cell, and the variables stay', async () => {
+  const world = await started();
+  const host = world.hosts[2]!;
+  const late = new NbosError('kernel-timeout', 'no answer');
+  host.makePython = (python) => Object.assign(python, { apply: () => Promise.reject(late) });
+  host.makePython(host.python!);
+  await runCell(world, 0, 'model=42', 1);
+  const decision = await runCell(world, 1, 'model+=1', 3);
+  assert.match(JSON.stringify(decision), /took too long; no variable is lost.*loadMs/);
+  assert.equal(host.replica!.report().unreplicated, []);
+  await runCell(world, 2, 'model+=1', 2);
+  assert.is(world.hosts[1]!.python!.vars.get('model'), 43);
   await world.close();
 });
 

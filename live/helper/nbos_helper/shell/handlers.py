@@ -15,6 +15,7 @@ from ..process.history import begin_input
 from ..kernel import HELPER, no_interrupts, on_main_thread
 from .orphan import start_orphan_timer
 from ..packages import search_user_site
+from .progress import load_progress
 from .publishing import keep_all_output, leave_out_huge_output
 from .reach import ALL_NAMES, names_reached
 from .records import (
@@ -236,6 +237,7 @@ def install():
         handlers['nbos_status_request'] = answering(handle_status)
         handlers['nbos_ping_request'] = answering(handle_ping)
     control['nbos_loaded_request'] = answering(handle_loaded)
+    control['nbos_progress_request'] = answering(lambda content: load_progress())
     shell['execute_request'] = wrap_execute_request(shell['execute_request'])
     for kind in ('comm_open', 'comm_msg', 'comm_close'):
         if kind in shell:

@@ -1,0 +1,35 @@
+import type { Logger } from 'pino';
+import { NbosError } from '../../../core/errors.ts';
+import { isReserved, withheldVariables } from '../../../live/agent/kernel/environment.ts';
+import { type Arguments, wordsOf } from '../../arguments.ts';
+
+const NAME = /^[A-Za-z_]\w*$/;
+
+/** The names of --kernel-env; undefined when it is not given. @throws NbosError usage */
+export function describedKernelEnv(given: Arguments): string[] | undefined {
+  if (given['kernel-env'] === undefined) return undefined;
+  const names = wordsOf(given, 'kernel-env').filter((name) => name !== 'none');
+  // The word is not repeated: it may be NAME=VALUE with a secret.
+  if (!names.every((name) => NAME.test(name)))
+    throw new NbosError(
+      'usage',
+      '--kernel-env: expected names of environment variables, without values',
+      'Set the variable in the environment of nbos, and give only its name.',
+    );
+  const reserved = names.find(isReserved);
+  if (reserved === undefined) return names;
+  throw new NbosError(
+    'usage',
+    `--kernel-env: ${reserved} is reserved for NotebookOS`,
+    'Leave this name out.',
+  );
+}
+
+/** Tells the operator of variables that kernels of this host will not have. */
+export function checkKernelEnv(named: readonly string[], log: Logger, outer = process.env): void {
+  // Errors, because only those are shown where the command was started.
+  for (const name of named.filter((each) => outer[each] === undefined))
+    log.error(`--kernel-env: ${name} is not set on this host, so its kernels do not have it`);
+  for (const name of withheldVariables(outer).filter((each) => !named.includes(each)))
+    log.error(`${name} holds a password, so kernels do not get it: --kernel-env ${name} gives it`);
+}
