@@ -82,7 +82,10 @@ export const ERROR_CODES = {
   'gpu-lease-failed': 'A device that could not be given to a kernel, or taken back.',
 } as const;
 
-export type ErrorCode = keyof typeof ERROR_CODES;
+/** Codes that nothing throws any more. Programs of users that test for them must still compile. */
+type DeprecatedErrorCode = 'environment-invalid';
+
+export type ErrorCode = keyof typeof ERROR_CODES | DeprecatedErrorCode;
 
 /** An error for people: `code` is stable, `message` names the place and what was expected. */
 export class NbosError extends Error {

@@ -6,6 +6,7 @@ import { Core } from '../../core/scheduler.ts';
 import {
   type Comparison,
   compare,
+  type ErrorCode,
   loadTrace,
   parseExperiment,
   runExperiment,
@@ -24,6 +25,9 @@ const TRACE = join(STORED, 'trace');
 const END_MS = 7_200_000;
 const { trace } = await loadTrace(TRACE);
 const config = { hosts: 8 };
+
+// The compiler checks this line.
+'environment-invalid' satisfies ErrorCode;
 
 function near(actual: unknown, expected: unknown, what: string): void {
   const isNear =

@@ -3,7 +3,7 @@ import type { ReportName } from '../../core/record/columns.ts';
 /**
  * How run folders of version 1 differ from the present ones. Readers get the present names in
  * addition to the stored ones; a stored value never changes. In version 1 the sums of summary.csv
- * count until the trace ends, and events.csv calls its events reserve, unreserve, commit and release.
+ * count until the trace ends, and events.csv has the events reserve, unreserve, commit, release.
  */
 
 /**
