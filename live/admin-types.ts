@@ -57,7 +57,7 @@ export interface KernelStatus {
   unreplicated: { name: string; reason: string }[];
   pinned: string[];
   stateBytes: number;
-  /** ms that the last cell's state took to be saved */
+  /** ms that the last cell's reply waited while its changes were recorded and replicated */
   savedMs: number;
   /** undefined where there is no store, or nobody leads the kernel at the moment */
   store?: StoreStanding;

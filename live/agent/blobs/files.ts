@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { inDiskTurn, inSteps } from '../../disk-turns.ts';
 import { syncFolder } from '../../write-whole.ts';
+import { noteChecked } from './checked.ts';
 
 /** What is remembered of a blob beside its file. */
 interface Known {
@@ -138,11 +139,12 @@ export class BlobFiles {
     return { path, file, write: inSteps(file) };
   }
 
-  /** Makes a complete part durable under its name. Closes the file. */
+  /** Makes a complete part, whose hash was checked, durable under its name. Closes the file. */
   async keep(kernel: string, hash: string, part: Part, bytes: number): Promise<void> {
     try {
       if (this.#full) throw diskError('no space left (injected)', part.path);
       await inDiskTurn(() => part.file.datasync());
+      noteChecked(await part.file.stat(), hash);
       await part.file.close();
       await this.#removing.get(`${kernel}/${hash}`);
       await rename(part.path, this.path(kernel, hash));

@@ -1,13 +1,9 @@
-import { lstat, readFile, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import pLimit from 'p-limit';
+import { checkedSize } from './checked.ts';
 import type { BlobFiles } from './files.ts';
-import { FileHash, hashOf } from './hash-worker.ts';
-import { CHUNK_BYTES } from './sender.ts';
 
-/** Files whose content was checked, by what changes when they do. */
-const checked = new Map<string, Promise<string>>();
-const MOST_CHECKED = 10_000;
 const AT_ONCE = 8;
 
 /**
@@ -37,28 +33,4 @@ export async function adopt(
   });
   if (taken.length > 0) await files.keepLinked(kernel, taken);
   return { missing, far };
-}
-
-/** Bytes of the file, undefined when it is not what its name says. */
-async function checkedSize(path: string, hash: string): Promise<number | undefined> {
-  try {
-    const { dev, ino, size, mtimeMs, mode } = await lstat(path);
-    const isFile = (mode & 0o170000) === 0o100000;
-    if (!isFile) return undefined;
-    const key = `${dev} ${ino} ${size} ${mtimeMs}`;
-    let content = checked.get(key);
-    if (content === undefined) {
-      content = contentHash(path, size);
-      checked.set(key, content);
-      if (checked.size > MOST_CHECKED) checked.delete(checked.keys().next().value!);
-    }
-    return (await content) === hash ? size : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-async function contentHash(path: string, size: number): Promise<string> {
-  if (size > CHUNK_BYTES) return new FileHash(path).finish(size);
-  return hashOf(await readFile(path));
 }

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
 /**
@@ -10,7 +11,7 @@ const { parentPort } = require('node:worker_threads');
 const { createHash } = require('node:crypto');
 const fs = require('node:fs');
 const open = new Map();
-const piece = Buffer.allocUnsafe(1 << 20);
+const piece = Buffer.allocUnsafe(1 << 18);
 parentPort.on('message', ({ id, path, upTo, last }) => {
   try {
     let file = open.get(id);
@@ -43,35 +44,50 @@ interface Waiting {
   reject(error: Error): void;
 }
 
-let worker: Worker | undefined;
-let made = 0;
-const waiting = new Map<number, Waiting>();
+interface Thread {
+  readonly worker: Worker;
+  /** files that it has been given and has not finished; undefined until their hash is awaited */
+  readonly files: Map<number, Waiting | undefined>;
+}
 
-/** SHA-256 of a file while it is being written, off the loop; one thread a process. */
+/** A cell's reply waits for these hashes. Each thread costs memory, so they start when needed. */
+const MOST_THREADS = Math.min(4, availableParallelism());
+
+const threads = new Set<Thread>();
+let made = 0;
+
+/** SHA-256 of a file while it is being written, off the loop. */
 export class FileHash {
   readonly #id = ++made;
   readonly #path: string;
+  readonly #thread = leastBusy();
 
   constructor(path: string) {
     this.#path = path;
+    this.#thread.files.set(this.#id, undefined);
   }
 
   /** Bytes before `upTo` are in the file now. */
   advance(upTo: number): void {
-    thread().postMessage({ id: this.#id, path: this.#path, upTo, last: false });
+    this.#thread.worker.postMessage({ id: this.#id, path: this.#path, upTo, last: false });
   }
 
   /** Hex; rejects when the file cannot be read up to `total`. */
   finish(total: number): Promise<string> {
+    const { worker, files } = this.#thread;
     return new Promise((resolve, reject) => {
-      waiting.set(this.#id, { resolve, reject });
-      thread().postMessage({ id: this.#id, path: this.#path, upTo: total, last: true });
+      if (!threads.has(this.#thread)) throw new Error('the thread that hashed it has failed');
+      files.set(this.#id, { resolve, reject });
+      worker.postMessage({ id: this.#id, path: this.#path, upTo: total, last: true });
     });
   }
 
   /** Lets go of the file before its end. */
   abandon(): void {
-    worker?.postMessage({ id: this.#id, path: '', upTo: 0, last: true });
+    const { worker, files } = this.#thread;
+    files.get(this.#id)?.reject(new Error('the file was abandoned'));
+    files.delete(this.#id);
+    worker.postMessage({ id: this.#id, path: '', upTo: 0, last: true });
   }
 }
 
@@ -80,22 +96,27 @@ export function hashOf(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex');
 }
 
-function thread(): Worker {
-  if (worker !== undefined) return worker;
-  const started = new Worker(SOURCE, { eval: true, name: 'nbos-hash' });
-  started.on('message', ({ id, hash, error }: { id: number; hash: string; error: string }) => {
-    const asker = waiting.get(id);
-    waiting.delete(id);
+function leastBusy(): Thread {
+  const [best] = [...threads].sort((a, b) => a.files.size - b.files.size);
+  const isEnough = best !== undefined && (best.files.size === 0 || threads.size >= MOST_THREADS);
+  return isEnough ? best : startThread();
+}
+
+function startThread(): Thread {
+  const worker = new Worker(SOURCE, { eval: true, name: 'nbos-hash' });
+  const thread: Thread = { worker, files: new Map() };
+  worker.on('message', ({ id, hash, error }: { id: number; hash: string; error: string }) => {
+    const asker = thread.files.get(id);
+    thread.files.delete(id);
     if (error === '') asker?.resolve(hash);
     else asker?.reject(new Error(error));
   });
-  started.on('error', (error) => {
-    worker = undefined;
-    for (const { reject } of waiting.values()) reject(error);
-    waiting.clear();
+  worker.on('error', (error) => {
+    threads.delete(thread);
+    for (const asker of thread.files.values()) asker?.reject(error);
   });
   // A process that has nothing else to do may end. Listening makes it wait: so this comes last.
-  started.unref();
-  worker = started;
-  return started;
+  worker.unref();
+  threads.add(thread);
+  return thread;
 }

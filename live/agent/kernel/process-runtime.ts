@@ -222,12 +222,14 @@ export class ProcessRuntime implements KernelRuntime {
         events.message('iopub', each);
       await ended;
       if (!running.idle) await this.#checkOutputs(kernel, header);
+      const repliedAt = performance.now();
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
-      const runMs = performance.now() - startedAt;
+      const pickedAt = performance.now();
+      const captureMs = picked.captureMs + pickedAt - repliedAt;
       this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
-      return { reply, runMs, exits: this.#exits, ...picked };
+      return { ...picked, reply, runMs: pickedAt - startedAt, captureMs, exits: this.#exits };
     } finally {
       if (stopTelling) stopTelling();
       clearTimeout(running.timer);

@@ -3,7 +3,7 @@ import type { Blob, Delta } from '../../log/entries.ts';
 import type { StateFolders } from './place.ts';
 import { isRecordName, type PickedRecord, pickRecord, takeRecord } from './records.ts';
 import type { CellRun, StateUpdate } from './runtime.ts';
-import { withoutMuchInline } from './state-files.ts';
+import { withChecks, withoutMuchInline } from './state-files.ts';
 
 /** State on its way between a process and the host's blobs of its kernel. */
 export class StateExchange {
@@ -44,7 +44,7 @@ export class StateExchange {
   async shown(state: StateUpdate): Promise<StateUpdate> {
     const update = await withoutMuchInline(state, this.#blobs);
     await this.folders.show(update);
-    return update;
+    return withChecks(update, this.folders.shown);
   }
 
   /** A record by its name; undefined when there is none, or the name is none. */

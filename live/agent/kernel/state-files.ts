@@ -1,10 +1,13 @@
 import { join } from 'node:path';
 import type { Blob } from '../../log/entries.ts';
 import { writeWhole } from '../../write-whole.ts';
+import { wasChecked } from '../blobs/checked.ts';
 import type { StateUpdate } from './runtime.ts';
 
 /** More inline state than this goes to the process as files, not as one message. */
 const INLINE_TOTAL_BYTES = 512 * 1024;
+/** The process hashes a smaller file in about the time that a look at it would take here. */
+const CHECKED_FROM_BYTES = 128 * 1024;
 
 /** The same state; when much of it is inline, that goes to files of `blobs` first. */
 export async function withoutMuchInline(state: StateUpdate, blobs: string): Promise<StateUpdate> {
@@ -25,4 +28,19 @@ async function outside(blob: Blob, blobs: string): Promise<Blob> {
   const file = join(blobs, blob.hash);
   await writeWhole(file, Buffer.from(blob.inline, 'base64'), { durable: false });
   return { hash: blob.hash, bytes: blob.bytes, mac: blob.mac };
+}
+
+/** The same state, with the files in `shown` marked that the process need not hash again. */
+export async function withChecks(state: StateUpdate, shown: string): Promise<StateUpdate> {
+  const units = [];
+  for (const unit of state.units) {
+    const buffers: (Blob & { checked?: true })[] = [];
+    for (const blob of unit.buffers) {
+      const isLarge = blob.inline === undefined && blob.bytes >= CHECKED_FROM_BYTES;
+      const isChecked = isLarge && (await wasChecked(join(shown, blob.hash), blob.hash));
+      buffers.push(isChecked ? { ...blob, checked: true } : blob);
+    }
+    units.push({ ...unit, buffers });
+  }
+  return { ...state, units };
 }

@@ -126,7 +126,7 @@ export class KernelReplica implements Replica, GroupMachine {
         break;
       case 'ready':
         tell({ t: 'replica-ready', kernel, member, pid: this.#process.pid });
-        this.#reporter.tellState(0);
+        this.#reporter.tellState();
         break;
       case 'died':
         tell({ t: 'process-died', kernel, member, exit: event.exit });
@@ -177,7 +177,7 @@ export class KernelReplica implements Replica, GroupMachine {
       case 'state':
         if (this.#isExecutor && this.#changes.confirmed(entry.n)) this.#process.took(entry.delta);
         else this.#process.changed(0);
-        this.#reporter.tellState(0);
+        this.#reporter.tellState();
         break;
       case 'reset':
         this.#startOver();
@@ -229,7 +229,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (cell?.isInProcess) this.#process.took(entry.delta);
     else this.#process.changed();
     if (cell !== undefined) this.#changes.afterCell(entry.n ?? 0);
-    this.#reporter.tellState(entry.timings.saveMs);
+    this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
   }
 
   #startOver(): void {

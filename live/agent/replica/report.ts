@@ -19,10 +19,14 @@ export interface ReporterOf {
   readonly tell: Tell;
 }
 
+/** A smaller change in the time of saving is not worth a message after each cell. */
+const SAVED_STEP_MS = 10;
+
 /** What the gateway is told of a replica and its kernel. */
 export class Reporter {
   readonly #of: ReporterOf;
   #told = '';
+  #toldSavedMs = 0;
 
   constructor(of: ReporterOf) {
     this.#of = of;
@@ -65,13 +69,14 @@ export class Reporter {
   }
 
   /** Tells what became of the kernel's state, when this replica speaks for it and that is new. */
-  tellState(savedMs: number): void {
+  tellState(savedMs = this.#toldSavedMs): void {
     const { group, table, tell } = this.#of;
     if (table.log.executor !== group.member) return;
     const state = this.#state();
     const now = JSON.stringify(state);
-    if (now === this.#told) return;
+    if (now === this.#told && Math.abs(savedMs - this.#toldSavedMs) < SAVED_STEP_MS) return;
     this.#told = now;
+    this.#toldSavedMs = savedMs;
     tell({ t: 'kernel-state', kernel: group.kernel, ...state, savedMs });
   }
 

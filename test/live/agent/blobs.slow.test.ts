@@ -4,6 +4,7 @@ import { mkdir, readdir, readFile, stat, unlink, utimes, writeFile } from 'node:
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { withChecks } from '../../../live/agent/kernel/state-files.ts';
 import type { Blob } from '../../../live/log/entries.ts';
 import { eventually } from '../wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
@@ -93,6 +94,21 @@ test('blobs of every size come to all hosts, byte for byte', async () => {
     }
   const left = (await filesAt(second)).filter((name) => name.endsWith('.part'));
   assert.equal(left, []);
+});
+
+test('a process is spared the hash only of files that were checked and not written since', async () => {
+  const [kept, damaged] = [await spooled(first, bytes(MIB)), await spooled(first, bytes(2 * MIB))];
+  await first.blobs.replicate(KERNEL, [kept, damaged], NAMES, 3);
+  const unchecked = await spooled(second, bytes(MIB));
+  const folder = second.blobs.directory(KERNEL);
+  await writeFile(join(folder, damaged.hash), 'damage', { flag: 'r+' });
+  const buffers = [kept, damaged, unchecked];
+  const unit = { id: 'u', version: 1, kind: 'names', names: [], skeleton: kept, buffers } as const;
+  const { units } = await withChecks(
+    { reset: false, units: [unit], dropped: [], count: 0 },
+    folder,
+  );
+  assert.equal(units[0]!.buffers, [{ ...kept, checked: true }, damaged, unchecked]);
 });
 
 SUITES[1]!('many files are offered for linking a few at a time', async () => {

@@ -32,8 +32,8 @@ class HashTracker:
         self.folder = folder
         self.written = 0
 
-    def fingerprint(self, address, nbytes, view):
-        return True, hashlib.sha256(view).hexdigest()
+    def hashes(self, views):
+        return {place: hashlib.sha256(view).hexdigest() for place, view in views.items()}
 
     def write_blob(self, view, content_hash=None):
         content = bytes(view)

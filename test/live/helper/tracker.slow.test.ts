@@ -18,9 +18,13 @@ const SEEN = {
   freed_and_given_anew: 'cccc',
   neighbours: 'ccc..c..',
   shared: 'cc.',
-  blob_map: 'c.c.',
+  blob_map: '..c.',
+  mapped_weights: 'c.c.c.c.',
+  manyMaps: 200,
+  refusals: ['damaged', 'forged', 'short'],
   written_between: '.cc',
   hot: 'cccccccc..',
+  together: true,
   drawn: 0,
 };
 
@@ -38,7 +42,7 @@ testWithPart(test, missing, 'hashing finds what changed', () => {
   const { pages, reason, unchangedReads, ...seen } = hashed;
   assert.is(pages, 'hash');
   assert.equal(seen, SEEN);
-  assert.is(unchangedReads, 3);
+  assert.is(unchangedReads, 9);
 });
 
 // Linux decides whether pages can be tracked, so CI cannot install what is missing.

@@ -3,32 +3,48 @@
 A case gives the list of `changed` answers, after a first look that is always a change.
 """
 
+from __future__ import annotations
+
 import ctypes
 import hashlib
 import json
 import mmap
 import os
 import random
+import resource
 import sys
 import tempfile
+import time
+from typing import IO
 from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
-from nbos_helper.buffers import blobs, pages, tracker as buffer_tracker  # noqa: E402
+from nbos_helper.buffers import blobs, maps, pages, tracker as buffer_tracker  # noqa: E402
 from nbos_helper.kernel import HELPER  # noqa: E402
 from nbos_helper.buffers.tracker import BufferTracker  # noqa: E402
 
 HELPER.key = b'key'
 MB = 1 << 20
+# The file systems of tests keep times to a few milliseconds.
+maps.SETTLED_NS = 20_000_000
 
 
 def place(buffer):
     return ctypes.addressof(ctypes.c_char.from_buffer(buffer))
 
 
+def fingerprint(
+    tracker: BufferTracker, address: int, nbytes: int, view: memoryview,
+) -> tuple[bool, str]:
+    """(whether the hash differs from the last one at this place, the hash)."""
+    before = tracker.entry(address, nbytes).hash
+    now = tracker.hashes({(address, nbytes): view})[address, nbytes]
+    return now != before, now
+
+
 def look(tracker, buffer):
     view = memoryview(buffer).cast('B')
-    changed, content_hash = tracker.fingerprint(place(buffer), len(view), view)
+    changed, content_hash = fingerprint(tracker, place(buffer), len(view), view)
     assert content_hash == hashlib.sha256(view).hexdigest(), 'a stale hash'
     return changed
 
@@ -112,11 +128,11 @@ def freed_and_given_anew(tracker):
     second = memoryview(memory)[MB:3 * MB]
     seen = []
     for view in (first, second):
-        seen.append(tracker.fingerprint(place(memory) + (MB if view is second else 0),
-                                        2 * MB, view)[0])
+        seen.append(fingerprint(tracker, place(memory) + (MB if view is second else 0),
+                                2 * MB, view)[0])
     memory[MB + 5000] ^= 1
-    seen.append(tracker.fingerprint(place(memory) + MB, 2 * MB, second)[0])
-    seen.append(tracker.fingerprint(place(memory), 2 * MB, first)[0])
+    seen.append(fingerprint(tracker, place(memory) + MB, 2 * MB, second)[0])
+    seen.append(fingerprint(tracker, place(memory), 2 * MB, first)[0])
     del first, second
     return seen
 
@@ -129,7 +145,7 @@ def neighbours(tracker):
     places = [place(memory), place(memory) + cut]
 
     def both():
-        return [tracker.fingerprint(at, len(v), v)[0] for at, v in zip(places, views)]
+        return [fingerprint(tracker, at, len(v), v)[0] for at, v in zip(places, views)]
 
     seen = both()
     memory[cut - 1] ^= 1
@@ -153,22 +169,82 @@ def shared(tracker):
         return seen + [look(tracker, memory), look(tracker, memory)]
 
 
+def blob_in(folder: str, content: bytes) -> dict:
+    name = hashlib.sha256(content).hexdigest()
+    with open(os.path.join(folder, name), 'wb') as file:
+        file.write(content)
+    HELPER.blobs = folder
+    return {'hash': name, 'bytes': len(content), 'mac': blobs.sign(name)}
+
+
+def file_on_disk() -> IO[bytes]:
+    """Beside this file, because the temporary directory may be in memory."""
+    file = tempfile.NamedTemporaryFile(dir=os.path.dirname(__file__), buffering=0)
+    file.write(os.urandom(2 * MB))
+    return file
+
+
+def mapped_weights(tracker: BufferTracker) -> list[bool]:
+    """A private map of a user's file changes by its own writes, and by writes to the file."""
+    with file_on_disk() as file:
+        shared = mmap.mmap(file.fileno(), 2 * MB)
+        shared[MB] ^= 1
+        memory = mmap.mmap(file.fileno(), 2 * MB, flags=mmap.MAP_PRIVATE)
+        seen = []
+        for change in (
+            lambda: None,
+            lambda: shared.__setitem__(MB, shared[MB] ^ 1),
+            lambda: os.pwrite(file.fileno(), os.urandom(16), MB // 2),
+            lambda: memory.__setitem__(9000, memory[9000] ^ 1),
+        ):
+            change()
+            time.sleep(2 * maps.SETTLED_NS / 1e9)
+            seen += [look(tracker, memory), look(tracker, memory)]
+    return seen
+
+
+def many_maps(tracker: BufferTracker) -> int:
+    """How many blobs can be held at once by a process that may open 64 files."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (64, limits[1]))
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            held = [tracker.read_blob(blob_in(folder, b'%d' % at * 999)) for at in range(200)]
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    return sum(each[:] == b'%d' % at * 999 for at, each in enumerate(held))
+
+
+def refusals() -> list[str]:
+    """Which blobs are refused. The agent's mark saves the hash, but no other check."""
+    found = []
+    with tempfile.TemporaryDirectory() as folder:
+        blob = blob_in(folder, bytes(MB))
+        with open(os.path.join(folder, blob['hash']), 'r+b') as file:
+            file.write(b'damage')
+        for name, fields in (
+            ('damaged', {}),
+            ('checked', {'checked': True}),
+            ('forged', {'checked': True, 'mac': '0' * 64}),
+            ('short', {'checked': True, 'bytes': 2 * MB}),
+        ):
+            try:
+                blobs.read_blob({**blob, **fields})
+            except blobs.BlobRefused:
+                found.append(name)
+    return found
+
+
 def blob_map(tracker):
     """A private map of a blob file: nobody else writes it, so it is watched."""
     with tempfile.TemporaryDirectory() as folder:
-        content = os.urandom(MB)
-        name = hashlib.sha256(content).hexdigest()
-        with open(os.path.join(folder, name), 'wb') as file:
-            file.write(content)
-        HELPER.blobs = folder
-        memory = blobs.read_blob(
-            {'hash': name, 'bytes': MB, 'mac': blobs.sign(name)})
+        memory = tracker.read_blob(blob_in(folder, os.urandom(MB)))
     seen = [look(tracker, memory), look(tracker, memory)]
     assert tracker.pages == 'hash' or tracker.known[(place(memory), MB)].tracked
     memory[123456] ^= 1
     seen += [look(tracker, memory), look(tracker, memory)]
     del memory
-    assert blobs.BLOB_MAPS == {}
+    assert maps.BLOB_MAPS == {}
     return seen
 
 
@@ -182,7 +258,7 @@ def written_between(tracker):
         HELPER.directory = HELPER.blobs = folder
         for write in (False, True):
             array[9000] ^= 1
-            told = tracker.fingerprint(place(array), MB, view)[1]
+            told = fingerprint(tracker, place(array), MB, view)[1]
             if write:
                 array[50000] ^= 1
             blob = tracker.write_blob(view, told)
@@ -194,13 +270,21 @@ def written_between(tracker):
 
 
 def hot(tracker):
-    """Written before each look: it is hashed, and watched again when it stands still."""
+    """Written before each look, as weights are in training."""
     array = bytearray(os.urandom(MB))
     seen = []
     for at in range(8):
         array[8192 + at] ^= 1
         seen.append(look(tracker, array))
     return seen + [look(tracker, array), look(tracker, array)]
+
+
+def together(tracker: BufferTracker) -> bool:
+    """Whether buffers that are hashed on several threads each get their own hash."""
+    buffers = [bytearray(os.urandom(size * MB)) for size in (1, 5, 2, 4)]
+    views = {(place(each), len(each)): memoryview(each) for each in buffers}
+    return tracker.hashes(views) == {
+        key: hashlib.sha256(view).hexdigest() for key, view in views.items()}
 
 
 def drawn(tracker, seed):
@@ -218,7 +302,7 @@ def drawn(tracker, seed):
             size = draw.randrange(buffer_tracker.TRACKED_BYTES, MB)
         view = memoryview(memory)[start:start + size]
         content_hash = hashlib.sha256(view).hexdigest()
-        answer = tracker.fingerprint(place(memory) + start, size, view)
+        answer = fingerprint(tracker, place(memory) + start, size, view)
         if answer != (looks.get((start, size)) != content_hash, content_hash):
             wrong += 1
         looks[(start, size)] = content_hash
@@ -227,12 +311,16 @@ def drawn(tracker, seed):
 
 
 def unchanged_reads(tracker):
-    """How often a buffer that did not change is hashed in three looks."""
-    array = bytearray(MB)
-    look(tracker, array)
-    with mock.patch.object(hashlib, 'sha256', wraps=hashlib.sha256) as sha256:
-        for _ in range(3):
-            tracker.fingerprint(place(array), len(array), memoryview(array))
+    """How often unchanged memory, a mapped file and a loaded blob are hashed in three looks."""
+    with file_on_disk() as file, tempfile.TemporaryDirectory() as folder:
+        time.sleep(2 * maps.SETTLED_NS / 1e9)
+        buffers = [bytearray(MB), mmap.mmap(file.fileno(), 2 * MB, flags=mmap.MAP_PRIVATE)]
+        for buffer in buffers:
+            look(tracker, buffer)
+        buffers.append(tracker.read_blob(blob_in(folder, bytes(MB))))
+        with mock.patch.object(hashlib, 'sha256', wraps=hashlib.sha256) as sha256:
+            for buffer in buffers * 3:
+                fingerprint(tracker, place(buffer), len(buffer), memoryview(buffer))
     return sha256.call_count
 
 
@@ -246,9 +334,12 @@ if __name__ == '__main__':
     tracker = BufferTracker()
     found = {'pages': tracker.pages, 'reason': getattr(tracker, 'reason', '')}
     for case in (plain, same_bytes_written, read_into, forked, mapped_again,
-                 freed_and_given_anew, neighbours, shared, blob_map,
+                 freed_and_given_anew, neighbours, shared, blob_map, mapped_weights,
                  written_between, hot):
         found[case.__name__] = ''.join('c' if seen else '.' for seen in case(tracker))
+    found['manyMaps'] = many_maps(tracker)
+    found['refusals'] = refusals()
+    found['together'] = together(tracker)
     found['drawn'] = drawn(tracker, seed)
     found['unchangedReads'] = unchanged_reads(tracker)
     print(json.dumps(found))

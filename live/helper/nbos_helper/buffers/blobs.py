@@ -1,21 +1,27 @@
 """Blobs: content by its SHA-256, inline or as a file of the spool, signed with the kernel's key."""
 
+from __future__ import annotations
+
 import base64
 import contextlib
+import ctypes
+import errno
 import hashlib
 import hmac
 import mmap
 import os
 import time
-import weakref
+from typing import IO
 
 from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
+from .maps import LIBC, map_blob
 
 CHUNK_BYTES = 1 << 20
 # What waits in memory for the disk holds up the syncs of every other file of that disk.
 MOST_UNSYNCED_BYTES = 4 << 20
-# start -> end of private maps of blob files. Blobs never change, so nobody else writes there.
-BLOB_MAPS = {}
+# SYNC_FILE_RANGE_WAIT_BEFORE and SYNC_FILE_RANGE_WRITE
+WAIT_THEN_WRITE = 1 | 2
+UNSUPPORTED = (errno.ENOSYS, errno.EPERM, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 
 class BlobRefused(Exception):
@@ -61,6 +67,7 @@ def spool(view, content_hash, is_still):
             write_all(file, view)
         if content_hash is None or is_still is None or not is_still():
             content_hash = copy_and_hash(view, file)
+        write_back(file)
         os.rename(temporary, os.path.join(folder, content_hash))
     return content_hash
 
@@ -76,7 +83,7 @@ def copy_and_hash(view, file):
         digest.update(chunk)
         write_all(file, chunk)
         if (at + CHUNK_BYTES) % MOST_UNSYNCED_BYTES == 0:
-            sync(file)
+            write_back(file)
     return digest.hexdigest()
 
 
@@ -110,10 +117,18 @@ def write_all(file, content):
     while len(left) > 0:
         left = left[file.write(left[:MOST_UNSYNCED_BYTES]):]
         if len(left) > 0:
-            sync(file)
+            write_back(file)
 
 
-def sync(file):
+def write_back(file: IO[bytes]) -> None:
+    """Has the disk take what was written, while this thread goes on. The agent syncs the file."""
+    if hasattr(LIBC, 'sync_file_range'):
+        whole = ctypes.c_int64(0)
+        if LIBC.sync_file_range(file.fileno(), whole, whole, WAIT_THEN_WRITE) == 0:
+            return
+        number = ctypes.get_errno()
+        if number not in UNSUPPORTED:
+            raise OSError(number, os.strerror(number))
     getattr(os, 'fdatasync', os.fsync)(file.fileno())
 
 
@@ -125,6 +140,7 @@ def read_blob(blob):
     """The content of a Blob, verified: bytes when inline, else a private map of its file.
 
     The map is copy-on-write, so that arrays can lie on it and be changed. Raises BlobRefused.
+    A file that the agent has just `checked` against its hash is not read again.
     """
     content_hash = blob['hash']
     if not hmac.compare_digest(sign(content_hash), blob['mac']):
@@ -133,23 +149,16 @@ def read_blob(blob):
         content = base64.b64decode(blob['inline'])
     else:
         content = map_file(os.path.join(HELPER.blobs, content_hash), blob['bytes'])
-    if len(content) != blob['bytes'] or hashlib.sha256(content).hexdigest() != content_hash:
+    # Taken off, because the mark holds for this one load and the blob may be kept.
+    is_checked = blob.pop('checked', False) and 'inline' not in blob
+    if len(content) != blob['bytes'] or not (
+            is_checked or hashlib.sha256(content).hexdigest() == content_hash):
         raise BlobRefused('blob %s has other content than its name says' % content_hash)
     return content
 
 
-def map_file(path, size):
-    if size == 0:
-        return b''
+def map_file(path: str, size: int) -> bytes | mmap.mmap:
     try:
-        with open(path, 'rb') as file:
-            content = mmap.mmap(file.fileno(), size, flags=mmap.MAP_PRIVATE,
-                                prot=mmap.PROT_READ | mmap.PROT_WRITE)
+        return map_blob(path, size) if size > 0 else b''
     except (OSError, ValueError) as error:
         raise BlobRefused('blob file %s: %s' % (path, error)) from None
-    import ctypes
-
-    start = ctypes.addressof(ctypes.c_char.from_buffer(content))
-    BLOB_MAPS[start] = start + -(-size // mmap.PAGESIZE) * mmap.PAGESIZE
-    weakref.finalize(content, BLOB_MAPS.pop, start, None)
-    return content

@@ -1,34 +1,43 @@
 """Whether a buffer has changed since it was last seen, and its hash."""
 
-import bisect
-import hashlib
+from __future__ import annotations
 
-from .blobs import BLOB_MAPS, write_blob
+import bisect
+import mmap
+
+from .blobs import read_blob, write_blob
+from .hashing import hash_all
+from .maps import FileStamp, is_in_blob, stamp_behind
 from .memory import address_of_buffer
 from .pages import PAGE, NoPages, Pages
 
 # Below this size hashing is cheaper than asking the kernel.
 TRACKED_BYTES = 64 * 1024
-# A buffer that changed this many times in a row is hashed without protecting it: the faults of
-# its next writes would cost more than they save. Protected again once it stood still.
-HOT_CHANGES = 4
+# Below this size hashing is cheaper than finding the file that a buffer maps.
+TRACKED_FILE_BYTES = 1 << 20
 # Buffers remembered; more than this and those not seen for longest are forgotten.
 KNOWN_BUFFERS = 100_000
 # Each watched buffer may split a mapping in three, and a process has 65,530 of them.
 WATCHED_BUFFERS = 10_000
 
+# (address, bytes) of a buffer
+Place = tuple[int, int]
+
 
 class KnownBuffer:
     """What was at an address. Not an object: the memory may have been freed and given anew."""
 
-    __slots__ = ('hash', 'edges', 'start', 'end', 'tracked', 'changes')
+    __slots__ = ('hash', 'edges', 'start', 'end', 'tracked', 'file', 'refusals')
 
     def __init__(self):
-        self.hash = None
+        self.hash: str | None = None
         self.edges = 0
         self.start = self.end = 0
         self.tracked = False
-        self.changes = 0
+        # the file that the memory maps, unless it is a blob
+        self.file: FileStamp | None = None
+        # looks in a row at which it was memory that others could write unseen
+        self.refusals = 0
 
 
 class BufferTracker:
@@ -52,28 +61,44 @@ class BufferTracker:
             self.pages = 'hash'
             self.reason = str(reason)
 
-    def fingerprint(self, address, nbytes, view):
-        """(whether it changed since last seen at this place, hex SHA-256 of the content now)."""
-        key = (address, nbytes)
-        known = self.known.get(key)
+    def hashes(self, views: dict[Place, memoryview]) -> dict[Place, str]:
+        """The hex SHA-256 that each buffer has now. Only those that may have changed are read."""
+        found, touched = {}, {}
+        for place, view in views.items():
+            known = self.entry(*place)
+            if known.hash is not None and self.is_untouched(known, place[0], view):
+                found[place] = known.hash
+                continue
+            # Protected first, read second: a write in between is seen next time.
+            known.hash = None
+            self.protect(known, place[0], view)
+            touched[place] = known
+        for place, digest in zip(touched, hash_all([views[place] for place in touched])):
+            found[place] = touched[place].hash = digest
+        return found
+
+    def read_blob(self, blob: dict) -> bytes | mmap.mmap:
+        """As `read_blob` of blobs.py. A map is watched at once, so that no cell hashes it again."""
+        content = read_blob(blob)
+        if not isinstance(content, bytes):
+            with memoryview(content) as view:
+                address = address_of_buffer(view)
+                known = self.entry(address, view.nbytes)
+                self.protect(known, address, view)
+                known.hash = blob['hash']
+        return content
+
+    def entry(self, address: int, nbytes: int) -> KnownBuffer:
+        known = self.known.get((address, nbytes))
         if known is None:
-            known = self.known[key] = KnownBuffer()
+            known = self.known[address, nbytes] = KnownBuffer()
             self.forget_oldest()
-        elif known.tracked and self.is_untouched(known, address, view):
-            known.changes = 0
-            return False, known.hash
-        known.changes += 1
-        # Protected first, read second: a write in between is seen next time.
-        known.tracked = self.protect(known, address, nbytes, view)
-        if known.tracked:
-            known.edges = self.edges_of(known, address, view)
-        before, known.hash = known.hash, hashlib.sha256(view).hexdigest()
-        if known.hash == before:
-            known.changes = 0
-        return known.hash != before, known.hash
+        return known
 
     def is_untouched(self, known, address, view):
-        if self.pages_of.written(known.start, known.end):
+        if not known.tracked or self.pages_of.written(known.start, known.end):
+            return False
+        if known.file is not None and not known.file.holds():
             return False
         return known.edges == self.edges_of(known, address, view)
 
@@ -81,31 +106,43 @@ class BufferTracker:
         """A hash of the bytes before the first and after the last whole page."""
         return hash((bytes(view[:known.start - address]), bytes(view[known.end - address:])))
 
-    def protect(self, known, address, nbytes, view):
-        """Starts watching a buffer's whole pages; False when it has to be hashed next time."""
+    def protect(self, known: KnownBuffer, address: int, view: memoryview) -> None:
+        """Starts watching a buffer's whole pages. One that is not `tracked` is hashed next time."""
         full = len(self.starts) >= WATCHED_BUFFERS and not known.tracked
-        hot = known.changes >= HOT_CHANGES
-        if self.pages_of is None or nbytes < TRACKED_BYTES or hot or full:
+        if self.pages_of is None or view.nbytes < TRACKED_BYTES or full:
             self.release(known)
-            return False
+            return
         known.start = -(-address // PAGE) * PAGE
-        known.end = (address + nbytes) // PAGE * PAGE
+        known.end = (address + view.nbytes) // PAGE * PAGE
         try:
-            if self.is_foreign(known, view[known.start - address]):
-                raise OSError('shared, or a file that others may write')
+            known.file = self.file_behind(known, address, view)
             self.pages_of.protect(known.start, known.end)
         except OSError:
             self.release(known)
-            return False
+            return
         if not known.tracked:
             self.own(known)
-        return True
+        known.tracked = True
+        known.edges = self.edges_of(known, address, view)
 
-    def is_foreign(self, known, first_byte):
-        """Whether others may write this memory; `first_byte` was read so that a page is there."""
-        if any(start <= known.start and known.end <= end for start, end in BLOB_MAPS.items()):
-            return False
-        return self.pages_of.of_file(known.start, known.end)
+    def file_behind(self, known: KnownBuffer, address: int, view: memoryview) -> FileStamp | None:
+        """The file whose writers could change this memory, as with weights that a library maps.
+
+        Raises OSError where others could change it unseen.
+        """
+        if is_in_blob(address, known.end):
+            return None
+        # A page that was never read is of no kind yet.
+        _ = view[known.start - address]
+        if not self.pages_of.of_file(known.start, known.end):
+            return None
+        # Shared memory stays shared, so it is asked about again after 1, 3, 7, ... refusals only.
+        is_due = view.nbytes >= TRACKED_FILE_BYTES and known.refusals & (known.refusals + 1) == 0
+        stamp = stamp_behind(known.start, known.end) if is_due else None
+        known.refusals = known.refusals + 1 if stamp is None else 0
+        if stamp is None:
+            raise OSError('shared memory, or a file whose changes cannot be seen')
+        return stamp
 
     def own(self, known):
         """Protecting cleared the marks of these pages for every other entry that lies on them."""
@@ -132,15 +169,12 @@ class BufferTracker:
             self.release(self.known.pop(key))
 
     def write_blob(self, content, content_hash=None):
-        """Content as a Blob of log/entries.ts; `content_hash` is what fingerprint said of it."""
+        """Content as a Blob of log/entries.ts; `content_hash` is what `hashes` said of it."""
         if isinstance(content, bytes):
             return write_blob(content, content_hash)
         view = memoryview(content).cast('B')
         address = address_of_buffer(view)
         known = self.known.get((address, view.nbytes))
-
-        def is_still():
-            return known.tracked and known.hash == content_hash and self.is_untouched(
-                known, address, view)
-
-        return write_blob(view, content_hash, is_still if known is not None else None)
+        if known is None or not known.tracked or known.hash != content_hash:
+            return write_blob(view, content_hash)
+        return write_blob(view, content_hash, lambda: self.is_untouched(known, address, view))

@@ -238,15 +238,15 @@ def finish_dump(run, dump, reasons):
         'body': dump.body,
     }, 5)
     dump.digest = hashlib.sha256(dump.skeleton).hexdigest()
-    tracker, dump.hashes = run.tracker, []
-    for view in dump.views:
-        if isinstance(view, Pack):
-            dump.hashes.append(view.digest())
-            continue
-        place = (address_of_buffer(view), view.nbytes)
-        if place not in run.prints:
-            run.prints[place] = tracker.fingerprint(*place, view)[1]
-        dump.hashes.append(run.prints[place])
+    places = [
+        None if isinstance(view, Pack) else (address_of_buffer(view), view.nbytes)
+        for view in dump.views
+    ]
+    placed = list(zip(places, dump.views))
+    unseen = {place: view for place, view in placed if place and place not in run.prints}
+    if unseen:
+        run.prints.update(run.tracker.hashes(unseen))
+    dump.hashes = [run.prints[place] if place else view.digest() for place, view in placed]
 
 
 class PatchedDump:

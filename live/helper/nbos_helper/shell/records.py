@@ -8,7 +8,7 @@ from .activity import activity, mark_gone, open_controls, pins
 from ..process.ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
 from ..process.attached import PLACES, attach, attached_values
 from ..namespace.apply import apply_state
-from ..buffers.blobs import read_blob, write_whole
+from ..buffers.blobs import write_whole
 from ..namespace.capture import capture
 from ..process.history import HistoryRecord, apply_history, capture_history
 from ..kernel import (
@@ -168,7 +168,7 @@ def apply_update(update):
             forget_users_names()
         failed = apply_ambient(units, early=True)
         reload_changed()
-        result = apply_state(HELPER.shell.user_ns, update, REGISTRY, read_blob)
+        result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         calls = apply_set_up(units)
         while REGISTRY.to_attach:
             attach(*REGISTRY.to_attach.popitem())
@@ -194,5 +194,5 @@ def apply_failed(update, result):
         return result
     units = [unit for unit in update['units'] if unit['id'] in failed]
     again = {'reset': False, 'units': units, 'dropped': []}
-    later = apply_state(HELPER.shell.user_ns, again, REGISTRY, read_blob)
+    later = apply_state(HELPER.shell.user_ns, again, REGISTRY, TRACKER.read_blob)
     return {'failed': later['failed'], 'recovered': result['recovered'] + later['recovered']}

@@ -1,0 +1,59 @@
+import type { Stats } from 'node:fs';
+import { lstat, readFile } from 'node:fs/promises';
+import { FileHash, hashOf } from './hash-worker.ts';
+
+/** A larger file is hashed off the event loop. */
+const AT_ONCE_BYTES = 2 ** 20;
+const MOST_CHECKED = 10_000;
+/** A check is relied on for so long. After that the disk may have damaged the file. */
+const FRESH_MS = 60_000;
+
+/** Hashes of files that this process has read, by what changes when a file does. */
+const checked = new Map<string, { readonly hash: Promise<string>; readonly at: number }>();
+
+/** Bytes of the file, undefined when its content does not have this hash. */
+export async function checkedSize(path: string, hash: string): Promise<number | undefined> {
+  try {
+    const file = await lstat(path);
+    if (!file.isFile()) return undefined;
+    const found = await (freshHash(file) ?? remember(file, contentHash(path, file.size)));
+    return found === hash ? file.size : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** The file was hashed while it was written. */
+export function noteChecked(file: Stats, hash: string): void {
+  void remember(file, Promise.resolve(hash));
+}
+
+/** Whether the file had this hash a moment ago and was not written since. Reads none of it. */
+export async function wasChecked(path: string, hash: string): Promise<boolean> {
+  try {
+    return (await freshHash(await lstat(path))) === hash;
+  } catch {
+    return false;
+  }
+}
+
+function freshHash(file: Stats): Promise<string> | undefined {
+  const known = checked.get(keyOf(file));
+  return known !== undefined && performance.now() - known.at < FRESH_MS ? known.hash : undefined;
+}
+
+function remember(file: Stats, hash: Promise<string>): Promise<string> {
+  checked.delete(keyOf(file));
+  checked.set(keyOf(file), { hash, at: performance.now() });
+  if (checked.size > MOST_CHECKED) checked.delete(checked.keys().next().value!);
+  return hash;
+}
+
+function keyOf({ dev, ino, size, mtimeMs }: Stats): string {
+  return `${dev} ${ino} ${size} ${mtimeMs}`;
+}
+
+async function contentHash(path: string, size: number): Promise<string> {
+  if (size > AT_ONCE_BYTES) return new FileHash(path).finish(size);
+  return hashOf(await readFile(path));
+}
