@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,8 +10,7 @@ import { BareKernel } from './live-peers.ts';
 import { cpuMs, proportionalMb } from './process-tree.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');
-const USE_ROUNDS = 3;
-const CHANGE_ROUNDS = 5;
+const ROUNDS = 3;
 const CELL_MS = 600_000;
 /** Longer than `collectAfterMs`, so that the check of all variables after a cell is counted. */
 const AFTER_CELL_MS = 1_500;
@@ -19,14 +18,22 @@ const AFTER_CELL_MS = 1_500;
 const IDLE_MS = 300;
 const IDLE_CPU_MS = 20;
 
-/** A model of the size and shape of distilgpt2, with random weights: 328 MB. */
+/** A model of the shape of distilgpt2, 328 MB. A child makes it, to keep the kernel's memory clean. */
 const MAKE = `
+import os
 from transformers import GPT2Config, GPT2LMHeadModel
-GPT2LMHeadModel(GPT2Config(n_layer=6)).save_pretrained('model')`;
+if os.fork() == 0:
+    try:
+        GPT2LMHeadModel(GPT2Config(n_layer=6)).save_pretrained('model')
+    finally:
+        os._exit(0)
+os.wait()`;
 const LOAD = `
 import torch
-from transformers import AutoModelForCausalLM
-model = AutoModelForCausalLM.from_pretrained('model')`;
+from transformers import GPT2LMHeadModel
+# Threads that spin while they wait would blur the CPU time.
+torch.set_num_threads(1)
+model = GPT2LMHeadModel.from_pretrained('model')`;
 const USE = `
 with torch.no_grad():
     token = int(model(torch.tensor([[1, 2, 3]])).logits[0, -1].argmax())`;
@@ -76,8 +83,6 @@ export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(PYTHON)) return `${PYTHON} is missing: run .ci/training`;
   const folder = mkdtempSync(join(tmpdir(), 'nbos-training-'));
   try {
-    const made = spawnSync(PYTHON, ['-c', MAKE], { cwd: folder, encoding: 'utf8' });
-    if (made.status !== 0) throw new Error(`the model was not made:\n${made.stderr}`);
     const plain = await onPlainKernel(folder);
     return resultsOf(await onSystem(folder), plain);
   } finally {
@@ -115,16 +120,16 @@ async function costsOf(subject: Subject): Promise<Costs> {
   // The first use loads more modules.
   await subject.run(LOAD + USE);
   await subject.settle();
-  const use = await costOf(subject, USE_ROUNDS, [USE]);
+  const use = await costOf(subject, [USE]);
   const memoryMb = await subject.kernelsMb();
-  return { use, memoryMb, change: await costOf(subject, CHANGE_ROUNDS, [CHANGE, USE]) };
+  return { use, memoryMb, change: await costOf(subject, [CHANGE, USE]) };
 }
 
 /** Medians over rounds of these cells, with all the work that follows them. */
-async function costOf(subject: Subject, rounds: number, cells: readonly string[]): Promise<Cost> {
+async function costOf(subject: Subject, cells: readonly string[]): Promise<Cost> {
   const waits: number[] = [];
   const cpus: number[] = [];
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < ROUNDS; round++) {
     const before = subject.cpuMs();
     let waitMs = 0;
     for (const code of cells) waitMs += await subject.run(code);
@@ -150,8 +155,9 @@ async function onPlainKernel(folder: string): Promise<Costs & { saveMs: number; 
       cpuMs: () => cpuMs(pid),
       kernelsMb: async () => proportionalMb(pid),
     };
+    await kernel.execute(MAKE);
     const costs = await costsOf(subject);
-    const { waitMs: saveMs } = await costOf(subject, CHANGE_ROUNDS, [SAVE]);
+    const { waitMs: saveMs } = await costOf(subject, [SAVE]);
     await kernel.execute(HASH);
     return { ...costs, saveMs, hashMs: Number(readFileSync(join(folder, 'hash-ms'), 'utf8')) };
   } finally {

@@ -75,8 +75,8 @@ export class FileHash {
   /** Hex; rejects when the file cannot be read up to `total`. */
   finish(total: number): Promise<string> {
     const { worker, files } = this.#thread;
+    if (!threads.has(this.#thread)) return new FileHash(this.#path).finish(total);
     return new Promise((resolve, reject) => {
-      if (!threads.has(this.#thread)) throw new Error('the thread that hashed it has failed');
       files.set(this.#id, { resolve, reject });
       worker.postMessage({ id: this.#id, path: this.#path, upTo: total, last: true });
     });
