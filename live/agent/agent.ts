@@ -102,7 +102,7 @@ class RunningAgent implements Agent {
     const memory = await recallHost(folder);
     const peers = await this.#listen(memory.peer);
     this.#peers = peers;
-    const { saveAfterMs, savesAtOnce, orphanMs } = this.#limits;
+    const { saveAfterMs, savesAtOnce, storeCheckMs, orphanMs } = this.#limits;
     const blobs = new PeerBlobs(
       host,
       join(folder, 'blobs'),
@@ -112,7 +112,7 @@ class RunningAgent implements Agent {
       options.store,
     );
     this.#blobs = blobs;
-    const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce };
+    const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce, checkMs: storeCheckMs };
     const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
     this.#saver = saver;
     const tell = (...said: Parameters<GatewayLink['tell']>): void => this.#link?.tell(...said);
@@ -139,6 +139,7 @@ class RunningAgent implements Agent {
       ...{ folder, log, ...this.#limits },
       longestSync: () => this.#store.longestSync(),
       stopped: () => replicas.stopped,
+      storeLosses: () => saver?.losses ?? 0,
       unguarded: () => this.#unguarded(),
     });
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;

@@ -35,6 +35,7 @@ const HOST = {
   reopenRoomBytes: [32 * 2 ** 20, 'free disk space needed to reopen a log'],
   saveAfterMs: [500, 'delay that batches changes before they are saved to the store', OR_ZERO],
   savesAtOnce: [2, 'kernels that one host saves to the store concurrently'],
+  storeCheckMs: [300_000, 'interval between checks that the store still has a saved kernel'],
   storeTries: [STORE_LIMITS.tries, 'attempts of one request to the store', { max: 10 }],
   storeRetryMs: [
     STORE_LIMITS.retryMs,

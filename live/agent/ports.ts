@@ -7,6 +7,7 @@ import type {
   KernelPosition,
   KernelReport,
   MemberAddress,
+  SaveAnswer,
 } from '../wire/messages.ts';
 
 /**
@@ -123,8 +124,8 @@ export interface Replica {
    * rejects and keeps the process when its last changes cannot be brought into the log.
    */
   rest(force?: boolean): Promise<void>;
-  /** Resolves once all that its log holds now is in the store, and the log says so. */
-  save(): Promise<void>;
+  /** Resolves once all that its log holds now is in the store, and was checked there. */
+  save(): Promise<SaveAnswer>;
   report(): KernelReport;
   position(): KernelPosition;
   fault(fault: AgentFault): void;

@@ -9,6 +9,7 @@ export interface VitalsOf {
   readonly longestSync: () => number;
   /** replicas that stopped and wait for what stopped them to be over */
   readonly stopped: () => number;
+  readonly storeLosses: () => number;
   readonly unguarded: () => Pick<HostVitals, 'unguardedGpus'>;
   readonly log: Logger;
   /** ms between two ticks */
@@ -58,6 +59,7 @@ export class Vitals {
       loopLateMs: Math.max(0, this.#latestMs),
       memoryBytes: process.memoryUsage.rss(),
       stopped: this.#of.stopped(),
+      storeLosses: this.#of.storeLosses(),
       ...this.#of.unguarded(),
     };
     this.#latestMs = 0;

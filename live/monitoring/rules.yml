@@ -63,6 +63,15 @@ groups:
             `nbos status` marks them `lost-quorum` and names the hosts. Bring one of those hosts back;
             if they are gone for good, `nbos recover KERNEL --from REPLICA` continues from what is left.
 
+      - alert: NbosStoreLostState
+        expr: increase(nbos_host_store_losses[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The store has lost state that {{ $labels.host }} had saved."
+          runbook: >-
+            Agents save their kernels again, but an archived kernel has no other copy. Find out why
+            the store lost objects, such as a Redis without persistence, and restore its backup.
+
       - alert: NbosStoreBehind
         expr: nbos_store_lag_seconds > 600
         for: 5m

@@ -44,8 +44,8 @@ export type GatewayRequest =
   /** Ends the process and keeps the log; see `Replica.rest`. */
   | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
   /**
-   * Answered once all that its log holds now is in the store, and the log says so. Rejects as the
-   * store says, and when there is none.
+   * Answered once all that its log holds now is in the store, and the log says so: SaveAnswer.
+   * Rejects as the store says, and when there is none.
    */
   | { t: 'save-replica'; kernel: string; member: number }
   /**
@@ -192,6 +192,8 @@ export interface HostVitals {
   memoryBytes: number;
   /** replicas that stopped, as on a full disk */
   stopped: number;
+  /** how often this agent has found that the store lost something of a kernel */
+  storeLosses?: number;
   /** as in the hello; an agent may find this out only with its first container */
   unguardedGpus?: string;
 }
@@ -324,6 +326,11 @@ export interface KernelPosition {
   store?: { saved: boolean; since: number; bytes: number };
   /** the GPUs that its running cell holds have done nothing for so long; left out: they work */
   gpuIdleMs?: number;
+}
+
+/** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */
+export interface SaveAnswer {
+  checked: 'listed' | 'read-back';
 }
 
 /** All that an agent knows of a kernel: from these a gateway without any memory goes on. */

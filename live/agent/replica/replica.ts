@@ -12,6 +12,7 @@ import type {
   KernelPosition,
   KernelReport,
   MemberAddress,
+  SaveAnswer,
 } from '../../wire/messages.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
@@ -390,7 +391,7 @@ export class KernelReplica implements Replica, GroupMachine {
       throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${held}`);
   }
 
-  save(): Promise<void> {
+  save(): Promise<SaveAnswer> {
     return this.#saving.save();
   }
 

@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { LogEntry } from '../../log/entries.ts';
-import type { KernelPosition } from '../../wire/messages.ts';
+import type { KernelPosition, SaveAnswer } from '../../wire/messages.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Savable } from '../saving/saved-kernel.ts';
@@ -18,6 +18,9 @@ export interface SavingOf {
   readonly saver: Saver | undefined;
   readonly log: Logger;
 }
+
+/** A repair may find a second kind of loss behind the first. */
+const MOST_SAVES = 4;
 
 /** What becomes of state beyond the log: the leader's goes to the store, old files are removed. */
 export class ReplicaSaving implements Savable {
@@ -80,17 +83,37 @@ export class ReplicaSaving implements Savable {
     return { index: log.applied, state: log.state(), hosts: this.#of.group.hosts };
   }
 
-  /** See Replica. Rejects `change-refused` without a store, else as it says. */
-  async save(): Promise<void> {
+  expected(): ReturnType<Savable['expected']> {
+    const { meta, saved, changedAt, generation, units } = this.#of.table.log;
+    if (!this.#leads || meta === undefined || saved < changedAt) return undefined;
+    return { changedAt, generation, files: filesOf([...units.values()]) };
+  }
+
+  /**
+   * Saves what the log holds and checks the store's copy, because the gateway may drop the log
+   * next. A visiting kernel's copy is only listed: its next host reads it before this log goes.
+   * Rejects `change-refused` without a store, else as the store says.
+   */
+  async save(): Promise<SaveAnswer> {
     const { saver, kernel, table } = this.#of;
-    const { saved, changedAt } = table.log;
     if (saver === undefined)
       throw new NbosError(
         'change-refused',
         'this host has no store that state could be brought to',
         'Start its agent with --store.',
       );
-    if (saved < changedAt) await saver.save(kernel, this, changedAt);
+    const checked = table.log.meta?.visits === true ? 'listed' : 'read-back';
+    for (let tried = 0; tried < MOST_SAVES; tried++) {
+      const { saved, changedAt } = table.log;
+      if (!this.#leads) throw new NbosError('not-leader', `kernel ${kernel} is not led from here`);
+      if (saved < changedAt) await saver.save(kernel, this, changedAt);
+      if (await saver.isWhole(kernel, this, checked)) return { checked };
+    }
+    throw new NbosError(
+      'store-corrupt',
+      `${saver.storeName} did not have all of kernel ${kernel} after ${MOST_SAVES} saves`,
+      'Check that the store neither evicts nor expires objects.',
+    );
   }
 
   isSaved(changedAt: number): boolean {
@@ -117,5 +140,6 @@ export class ReplicaSaving implements Savable {
     const { saver, kernel, table } = this.#of;
     if (saver === undefined || !this.#leads) return;
     if (table.log.saved < table.log.changedAt) saver.changed(kernel, this);
+    else saver.watch(kernel, this);
   }
 }

@@ -11,6 +11,7 @@ import {
   type StoredTable,
 } from '../../stores/kernel-store.ts';
 import type { Blobs } from '../ports.ts';
+import { type CheckDepth, type Expected, lossIn } from './store-check.ts';
 import { SavingFence } from './store-claim.ts';
 
 export interface SaverLimits {
@@ -27,12 +28,16 @@ export interface SaverLimits {
   graceMs: number;
   /** bytes of such objects above which, and above the live ones, they do not stay so long */
   garbageBytes: number;
+  /** ms between checks that the store still has a kernel that is saved */
+  checkMs: number;
 }
 
 /** What the saver needs of a replica. */
 export interface Savable {
   /** What is to be saved now; undefined when all is, or when another member sees to it. */
   unsaved(): (SavedTable & { readonly hosts: readonly string[] }) | undefined;
+  /** What the store must have now; undefined while something is unsaved, or another member leads. */
+  expected(): Expected | undefined;
   /** Whether the store has this change, as the log says. */
   isSaved(changedAt: number): boolean;
   /**
@@ -95,6 +100,8 @@ export class SavedKernel {
   /** another change came while it ran */
   #again = false;
   #notBefore = 0;
+  /** when the store is checked next, on the saver's clock */
+  #checkAt: number;
   #abandoned = false;
   /** in a row */
   #failures = 0;
@@ -115,7 +122,7 @@ export class SavedKernel {
     this.#of = of;
     this.#limits = limits;
     this.#fence = new SavingFence(kernel, of.store);
-    this.due(of.now());
+    this.#checkAt = of.now() + limits.checkMs;
   }
 
   get standing(): Standing {
@@ -124,9 +131,9 @@ export class SavedKernel {
   }
 
   due(now: number): void {
+    if (this.standing.saved) this.#since = Date.now();
     if (this.#running) this.#again = true;
     if (this.#dueAt !== undefined || this.#running) return;
-    this.#since = Date.now();
     this.#dueAt = Math.max(now + this.#limits.settleMs, this.#notBefore);
   }
 
@@ -148,6 +155,44 @@ export class SavedKernel {
   isDue(now: number): boolean {
     if (this.#running || this.#fence.isSuperseded) return false;
     return this.#dueAt !== undefined && this.#dueAt <= now;
+  }
+
+  isCheckDue(now: number): boolean {
+    if (this.#running || this.#fence.isSuperseded) return false;
+    return this.#dueAt === undefined && this.#checkAt <= now;
+  }
+
+  /**
+   * Compares the store with the log, while no save runs. A loss is repaired through a new
+   * generation: the log then counts the kernel as unsaved, also for a later leader.
+   */
+  check(depth: CheckDepth): Promise<'whole' | 'lost' | 'unsaved'> {
+    const expected = this.savable.expected();
+    this.#checkAt = this.#of.now() + this.#limits.checkMs;
+    if (expected === undefined) return Promise.resolve('unsaved');
+    this.#running = true;
+    const work = this.#check(expected, depth).finally(() => this.#rest());
+    this.ended = work.then(
+      () => undefined,
+      () => undefined,
+    );
+    this.written = this.ended;
+    return work;
+  }
+
+  async #check(expected: Expected, depth: CheckDepth): Promise<'whole' | 'lost'> {
+    const { store, log } = this.#of;
+    const { kernel } = this;
+    await this.#fence.check(expected.generation);
+    const lost = await lossIn(store, kernel, expected, depth);
+    if (lost === '') return 'whole';
+    this.#checkWanted();
+    log.warn({ kernel, store: store.name, lost }, 'the store has lost state; it is saved again');
+    this.#since = Date.now();
+    this.#again = true;
+    this.#blobs = undefined;
+    await this.savable.saved(0, await this.#fence.renew(expected.generation));
+    return 'lost';
   }
 
   /** Rejects when the store, a host or the log fails; it is due still then, see `failed`. */
@@ -219,6 +264,12 @@ export class SavedKernel {
     if (!this.#again) return;
     this.#again = false;
     this.due(this.#of.now());
+  }
+
+  notChecked(error: unknown): void {
+    if (error instanceof NbosError && QUIET.has(error.code)) return;
+    const { kernel } = this;
+    this.#of.log.warn({ err: error, kernel }, 'the state of a kernel in the store was not checked');
   }
 
   failed(error: unknown, now: number): void {

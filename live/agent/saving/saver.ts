@@ -7,6 +7,7 @@ import {
   type SaverOf,
   type Standing,
 } from './saved-kernel.ts';
+import type { CheckDepth } from './store-check.ts';
 
 const SAVER_LIMITS: SaverLimits = {
   settleMs: AGENT_LIMITS.saveAfterMs,
@@ -16,6 +17,7 @@ const SAVER_LIMITS: SaverLimits = {
   maxRetryMs: 60_000,
   graceMs: 60_000,
   garbageBytes: 64 * 2 ** 20,
+  checkMs: AGENT_LIMITS.storeCheckMs,
 };
 
 /**
@@ -30,6 +32,7 @@ export class Saver {
   /** kernels that ended and are to be removed from the store, with what may still be saving them */
   readonly #ended = new Map<string, SavedKernel | undefined>();
   #running = 0;
+  #losses = 0;
   /** of the store: what it said, and when it is tried again */
   #outage: { since: number; tries: number; until: number } | undefined;
   #closed = false;
@@ -48,13 +51,23 @@ export class Saver {
     return this.#running > 0;
   }
 
-  /** Something of the kernel is to be saved, soon; also when this member has come to lead it. */
-  changed(kernel: string, savable: Savable): void {
+  /** How often the store was found to have lost something of a kernel. */
+  get losses(): number {
+    return this.#losses;
+  }
+
+  /** This member leads the kernel, and checks from time to time that the store still has it. */
+  watch(kernel: string, savable: Savable): void {
     if (this.#closed) return;
     this.#ended.delete(kernel);
-    const known = this.#kernels.get(kernel);
-    if (known !== undefined && known.savable === savable) known.due(this.#of.now());
-    else this.#kernels.set(kernel, new SavedKernel(kernel, savable, this.#of, this.#limits));
+    if (this.#kernels.get(kernel)?.savable !== savable)
+      this.#kernels.set(kernel, new SavedKernel(kernel, savable, this.#of, this.#limits));
+  }
+
+  /** Something of the kernel is to be saved, soon. */
+  changed(kernel: string, savable: Savable): void {
+    this.watch(kernel, savable);
+    this.#kernels.get(kernel)?.due(this.#of.now());
   }
 
   /**
@@ -73,6 +86,23 @@ export class Saver {
     }
     if (savable.isSaved(changedAt)) return;
     throw new NbosError('not-leader', `kernel ${kernel} is not led from here any more`);
+  }
+
+  /**
+   * Whether the store has all that the log calls saved. False when something has to be saved
+   * first, because it is new or the store has lost it. Rejects as the store says.
+   */
+  async isWhole(kernel: string, savable: Savable, depth: CheckDepth): Promise<boolean> {
+    this.watch(kernel, savable);
+    const saving = this.#kernels.get(kernel);
+    while (saving?.isRunning) await saving.ended;
+    return saving !== undefined && (await this.#check(saving, depth));
+  }
+
+  async #check(kernel: SavedKernel, depth: CheckDepth): Promise<boolean> {
+    const found = await kernel.check(depth);
+    if (found === 'lost') this.#losses++;
+    return found === 'whole';
   }
 
   /** The kernel's state is another all at once: it is saved as soon as may be. */
@@ -132,6 +162,15 @@ export class Saver {
       this.#kernels.set(id, kernel);
       this.#save(kernel);
     }
+    // A check waits for all saves, and leaves room for the next one.
+    for (const kernel of this.#kernels.values()) {
+      if (this.#running > 0) return;
+      if (!kernel.isCheckDue(now)) continue;
+      this.#run(
+        () => this.#check(kernel, 'listed'),
+        (error) => kernel.notChecked(error),
+      );
+    }
   }
 
   #save(kernel: SavedKernel): void {
@@ -155,7 +194,7 @@ export class Saver {
     await this.#of.store.close();
   }
 
-  #run(work: () => Promise<void>, failed: (error: unknown) => void): void {
+  #run(work: () => Promise<unknown>, failed: (error: unknown) => void): void {
     this.#running++;
     work()
       .then(

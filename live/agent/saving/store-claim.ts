@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counting, type KernelStore } from '../../stores/kernel-store.ts';
+import { readable } from './store-check.ts';
 
 /** A claim whose claimant has said nothing for so long is given up in its stead, ms. */
 const PENDING_MS = 60_000;
@@ -57,6 +58,24 @@ export class SavingFence {
     if (!(await claims.begin(this.#kernel, newest + 1, from))) return undefined;
     this.#superseded = 0;
     return newest + 1;
+  }
+
+  /**
+   * The store has lost something of `generation`. Claims the next one, which starts from the newest
+   * table that is left. Rejects `not-leader` when another host claims the kernel at the same time.
+   */
+  async renew(generation: number): Promise<number> {
+    const { claims } = this.#store;
+    const newest = (await claims.list(this.#kernel)).at(-1)?.generation ?? 0;
+    // After the listing, so that a later claim either fails this check or takes our number.
+    await this.check(generation);
+    const next = Math.max(newest, generation) + 1;
+    const from = (await readable(this.#store, this.#kernel))?.key ?? '';
+    const isOurs =
+      (await claims.claimThis(this.#kernel, next)) &&
+      (await claims.begin(this.#kernel, next, from));
+    if (isOurs) return next;
+    throw new NbosError('not-leader', `kernel ${this.#kernel} is being begun anew elsewhere`);
   }
 
   #stopped(by = this.#superseded): NbosError {

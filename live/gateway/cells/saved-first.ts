@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
+import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import type { Agents } from '../links.ts';
@@ -63,7 +64,7 @@ export class SavedFirst {
    * Resolves once all that the member's log holds now is in the store. Rejects as the store or the
    * host says, when that does not change for a while.
    */
-  async save(kernel: LiveKernel, member: Member): Promise<void> {
+  async save(kernel: LiveKernel, member: Member): Promise<SaveAnswer | undefined> {
     const { links, wholeMs, saveMs } = this.#options;
     const { appliedIndex } = kernel;
     const until = performance.now() + saveMs;
@@ -80,9 +81,9 @@ export class SavedFirst {
       for (;;) {
         try {
           const request = { t: 'save-replica' as const, kernel: kernel.id, member: member.member };
-          await Promise.race([links.request(member.host, request, wholeMs), lost]);
+          const answer = await Promise.race([links.request(member.host, request, wholeMs), lost]);
           kernel.savedIndex = Math.max(kernel.savedIndex, appliedIndex);
-          return;
+          return answer as SaveAnswer | undefined;
         } catch (error) {
           const { code } = error as NbosError;
           const isOver = isLost || kernel.closing || !PASSING.has(code);

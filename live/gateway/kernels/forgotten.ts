@@ -73,7 +73,13 @@ export class Forgotten {
     const leader = members.find(({ position }) => position?.role === 'leader') ?? members[0]!;
     const usedAt = kernel.lastActivityMs;
     try {
-      await savedFirst.save(kernel, leader);
+      const answer = await savedFirst.save(kernel, leader);
+      if (answer?.checked !== 'read-back')
+        throw new NbosError(
+          'change-refused',
+          `the agent of ${leader.host} does not read the store's copy back`,
+          'Upgrade it, so that kernels can be archived.',
+        );
       // The kernel may have worked, and fallen asleep again, during a slow save.
       if (kernel.lastActivityMs !== usedAt) return void this.#later.delete(kernel);
       const { isAsleep, closing, restoring, annotating } = kernel;

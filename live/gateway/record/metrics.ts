@@ -140,6 +140,11 @@ function hostGauges(registers: Registry[], { loop, hosts }: MetricsOptions): voi
     ],
     ['agent_memory_bytes', "Memory of the agent's process", ({ memoryBytes }) => memoryBytes],
     ['replicas_stopped', 'Replicas that stopped, as on a full disk', ({ stopped }) => stopped],
+    [
+      'store_losses',
+      'Times since its start that the agent found state missing in the store, and saved it again',
+      ({ storeLosses = 0 }) => storeLosses,
+    ],
   ];
   const up = (): LiveHost[] => hosts.all().filter(({ number }) => number !== -1);
   const gauge = (

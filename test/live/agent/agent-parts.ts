@@ -125,8 +125,9 @@ export class PaperReplica implements Replica {
   async rest(): Promise<void> {
     this.said.push('rest');
   }
-  async save(): Promise<void> {
+  async save(): ReturnType<Replica['save']> {
     this.said.push('save');
+    return { checked: 'listed' };
   }
   report(): KernelReport {
     const outputs = { first: 0, next: 0, seen: -1 };

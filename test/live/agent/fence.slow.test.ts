@@ -54,6 +54,8 @@ class Host implements Savable {
     });
   }
 
+  expected(): undefined {}
+
   unsaved(): ReturnType<Savable['unsaved']> {
     if (this.isSaved(this.log.changedAt)) return undefined;
     return { index: this.log.applied, state: this.log.state(), hosts: [this.name] };

@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
+import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import type { Blobs } from '../../../live/agent/ports.ts';
 import type { Savable } from '../../../live/agent/saving/saved-kernel.ts';
 import { Saver } from '../../../live/agent/saving/saver.ts';
+import { filesOf } from '../../../live/log/delta.ts';
 import type { Blob, Unit } from '../../../live/log/entries.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
@@ -58,13 +60,19 @@ class Kernel implements Savable {
     return { index: this.log.applied, state: this.log.state(), hosts: ['h1'] };
   }
 
+  expected(): ReturnType<Savable['expected']> {
+    const { saved, changedAt, generation, units } = this.log;
+    if (!this.leads || saved < changedAt) return undefined;
+    return { changedAt, generation, files: filesOf([...units.values()]) };
+  }
+
   isSaved(changedAt: number): boolean {
     return this.log.saved >= changedAt;
   }
 
-  async saved(index: number): Promise<void> {
+  async saved(index: number, generation = 0): Promise<void> {
     if (this.refuses) throw new NbosError('replica-stopped', 'it was stopped');
-    this.log.apply(this.log.applied + 1, { v: 1, type: 'saved', index });
+    this.log.apply(this.log.applied + 1, { v: 1, type: 'saved', index, generation });
   }
 }
 
@@ -266,6 +274,59 @@ test('a kernel that ends leaves nothing, also one that is being saved then', asy
   await world.run(70_000);
   assert.equal(world.raw.keys('ends'), []);
   assert.is(world.raw.keys('other').length, 2);
+});
+
+/** Names of the variables that a restore would find, with all their bytes. */
+async function restorable({ store }: SaverWorld, id: string): Promise<string[]> {
+  const units = (await store.latestTable(id))?.state.units ?? [];
+  for (const blob of filesOf(units)) assert.ok(await store.readBlob(id, blob, async () => {}));
+  return units.map((unit) => unit.id);
+}
+
+for (const lost of ['', '/blobs/', '/tables/', '/claims/'])
+  test(`a store that loses ${lost || 'everything'} is noticed, repaired and reported`, async () => {
+    const world = new SaverWorld();
+    const kernel = new Kernel(world, 'idle');
+    await kernel.change('x', 70_000);
+    await world.run(1_000);
+    // The second loss hits a kernel that has a claim.
+    for (const [before, part] of ['', lost].entries()) {
+      for (const key of world.raw.keys(part)) world.raw.objects.delete(key);
+      world.now += AGENT_LIMITS.storeCheckMs;
+      await world.run(2_000);
+      assert.equal(await restorable(world, 'idle'), ['x']);
+      assert.is(world.saver.losses, before + 1);
+    }
+    world.now += AGENT_LIMITS.storeCheckMs;
+    await world.run(2_000);
+    assert.is(world.said.filter((each) => each.includes('has lost state')).length, 2);
+  });
+
+for (const part of ['/blobs/', '/tables/'])
+  test(`reading back finds a changed byte in ${part}, and the next save mends it`, async () => {
+    const world = new SaverWorld();
+    const kernel = new Kernel(world, 'rotten');
+    await kernel.change('x', 70_000);
+    await world.run(1_000);
+    world.raw.objects.get(world.raw.keys(part)[0]!)!.data[40]! ^= 1;
+    assert.is(await world.saver.isWhole('rotten', kernel, 'listed'), true);
+    assert.is(await world.saver.isWhole('rotten', kernel, 'read-back'), false);
+    await world.run(1_000);
+    assert.is(await world.saver.isWhole('rotten', kernel, 'read-back'), true);
+    assert.equal(await restorable(world, 'rotten'), ['x']);
+  });
+
+test('a host whose kernel began anew elsewhere does not repair the store', async () => {
+  const world = new SaverWorld();
+  const kernel = new Kernel(world, 'stale');
+  await kernel.change('x', 70_000);
+  await world.run(1_000);
+  world.raw.objects.clear();
+  await world.store.claims.begin('stale', await world.store.claims.claim('stale'), '');
+  const keys = world.raw.keys();
+  world.now += AGENT_LIMITS.storeCheckMs;
+  await world.run(2_000);
+  assert.equal(world.raw.keys(), keys);
 });
 
 test.run();

@@ -1,3 +1,5 @@
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { statusText } from '../../../cli/live/inspect/status-text.ts';
@@ -36,6 +38,9 @@ testWithPart(test, missingKernel, what, async () => {
     const look = 'x.append(f(1))\nprint(len(x), round(math.pi, 2))';
     assert.is((await client.run(look)).text, '1001 3.14\n');
 
+    // The store forgets what the hosts believe to be saved.
+    await system.until('it is saved', async () => (await system.kernel(id)).store?.saved === true);
+    rmSync(join(system.data, 'store', 'kernels', id), { recursive: true });
     client.close();
     await sleep();
     await system.until('no host has a log of it', () => sleeps(0));

@@ -49,6 +49,8 @@ export class FakeAgents implements Agents {
   readonly saved = new Map<string, SavedTable>();
   /** what the store says instead of an answer */
   storeSays: NbosError | undefined;
+  /** as agents of the last release, they do not check the store's copy */
+  isOld = false;
   /** ms that a save takes */
   saveMs = 1;
   /** outputs that are lost on their way, once each */
@@ -169,7 +171,7 @@ export class FakeAgents implements Agents {
         return undefined;
       case 'save-replica':
         await this.#saveNow(request.kernel, request.member);
-        return undefined;
+        return this.isOld ? undefined : { checked: 'read-back' };
       case 'propose':
         this.#quorum(request.kernel);
         for (const entry of request.entries) this.apply(request.kernel, entry);

@@ -32,6 +32,7 @@ tests:
       - {series: 'nbos_kernels_without_majority', values: '2x20'}
       - {series: 'nbos_store_lag_seconds', values: '660+60x20'}
       - {series: 'nbos_cells_longest_wait_seconds', values: '0+60x20'}
+      - {series: 'nbos_host_store_losses{host="h1"}', values: '0x5 1x15'}
       - {series: 'process_cpu_seconds_total{job="nbos"}', values: '0+58x20'}
     alert_rule_test:
       - {alertname: NbosHostLost, eval_time: 0m, exp_alerts: []}
@@ -46,6 +47,7 @@ tests:
           - {labels: '{alertname="NbosGpuOutOfUse", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosDiskNearlyFull", host="h1", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosKernelWithoutMajority", severity="critical"}', value: 1}
+          - {labels: '{alertname="NbosStoreLostState", host="h1", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosStoreBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosCellsWaitLong", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosLoopLate", host="h2", severity="warning"}', value: 1}

@@ -1,0 +1,63 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { Blob } from '../../log/entries.ts';
+import { counting, type KernelStore, type StoredBlob } from '../../stores/kernel-store.ts';
+
+/** What the store must have of a kernel whose log says that everything is saved. */
+export interface Expected {
+  /** Index of the last change. The store needs a table of this index or a later one. */
+  readonly changedAt: number;
+  readonly generation: number;
+  readonly files: readonly Blob[];
+}
+
+/** `listed` compares names and sizes. `read-back` also reads every byte and checks its sum. */
+export type CheckDepth = 'listed' | 'read-back';
+
+/**
+ * Says in words what the store has lost of a kernel; '' for nothing. Removes blobs that it finds
+ * damaged, because a save skips the blobs that the store lists. Rejects when the store fails.
+ */
+export async function lossIn(
+  store: KernelStore,
+  kernel: string,
+  { changedAt, generation, files }: Expected,
+  depth: CheckDepth,
+): Promise<string> {
+  const { blobs, tables, claims } = await store.objects(kernel);
+  const begun = await store.claims.begun(kernel, claims);
+  // Without the claim, a restore would ignore every table that this generation writes.
+  if ((begun?.generation ?? 0) < generation) return `the claim of generation ${generation}`;
+  const table = depth === 'listed' ? counting(tables, begun).at(-1) : await readable(store, kernel);
+  if (table === undefined || table.index < changedAt) return 'the newest table of variables';
+  const listed = new Map(blobs.map((blob) => [blob.hash, blob]));
+  let lost = 0;
+  for (const { hash, bytes } of files) {
+    const blob = listed.get(hash);
+    if (blob?.bytes === bytes && (depth === 'listed' || (await isWhole(store, kernel, blob))))
+      continue;
+    lost++;
+    if (blob !== undefined) await store.removeObjects([blob.key]);
+  }
+  return lost === 0 ? '' : `${lost} of ${files.length} blobs`;
+}
+
+/** The newest table that a restore could read. */
+export function readable(
+  store: KernelStore,
+  kernel: string,
+): Promise<{ key: string; index: number } | undefined> {
+  return unlessCorrupt(store.latestTable(kernel));
+}
+
+async function isWhole(store: KernelStore, kernel: string, blob: StoredBlob): Promise<boolean> {
+  return (await unlessCorrupt(store.readBlob(kernel, blob, () => Promise.resolve()))) === true;
+}
+
+async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (error instanceof NbosError && error.code === 'store-corrupt') return undefined;
+    throw error;
+  }
+}
