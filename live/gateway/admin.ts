@@ -251,7 +251,7 @@ export class Admin implements AdminService {
     const { moveMs } = this.#options.limits;
     const until = performance.now() + moveMs;
     while (session.migrations.some(({ replica }) => replica === index)) {
-      if (performance.now() > until || kernel.closing)
+      if (performance.now() > until || kernel.isOver)
         throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
       await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
     }

@@ -183,6 +183,7 @@ export class Brain {
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
       hostsMs: limits.hostsMs,
+      proposeMs: limits.proposeMs,
       kept: this.#forKept({ ...all, limits }),
     });
     this.#witness = { ...NOBODY, ...options.witness?.(this) };
@@ -357,7 +358,7 @@ export class Brain {
     this.sleep.close();
     this.loop.close();
     // What proposes or waits for agents in the background ends by itself.
-    for (const kernel of this.table) kernel.closing = true;
+    for (const kernel of this.table) kernel.isHandedOver = true;
     this.kernels.close();
   }
 }

@@ -107,7 +107,7 @@ export class Driver {
       (effect): effect is StartContainer =>
         effect.kind === 'start-container' && effect.session === session,
     );
-    if (kernel === undefined || kernel.closing) {
+    if (kernel === undefined || kernel.isOver) {
       for (const { container } of own)
         this.#options.loop.post({ kind: 'container-failed', container });
       return;

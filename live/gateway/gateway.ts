@@ -121,15 +121,12 @@ export interface Gateway {
 }
 
 const SAVE_QUOTAS_MS = 60_000;
-const ROUND_MS = 1000;
-const SIMULATED_ROUND_MS = 30_000;
 
 /**
- * The scheduler's options in a live system: hosts are all there unless they come and go, what was
- * started never starts again, and rounds are short enough for hosts that come back.
+ * The scheduler's options in a live system: hosts are all there unless they come and go, and what
+ * was started never starts again.
  */
 export function liveConfig(config: Config, hosts: number, isElastic = false): Config {
-  const { scaleIntervalMs } = config;
   return {
     ...config,
     hosts,
@@ -138,7 +135,6 @@ export function liveConfig(config: Config, hosts: number, isElastic = false): Co
     retryAborted: false,
     reclamation: 'none',
     scaling: config.scaling === 'none' ? 'on-demand' : config.scaling,
-    scaleIntervalMs: scaleIntervalMs === SIMULATED_ROUND_MS ? ROUND_MS : scaleIntervalMs,
   };
 }
 

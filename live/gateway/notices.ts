@@ -135,7 +135,7 @@ export class Notices {
           this.#lostState(kernel, notice.exit);
         break;
       default:
-        kernel.lostQuorum = true;
+        kernel.stall = { index: kernel.appliedIndex, hasLeader: false };
     }
   }
 

@@ -99,9 +99,7 @@ export class Quotas {
   usageOf(name: string): UserUsage {
     const { table, limits } = this.#options;
     const own = this.#stored.own[name] ?? {};
-    const kernels = [...table].filter(
-      ({ meta, closing, isKept }) => meta.userId === name && !closing && !isKept,
-    );
+    const kernels = [...table].filter(({ meta, isKept }) => meta.userId === name && !isKept);
     for (const session of this.#held.keys()) this.#count(session);
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
     const days = Object.entries(this.#stored.days).filter(([day]) => Number(day) >= first);

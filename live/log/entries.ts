@@ -224,6 +224,13 @@ export interface Annotation {
   removedAt?: number;
 }
 
+/** The entry that gives a log all names and marks of `meta`. */
+export function annotationOf(meta: KernelMeta): AnnotateEntry {
+  const { path, name, sessionType, jupyterSession, file, removedAt = 0 } = meta;
+  const names = { path, name, sessionType, jupyterSession, removedAt };
+  return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }) };
+}
+
 /**
  * What changed in the kernel's state: a partial update of the table `unit → version`. A unit is the
  * names joined by shared mutable objects; the helper decides units and ids. Agents never look

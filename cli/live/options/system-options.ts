@@ -185,6 +185,9 @@ export function describedOptions(given: Arguments): { config: PartialConfig; lim
   };
 }
 
+/** Scaling rounds are shorter than in a simulation, so that hosts which come back get work soon. */
+const LIVE_ROUND_MS = 1_000;
+
 /**
  * The scheduler's options for a system: its hosts are all there from the start and stay, or come
  * and go without any that are kept ready beyond the load.
@@ -204,7 +207,12 @@ export async function liveConfig(
     elastic === undefined ? { fixed: true } : { fixed: false, minHosts: elastic.minHosts };
   const here: PartialConfig = { ...bounds, hosts: count, gpusPerHost };
   const buffer = elastic === undefined ? {} : { bufferHosts: 0 };
-  const loaded = await load(name, [{ replicas: standard, ...buffer }, given, here]);
+  const scaleIntervalMs = policy.defaults.scaleIntervalMs ?? LIVE_ROUND_MS;
+  const loaded = await load(name, [
+    { replicas: standard, scaleIntervalMs, ...buffer },
+    given,
+    here,
+  ]);
   const { replicas } = loaded.config;
   if (replicas % 2 === 0)
     throw new NbosError(

@@ -51,7 +51,7 @@ export class Cells {
 
   step(kernel: LiveKernel, cell: Cell, event: CellEvent): void {
     // A gateway that ends leaves its cells to the next one.
-    if (kernel.closing) return;
+    if (kernel.isOver) return;
     for (const effect of step(kernel, cell, event, this.#options.loop.now()))
       this.#perform(kernel, cell, effect);
   }
@@ -185,7 +185,7 @@ export class Cells {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
     const cell = kernel?.cells.get(number);
-    if (kernel === undefined || cell === undefined || kernel.closing)
+    if (kernel === undefined || cell === undefined || kernel.isOver)
       loop.post({ kind: 'execution-failed', execution, ticket });
     else this.step(kernel, cell, { kind: 'bound', execution, ticket });
   }
@@ -249,9 +249,8 @@ export class Cells {
     { index, entry, member }: Extract<AgentNotice, { t: 'applied' }>,
   ): boolean {
     kernel.heardIndex = Math.max(kernel.heardIndex, index);
-    if (index <= kernel.appliedIndex || kernel.closing) return false;
+    if (index <= kernel.appliedIndex || kernel.isOver) return false;
     kernel.appliedIndex = index;
-    kernel.lostQuorum = false;
     if (entry.type === 'submit') this.#submitted(kernel, entry);
     else if (entry.type === 'start') this.#started(kernel, entry);
     else if (entry.type === 'end' || entry.type === 'abort') {
@@ -261,7 +260,7 @@ export class Cells {
         this.step(kernel, cell, { kind: 'decided', entry, at: index, hasOutputs });
     } else if (entry.type === 'reset') {
       kernel.epoch = Math.max(kernel.epoch, entry.epoch);
-      Object.assign(kernel, { count: 0, resetDue: false });
+      kernel.emptied();
       this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
     }
     return true;

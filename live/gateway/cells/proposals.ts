@@ -117,7 +117,7 @@ export class Proposals {
   ): Promise<NbosError | undefined> {
     let backoffMs = FIRST_BACKOFF_MS;
     for (let attempt = 0; ; attempt++) {
-      if (kernel.closing) return closed(kernel);
+      if (kernel.isOver) return closed(kernel);
       const entries = batch.filter(({ dropped }) => !dropped).map(({ entry }) => entry);
       if (entries.length === 0) return undefined;
       const host = this.#hostFor(kernel, entries, attempt);

@@ -86,7 +86,7 @@ export class SavedFirst {
           return answer as SaveAnswer | undefined;
         } catch (error) {
           const { code } = error as NbosError;
-          const isOver = isLost || kernel.closing || !PASSING.has(code);
+          const isOver = isLost || kernel.isOver || !PASSING.has(code);
           if (isOver || performance.now() > until) throw error;
           if (code === OUTDONE) {
             const again = links.request(member.host, wakeRequest(kernel, member, ''), wholeMs);

@@ -41,7 +41,7 @@ export class WaitNotices {
     for (const kernel of this.#kernels) {
       const { running } = kernel;
       const first = running ?? kernel.waiting()[0];
-      if (first === undefined || kernel.closing) this.#kernels.delete(kernel);
+      if (first === undefined || kernel.isOver) this.#kernels.delete(kernel);
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
       else if (this.#said.get(running)?.startsWith(WAITING)) this.#sayStarted(kernel, running);
     }

@@ -101,7 +101,11 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       handle: async (context) => {
         const restarting = service.restart(own(context));
         const { createMs } = limits;
-        return context.json(await within(restarting, createMs, () => tooLate('restart', createMs)));
+        // A restart goes on after this request, so a late one is answered as pending.
+        const pending = () =>
+          service.get(context.req.param('id') ?? '', context.get('user')) ??
+          tooLate('restart', createMs);
+        return context.json(await within(restarting, createMs, pending));
       },
     },
     {

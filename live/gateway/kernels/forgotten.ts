@@ -82,8 +82,8 @@ export class Forgotten {
         );
       // The kernel may have worked, and fallen asleep again, during a slow save.
       if (kernel.lastActivityMs !== usedAt) return void this.#later.delete(kernel);
-      const { isAsleep, closing, restoring, annotating } = kernel;
-      if (isAsleep && !closing && !restoring && annotating === 0) this.#leave(kernel);
+      const { isAsleep, isOver, restoring, annotating } = kernel;
+      if (isAsleep && !isOver && !restoring && annotating === 0) this.#leave(kernel);
     } catch (error) {
       log.warn({ err: error, kernel: kernel.id }, 'a kernel stays on its hosts');
     }
@@ -104,12 +104,15 @@ export class Forgotten {
   }
 
   /**
-   * The kernel was renamed, restarted, shut down or given back. @throws NbosError file-unwritable
+   * The kernel was renamed, restarted, shut down or given back. False when it is not on the list.
+   * @throws NbosError file-unwritable
    */
-  annotated({ id, meta, count, beginsEmpty }: LiveKernel): void {
+  annotated({ id, meta, count, stateBytes, beginsEmpty }: LiveKernel): boolean {
     const stored = this.#kernels.get(id);
-    if (stored === undefined) return;
-    this.#write(new Map(this.#kernels).set(id, { ...stored, meta, count, beginsEmpty }));
+    if (stored === undefined) return false;
+    const changed = { ...stored, meta, count, stateBytes, beginsEmpty };
+    this.#write(new Map(this.#kernels).set(id, changed));
+    return true;
   }
 
   /** Has core find hosts for the kernel, because somebody needs it. */

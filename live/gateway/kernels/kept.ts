@@ -20,8 +20,8 @@ export interface KeptOptions {
   quotas: Quotas;
   /** its processes are to end */
   onKept: (kernel: LiveKernel) => void;
-  /** a kernel in the store has other names or marks. @throws NbosError file-unwritable */
-  onStoredAnnotated: (kernel: LiveKernel) => void;
+  /** Writes names and marks to the list of archived kernels; false when the kernel is not there. */
+  onStoredAnnotated: (kernel: LiveKernel) => boolean;
   /** a kernel's numbers and names, for the record */
   onNamed: (kernel: LiveKernel) => void;
 }
@@ -54,6 +54,7 @@ export class Kept {
   /**
    * The kernel that the notebook had last and that nobody uses now, given to the client that asks.
    * Finding and claiming are one step, so that of two clients only one gets the kernel.
+   * @throws NbosError quota
    */
   giveBack(wanted: KernelMeta, notebook: Notebook | undefined): LiveKernel | undefined {
     if (notebook === undefined) return undefined;
@@ -61,6 +62,7 @@ export class Kept {
       .filter((each) => isFree(each) && isSameNotebook(each.meta, wanted, notebook))
       .sort((a, b) => b.lastActivityMs - a.lastActivityMs);
     if (kernel === undefined) return undefined;
+    if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     this.claim(kernel);
     Object.assign(kernel, { lastActivityMs: Date.now(), notice: BACK });
     const { path, name, sessionType, jupyterSession } = wanted;
@@ -84,7 +86,7 @@ export class Kept {
   keep(kernel: LiveKernel): Promise<void> | undefined {
     const { cells, delivery, limits, onKept } = this.#options;
     if (limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) return undefined;
-    cells.close(kernel, !kernel.isForgotten);
+    cells.close(kernel, !kernel.restoring);
     delivery.status(kernel, 'dead');
     for (const link of [...kernel.links]) delivery.detach(kernel, link);
     kernel.positions.clear();
@@ -109,10 +111,7 @@ export class Kept {
     const { proposals, onStoredAnnotated, onNamed } = this.#options;
     kernel.meta = { ...kernel.meta, ...fields };
     onNamed(kernel);
-    if (kernel.isForgotten) {
-      onStoredAnnotated(kernel);
-      return;
-    }
+    if (onStoredAnnotated(kernel)) return;
     kernel.annotating++;
     try {
       await proposals.commit(kernel, { v: 1, type: 'annotate', ...fields });
@@ -129,7 +128,7 @@ export class Kept {
     const { table, quotas } = this.#options;
     quotas.admit(wanted);
     const user = wanted.userId;
-    const own = [...table].filter(({ meta, closing }) => !closing && meta.userId === user);
+    const own = [...table].filter(({ meta }) => meta.userId === user);
     const kept = own.filter(({ isKept }) => isKept);
     const { most } = quotas.usageOf(user).kernels;
     if (most === 0 || own.length < most) return undefined;
@@ -139,16 +138,16 @@ export class Kept {
 
 /** It has variables, and a notebook that may be opened again. */
 export function isWorthKeeping(kernel: LiveKernel): boolean {
-  const { meta, count, visits, minority, lostQuorum, beginsEmpty } = kernel;
-  const isWhole = minority === undefined && !lostQuorum && !beginsEmpty;
-  const hasState = meta.language === 'python' && !visits && count > 0;
-  return isWhole && hasState && meta.file !== undefined;
+  const { meta, count, visits, minority, resetDue } = kernel;
+  // A minority of the replicas may not know of the cells that have run.
+  const mayHaveState = (count > 0 || minority !== undefined) && !resetDue;
+  return mayHaveState && meta.language === 'python' && !visits && meta.file !== undefined;
 }
 
 /** Clients that have a Jupyter session find a kernel in use by that. */
 function isFree(kernel: LiveKernel): boolean {
-  const { closing, isKept, links, claimedUntil, meta, everReady, lostQuorum, minority } = kernel;
-  if (closing || lostQuorum || minority !== undefined) return false;
+  const { isOver, isKept, links, claimedUntil, meta, everReady, lostQuorum } = kernel;
+  if (isOver || lostQuorum) return false;
   if (isKept) return true;
   const isClaimed = links.size > 0 || claimedUntil > performance.now();
   return everReady && !isClaimed && meta.jupyterSession === '';

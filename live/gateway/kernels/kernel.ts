@@ -55,8 +55,10 @@ export class LiveKernel implements Line {
   nextMember = 1;
   /** its group exists */
   created = false;
-  /** no new work; its replicas are being removed */
-  closing = false;
+  /** nothing of it is to be kept, on hosts or in the store */
+  isDeleted = false;
+  /** this gateway exits, and leaves the kernel as it is to the next one */
+  isHandedOver = false;
   /** its log is on no host: it begins anew from the store */
   restoring = false;
   /** nobody has used it for so long that it is in the store only */
@@ -136,7 +138,8 @@ export class LiveKernel implements Line {
   pinned: readonly string[] = [];
   stateBytes = 0;
   savedMs = 0;
-  lostQuorum = false;
+  /** A replica said that the log commits nothing after `index`. `hasLeader`: one was heard since. */
+  stall: { readonly index: number; hasLeader: boolean } | undefined;
   /** its user wants it to sleep, until it is needed */
   isSentToSleep = false;
   /** its next cell says so to whoever watches */
@@ -177,6 +180,18 @@ export class LiveKernel implements Line {
     return [...this.members.values()].filter(
       ({ joined, givenUp, host }) => joined && !givenUp && isUp(host),
     );
+  }
+
+  /** This gateway does nothing more for it. */
+  get isOver(): boolean {
+    return this.isDeleted || this.isHandedOver;
+  }
+
+  /** Its replicas cannot commit, by their own word, or too few of them have reported. */
+  get lostQuorum(): boolean {
+    if (this.minority !== undefined) return true;
+    if (this.stall?.index !== this.appliedIndex) return false;
+    return !this.stall.hasLeader || this.cells.size > 0;
   }
 
   /** Agents notice a lost majority only when they are asked, and nobody asks an idle kernel. */
@@ -239,6 +254,11 @@ export class LiveKernel implements Line {
     return heldBy(this);
   }
 
+  /** The user's restart has removed all variables. */
+  emptied(): void {
+    Object.assign(this, { count: 0, stateBytes: 0, resetDue: false });
+  }
+
   /** Clients have all replies that have left: moves `toldReplied` on. */
   noteReplied(): void {
     // Cells of a gateway before this one, which it is about to answer.
@@ -266,7 +286,7 @@ export class LiveKernel implements Line {
   }
 
   get state(): 'starting' | 'idle' | 'busy' | 'restarting' | 'dead' {
-    if (this.closing || this.isKept) return 'dead';
+    if (this.isDeleted || this.isKept) return 'dead';
     if (this.restarting) return 'restarting';
     if (!this.everReady) return 'starting';
     return this.cells.size > 0 ? 'busy' : 'idle';

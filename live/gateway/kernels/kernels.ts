@@ -5,6 +5,7 @@ import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import { OpenQuestions } from '../../open-questions.ts';
+import { isOverWithin } from '../../within.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import { needOfGpus } from '../cells/request.ts';
@@ -57,6 +58,8 @@ export interface KernelsOptions {
   startMs: number;
   /** ms for which a new kernel waits for hosts where none are started for it */
   hostsMs: number;
+  /** ms for which a rename waits for the log */
+  proposeMs: number;
   kept: Kept;
   /** somebody waits for the kernel's process, and there may be none */
   onNeeded: (kernel: LiveKernel) => void;
@@ -215,13 +218,13 @@ export class Kernels implements KernelService {
 
   #known(id: string): LiveKernel {
     const kernel = this.#options.table.get(id);
-    if (kernel !== undefined && !kernel.closing && !kernel.isKept) return kernel;
+    if (kernel !== undefined && !kernel.isOver && !kernel.isKept) return kernel;
     throw new NbosError('kernel-unknown', `kernel does not exist: ${id}`);
   }
 
   async remove(id: string, isFinal = false): Promise<void> {
     const kernel = this.#options.table.get(id);
-    if (kernel === undefined || kernel.closing || kernel.isKept) return;
+    if (kernel === undefined || kernel.isOver || kernel.isKept) return;
     if (isFinal) this.#endFormer(kernel);
     const kept = isFinal ? undefined : this.#options.kept.keep(kernel);
     if (kept === undefined) this.end(kernel);
@@ -237,7 +240,7 @@ export class Kernels implements KernelService {
   end(kernel: LiveKernel): void {
     const { table, cells, delivery, loop, visits } = this.#options;
     cells.close(kernel);
-    kernel.closing = true;
+    kernel.isDeleted = true;
     delivery.status(kernel, 'dead');
     this.#settle(kernel, shutDown(kernel));
     loop.post({ kind: 'session-closed', session: kernel.session });
@@ -261,7 +264,7 @@ export class Kernels implements KernelService {
     }
     if (this.#isGivenUp(kernel)) {
       // There is no log to say it in, and nothing of it is to come back any more.
-      Object.assign(kernel, { beginsEmpty: true, count: 0, lastFailure: '' });
+      Object.assign(kernel, { beginsEmpty: true, lastFailure: '' }).emptied();
       if (kernel.isForgotten) await this.#options.kept.annotate(kernel, {});
       return this.#model(kernel);
     }
@@ -271,11 +274,20 @@ export class Kernels implements KernelService {
     const ready = this.#whenReady(kernel);
     this.#options.onNeeded(kernel);
     const entry = { v: 1, type: 'reset', epoch: ++kernel.epoch } as const;
+    const committed = proposals.commit(kernel, entry);
     try {
       // The first of two: a refusal, or a replica that is ready after it.
-      await Promise.race([proposals.commit(kernel, entry).then(() => ready), ready]);
-    } finally {
+      await Promise.race([committed.then(() => ready), ready]);
+    } catch (error) {
+      // The entry cannot be taken back, so the answer says that the kernel is still restarting.
+      if (kernel.resetDue && kernel.state === 'restarting') {
+        const ended = committed.then(() => this.#whenReady(kernel));
+        ended.catch(() => Object.assign(kernel, { restarting: false, resetDue: false }));
+        return this.#model(kernel);
+      }
       kernel.restarting = false;
+      throw error;
+    } finally {
       ready.catch(() => undefined);
     }
     return this.#model(kernel);
@@ -293,7 +305,8 @@ export class Kernels implements KernelService {
     const said = this.#options.kept.annotate(kernel, named);
     // Its log is told with its next cell, and whoever begins that has the new names.
     if (kernel.visits && !kernel.hasLog(this.#options.isUp)) said.catch(() => undefined);
-    else await said;
+    // A log without a majority takes the names later. They hold in this gateway already.
+    else await isOverWithin(said, this.#options.proposeMs);
   }
 
   sessionOf(id: string): SessionFields {
@@ -308,7 +321,7 @@ export class Kernels implements KernelService {
     kernel.claimedUntil = 0;
     return {
       receive: (channel, message) => {
-        if (link.open && !kernel.closing) router.receive(kernel, link, channel, message);
+        if (link.open && !kernel.isOver) router.receive(kernel, link, channel, message);
       },
       position: () => link.position,
       detach: (received) => delivery.detach(kernel, link, received),
@@ -360,8 +373,8 @@ export class Kernels implements KernelService {
   }
 }
 
-function isSeen({ closing, isKept, meta }: LiveKernel, user: User): boolean {
-  return !closing && !isKept && (user.admin || meta.userId === user.id);
+function isSeen({ isOver, isKept, meta }: LiveKernel, user: User): boolean {
+  return !isOver && !isKept && (user.admin || meta.userId === user.id);
 }
 
 function gpusOf(asked: unknown, usual: number): number {

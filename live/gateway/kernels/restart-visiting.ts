@@ -1,10 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { within } from '../../within.ts';
+import { isOverWithin } from '../../within.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel } from './kernel.ts';
-import { late } from './not-started.ts';
 
 const LOOK_MS = 5;
 
@@ -26,17 +25,18 @@ export async function restartVisiting(parts: RestartParts, kernel: LiveKernel): 
   delivery.status(kernel, 'restarting');
   if (!kernel.moving && !kernel.hasLog(isUp)) {
     // There is no log to say it in, and nothing of it is to come back any more.
-    Object.assign(kernel, { beginsEmpty: kernel.created, count: 0, lastFailure: '' });
+    Object.assign(kernel, { beginsEmpty: kernel.created, lastFailure: '' }).emptied();
     const reason = 'kernel-restarted';
     const message = 'the kernel was restarted';
     cells.withdraw(kernel, { first: reason, behind: reason, message });
   } else {
     const entry = { v: 1, type: 'reset', epoch: ++kernel.epoch } as const;
     kernel.resetDue = true;
-    await within(proposals.commit(kernel, entry), startMs, () => late(kernel, startMs));
+    // The entry cannot be taken back: a restart that takes longer is pending, and has not failed.
+    if (!(await isOverWithin(proposals.commit(kernel, entry), startMs))) return;
     // What is sent from now on is to be counted from 1.
     const until = performance.now() + startMs;
-    while (kernel.resetDue && !kernel.closing && performance.now() < until) await sleep(LOOK_MS);
+    while (kernel.resetDue && !kernel.isOver && performance.now() < until) await sleep(LOOK_MS);
   }
   delivery.status(kernel, kernel.state);
 }

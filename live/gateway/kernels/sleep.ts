@@ -266,10 +266,10 @@ function hasEndedLate({ position, ready, wokenAt }: Member): boolean {
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 function cannotSleep(kernel: LiveKernel): boolean {
-  const { visits, meta, closing, restoring, minority, everReady, created } = kernel;
+  const { visits, meta, isOver, restoring, minority, everReady, created } = kernel;
   // Only the variables of Python kernels are in the log too.
   if (visits || meta.language !== 'python' || !everReady || !created) return true;
-  return closing || restoring || minority !== undefined;
+  return isOver || restoring || minority !== undefined;
 }
 
 /** Why the kernel cannot be sent to sleep now, for people; '' when it can. */

@@ -58,8 +58,8 @@ export class Visits {
   readonly #ending = new Map<Member, Promise<void>>();
   /** cells that core runs at once in a container where their kernel has to be brought first */
   readonly #held = new Map<number, Execute>();
-  /** strangers that were told to go */
-  readonly #discarded = new Set<string>();
+  /** by host, the last stranger that was told to go */
+  readonly #discarded = new WeakMap<LiveKernel, Map<string, number>>();
   /** containers by core's number of the execution in them */
   readonly #runs = new Map<number, number>();
 
@@ -70,9 +70,9 @@ export class Visits {
   /** Of a member that is none of the kernel's: a gateway before this one had it begun there. */
   stranger(host: string, kernel: LiveKernel, member: number): void {
     const { hosts, replicas } = this.#options;
-    if (!kernel.hasLog((id) => hosts.isUp(id)) || this.#discarded.has(`${kernel.id} ${member}`))
-      return;
-    this.#discarded.add(`${kernel.id} ${member}`);
+    const told = this.#discarded.get(kernel) ?? new Map<string, number>();
+    if (!kernel.hasLog((id) => hosts.isUp(id)) || told.get(host) === member) return;
+    this.#discarded.set(kernel, told.set(host, member));
     replicas.discard(host, kernel.id, member);
   }
 
@@ -80,7 +80,7 @@ export class Visits {
   start(effect: StartContainer): void {
     const { container, session } = effect;
     const kernel = this.#options.table.bySession(session);
-    if (kernel === undefined || kernel.closing) {
+    if (kernel === undefined || kernel.isOver) {
       this.#options.loop.post({ kind: 'container-failed', container });
       return;
     }
@@ -96,7 +96,7 @@ export class Visits {
     cells.bind(effect);
     const kernel = table.bySession(session);
     const cell = kernel?.cells.get(effect.cell);
-    if (kernel === undefined || kernel.closing || cell?.ticket !== ticket || !isUnstarted(cell))
+    if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
       return;
     // It may be on its way elsewhere, for a cell that was taken back since.
     const isHere = kernel.memberOfContainer(container)?.ready === true;
@@ -127,7 +127,7 @@ export class Visits {
     if (kernel === undefined || pools.has(container)) pools.stop(effect);
     if (kernel === undefined || member === undefined) return;
     member.container = -1;
-    if (kernel.closing) replicas.leave(kernel, member);
+    if (kernel.isDeleted) replicas.leave(kernel, member);
     else if (member.joined) this.rest(kernel, member);
   }
 
@@ -243,7 +243,7 @@ export class Visits {
 
   /** Core still wants the kernel there. */
   #isWanted(kernel: LiveKernel, container: number): boolean {
-    return !kernel.closing && this.#places.get(container) === kernel;
+    return !kernel.isOver && this.#places.get(container) === kernel;
   }
 
   /** The container is another kernel's now: the one that was in it rests. */
@@ -287,7 +287,7 @@ export class Visits {
     effect: StartContainer,
     isLost: Promise<never>,
   ): Promise<void> {
-    const { replicas, restorer, hosts, proposals, table } = this.#options;
+    const { replicas, restorer, hosts, proposals } = this.#options;
     const old = [...kernel.members.values()];
     const member = kernel.addMember(host, effect.container, false);
     kernel.moving = true;
@@ -304,8 +304,8 @@ export class Visits {
       const begun = restorer.begin(kernel, member, replicas.pooledOf(effect), preparation);
       await Promise.race([begun, isLost]);
       // A gateway that ends leaves it to the next one.
-      if (kernel.closing && table.wasRemoved(kernel.id)) replicas.leave(kernel, member);
-      else if (kernel.closing) return;
+      if (kernel.isDeleted) replicas.leave(kernel, member);
+      else if (kernel.isHandedOver) return;
       else if (!this.#isWanted(kernel, effect.container)) {
         member.container = -1;
         await this.rest(kernel, member);
@@ -331,7 +331,7 @@ export class Visits {
     const { hosts, savedFirst } = this.#options;
     for (const member of members) {
       const isUp = (): boolean =>
-        !kernel.closing && kernel.reachable((id) => hosts.isUp(id)).includes(member);
+        !kernel.isOver && kernel.reachable((id) => hosts.isUp(id)).includes(member);
       if (isUp() && !kernel.beginsEmpty)
         await savedFirst.save(kernel, member).catch((error: NbosError) => {
           if (!NOTHING_THERE.has(error.code)) throw error;

@@ -29,7 +29,7 @@ export async function awaitExecutor(
 ): Promise<void> {
   // The loop's clock is 0 at the start of this gateway.
   const until = patienceMs(patience, -cell.startedAt);
-  const runs = (): boolean => !kernel.closing && cell.state === 'running';
+  const runs = (): boolean => !kernel.isOver && cell.state === 'running';
   const isAwaited = (): boolean => {
     const member = kernel.members.get(cell.executor);
     if (!kernel.awaitsExecutor || !member?.joined) return false;
@@ -39,5 +39,5 @@ export async function awaitExecutor(
   const message = 'its host was lost while the cell ran, and its variables with what it did';
   if (runs()) cells.step(kernel, cell, { kind: 'host-lost', message, isAlone: false });
   kernel.awaitsExecutor = false;
-  if (!kernel.closing) replicas.startHeld(kernel);
+  if (!kernel.isOver) replicas.startHeld(kernel);
 }

@@ -26,7 +26,6 @@ export function hearOf(
   if (!hasMajority(reports)) return false;
   const best = latestOf(reports);
   kernel.minority = undefined;
-  kernel.lostQuorum = false;
   takeNumbers(kernel, best);
   for (const member of [...kernel.members.values()]) {
     if (best.members.some((each) => each.member === member.member)) continue;

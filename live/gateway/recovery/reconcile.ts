@@ -53,7 +53,7 @@ export class Reconciler {
   }
 
   async #look(kernel: LiveKernel): Promise<void> {
-    for (let asked = 0; asked < MOST_ASKED && !kernel.closing; asked++) {
+    for (let asked = 0; asked < MOST_ASKED && !kernel.isOver; asked++) {
       const report = await this.#reportOf(kernel, asked);
       if (report !== undefined) {
         this.take(kernel, report);
@@ -92,7 +92,7 @@ export class Reconciler {
 
   /** Decides cells whose notices were lost, and takes in those that are not known here. */
   take(kernel: LiveKernel, report: KernelReport): void {
-    if (kernel.closing) return;
+    if (kernel.isOver) return;
     const { cells } = this.#options;
     kernel.epoch = Math.max(kernel.epoch, report.epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);

@@ -217,7 +217,7 @@ export class RecoverKernel {
     kernel.nextCell = Math.max(kernel.nextCell, report.nextCell);
     kernel.appliedIndex = Math.max(kernel.appliedIndex, report.applied);
     kernel.heardIndex = Math.max(kernel.heardIndex, report.applied);
-    kernel.lostQuorum = false;
+    kernel.stall = undefined;
     kernel.minority = undefined;
     if (fresh.container !== -1)
       loop.post({ kind: 'replica-recovering', container: fresh.container });

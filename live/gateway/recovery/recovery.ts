@@ -236,7 +236,7 @@ export class Recovery {
       // One that was shut down while this host was away. What nobody shut down is never removed: it
       // may be the last copy.
       if (table.wasRemoved(report.kernel)) {
-        replicas.discard(host, report.kernel, report.member);
+        replicas.discard(host, report.kernel, report.member, true);
         continue;
       }
       const isFirst = !this.#awaited.has(report.kernel);
@@ -256,10 +256,8 @@ export class Recovery {
     const best = latestOf(reports);
     if (this.#isForeign(best)) return;
     const kernel = kernelOf(best, table.newSession());
-    if (!hasMajority(reports)) {
-      kernel.lostQuorum = true;
+    if (!hasMajority(reports))
       kernel.minority = new Map(reports.map(({ host, report }) => [host, report]));
-    }
     this.#addMembers(kernel, best, reports);
     table.add(kernel);
     this.#options.onNamed(kernel);

@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { annotationOf } from '../../log/entries.ts';
 import type { OpenCell, RestoreAnswer } from '../../wire/messages.ts';
 import type { Cell } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -86,20 +87,23 @@ export class Restorer {
     preparation: Preparation = NOTHING,
   ): Promise<void> {
     this.#busy.add(kernel);
-    const { isForgotten } = kernel;
+    const { isForgotten, meta } = kernel;
     kernel.restoring = true;
     try {
       await preparation.before();
-      if (kernel.closing)
+      if (kernel.isOver)
         throw new NbosError('kernel-unknown', `kernel ${kernel.id} is not this gateway's any more`);
       kernel.isForgotten = false;
       const answer = await this.#ask(kernel, member, pooled, isForgotten);
       // Its host may have been given up meanwhile, and the kernel begun on another.
-      const isWanted = !kernel.closing && kernel.members.get(member.member) === member;
+      const isWanted = !kernel.isOver && kernel.members.get(member.member) === member;
       if (isWanted) {
         this.#options.onBegun(kernel);
         preparation.begun();
         this.#settle(kernel, member, answer);
+        // The kernel was renamed, shut down or reopened while the store was read.
+        if (kernel.meta !== meta)
+          this.#options.proposals.propose(kernel, annotationOf(kernel.meta));
       }
       this.#tell(kernel, (waiter) => waiter.resolve(member));
     } catch (error) {
@@ -137,7 +141,7 @@ export class Restorer {
     log.info({ kernel: kernel.id, index, store, lost: lost.length }, 'a kernel began anew');
     if (notice !== '') kernel.notice = notice;
     const { session } = kernel;
-    Object.assign(kernel, { restoring: false, beginsEmpty: false, lostQuorum: false });
+    Object.assign(kernel, { restoring: false, beginsEmpty: false, stall: undefined });
     if (kernel.pinned.length > 0) loop.post({ kind: 'session-pinned', session, pinned: false });
     kernel.pinned = [];
     member.position = { ...report };

@@ -38,7 +38,7 @@ export class MemberChanges {
     const { links, hosts, log, changeMs } = this.#options;
     const old = kernel.members.get(change.remove ?? -1) ?? { leaving: false };
     for (let attempt = 0; ; attempt++) {
-      if (kernel.closing || !wanted()) {
+      if (kernel.isOver || !wanted()) {
         old.leaving = false;
         return false;
       }

@@ -67,12 +67,12 @@ export function askedToChange(kernel: LiveKernel, hosts: Hosts, removed?: number
 /** Shut down, or given up by core, or begun anew without this one, while an agent was asked. */
 export function isUnwanted(kernel: LiveKernel, member: Member): boolean {
   const isLeftOut = kernel.members.get(member.member) !== member;
-  return kernel.closing || member.container === -1 || isLeftOut;
+  return kernel.isOver || member.container === -1 || isLeftOut;
 }
 
 /** Of a member that was left out: whether core waits for it still once there is a log to join. */
 export async function isAwaited(kernel: LiveKernel, isKnown: () => boolean): Promise<boolean> {
-  const isOpen = (): boolean => !kernel.closing && isKnown();
+  const isOpen = (): boolean => !kernel.isOver && isKnown();
   while (kernel.restoring && isOpen()) await new Promise((next) => setTimeout(next, LOOK_MS));
   return isOpen();
 }

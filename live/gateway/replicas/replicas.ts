@@ -131,7 +131,7 @@ export class Replicas {
    */
   async #startLater(kernel: LiveKernel, effect: StartContainer): Promise<void> {
     await this.#changes.inTurn(kernel, async () => undefined);
-    if (kernel.closing) return;
+    if (kernel.isOver) return;
     if (this.#options.loop.core.state.containers.has(effect.container))
       this.#startOne(kernel, effect);
   }
@@ -147,7 +147,7 @@ export class Replicas {
       const members = addresses(kernel).concat({ member: member.member, host: member.host });
       const pooled = this.pooledOf(effect);
       await this.#request(kernel, member, pooled, members, { joins: true, niced: true });
-      if (kernel.closing) this.discard(member.host, kernel.id, member.member);
+      if (kernel.isDeleted) this.discard(member.host, kernel.id, member.member, true);
       if (isUnwanted(kernel, member)) return await this.#leftOut(kernel, member);
     } catch (error) {
       this.#notStarted(kernel, member, error as NbosError);
@@ -233,7 +233,7 @@ export class Replicas {
 
   /** Its process is usable. */
   ready(kernel: LiveKernel, member: Member): void {
-    if (member.ready || kernel.closing || (kernel.visits && member.container === -1)) return;
+    if (member.ready || kernel.isOver || (kernel.visits && member.container === -1)) return;
     Object.assign(member, { ready: true, isCold: false });
     this.#options.onReady(kernel, member);
     if (!member.joined) return;
@@ -249,7 +249,7 @@ export class Replicas {
     member.ready = false;
     member.container = -1;
     if (member.position !== undefined) member.position.process = 'dead';
-    if (kernel.closing) return;
+    if (kernel.isOver) return;
     this.#options.onFailed(kernel);
     const isOnly = kernel.meta.replicas === 1 && !kernel.visits;
     const neverWas = isOnly && member.position === undefined;
@@ -281,7 +281,8 @@ export class Replicas {
 
   position(kernel: LiveKernel, member: Member, position: KernelPosition): void {
     member.position = { ...position };
-    const { process, applied } = position;
+    const { process, applied, role } = position;
+    if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
     if (kernel.visits) this.#options.onVisit(kernel, member);
     // Of a process that is on its way out.
     if (process === 'ready' && (member.isCold || member.isEnding)) return;
@@ -293,7 +294,7 @@ export class Replicas {
   /** What an agent that came back says of a kernel that is known here. */
   reported(kernel: LiveKernel, host: string, report: KernelReport): void {
     const member = kernel.members.get(report.member);
-    if (member === undefined || member.host !== host || kernel.closing) {
+    if (member === undefined || member.host !== host) {
       this.discard(host, report.kernel, report.member);
       return;
     }
@@ -341,7 +342,7 @@ export class Replicas {
     const member = kernel.memberOfContainer(container);
     if (member === undefined) return;
     member.container = -1;
-    if (kernel.closing) return void this.leave(kernel, member);
+    if (kernel.isDeleted) return void this.leave(kernel, member);
     // Core has given the whole kernel up for now: what its members hold is all there is of it.
     const { sessions } = this.#options.loop.core.state;
     if (sessions[kernel.session]?.kernel !== 'placed') return;
@@ -387,7 +388,7 @@ export class Replicas {
     kernel.streams.forget(member.member);
     this.#options.onLeft(kernel, member);
     if (this.#options.hosts.isUp(member.host))
-      this.discard(member.host, kernel.id, member.member, kernel.closing);
+      this.discard(member.host, kernel.id, member.member, kernel.isDeleted);
   }
 
   /** A replica that nobody knows any more. */

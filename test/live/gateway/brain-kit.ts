@@ -70,7 +70,7 @@ export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
   const layers: PartialConfig[] = [
     policy.defaults,
     policy === notebookos ? { prewarmPool: 'none' } : {},
-    { gpusPerHost: 2, hosts: agents.hosts.length },
+    { gpusPerHost: 2, hosts: agents.hosts.length, scaleIntervalMs: 1_000 },
     config,
   ];
   const brain = new Brain({

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
   brainOver,
@@ -210,6 +211,130 @@ test('a kernel without a notebook that is there is gone at once', async () => {
   await kit.brain.kernels.remove(id);
   await pause(0);
   assert.is(kit.brain.table.get(id), undefined);
+});
+
+/** No host counts as silent because the machine is busy. */
+const PATIENT = { suspectMs: 30_000, patienceLeastMs: 60_000 };
+
+function hostsOf(id: string): string[] {
+  return [...kit.brain.table.get(id)!.members.values()].map(({ host }) => host);
+}
+
+/** Archives a kernel as its idle time would. */
+async function archive(id: string): Promise<void> {
+  const kernel = kit.brain.table.get(id)!;
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
+  kit.brain.sleep.send(kernel, false);
+  await until(() => !kernel.isFallingAsleep, 'it sleeps');
+  await kit.brain.forgotten.forget(kernel);
+}
+
+test('a kernel stays on the hosts of agents that do not read the store back', async () => {
+  start(PATIENT);
+  kit.agents.isOld = true;
+  const id = await open();
+  await use(id);
+  await archive(id);
+  assert.ok(kit.agents.saved.has(id));
+  assert.is(hostsOf(id).length, 3);
+});
+
+test('a lost quorum ends with the outage, and a shutdown during it keeps the variables', async () => {
+  start(PATIENT);
+  const id = await open();
+  await use(id);
+  const kernel = kit.brain.table.get(id)!;
+  kit.brain.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
+  assert.ok(kernel.lostQuorum);
+  await kit.brain.kernels.remove(id);
+  assert.not(kit.agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
+  assert.is(await open(), id);
+  assert.is((await use(id, 't')).count, 2);
+  kit.brain.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
+  await until(() => !kernel.lostQuorum, 'a leader is heard again');
+});
+
+test('without a majority a rename is answered, and a restart is answered as pending', async () => {
+  start({ ...PATIENT, startMs: 300, proposeMs: 50 });
+  const id = await open();
+  const { client } = await use(id);
+  const away = hostsOf(id).slice(1);
+  for (const host of away) kit.agents.kill(host);
+  await kit.brain.kernels.annotate(id, { path: 'b.ipynb', name: 'b', type: 'notebook', id: 's' });
+  assert.is((await kit.brain.kernels.restart(id)).execution_state, 'restarting');
+  for (const host of away) kit.agents.hello(host);
+  await until(() => kit.brain.kernels.get(id, OWNER)!.execution_state === 'idle', 'it restarted');
+  assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
+  assert.is(kit.agents.groups.get(id)!.log.meta!.path, 'b.ipynb');
+});
+
+test('a notebook that is opened again counts against the quota', async () => {
+  start({ gpusPerUser: 1 });
+  const id = await open();
+  await use(id);
+  await kit.brain.kernels.remove(id);
+  const other = await open('b.ipynb');
+  assert.is(await open().catch(({ code }) => code), 'quota');
+  await kit.brain.kernels.remove(other);
+  assert.is(await open(), id);
+});
+
+test('the restart of an archived kernel frees its share of the quota', async () => {
+  const files = { forgotten: storedList() };
+  start({ ...PATIENT, userStateMb: 100 }, files);
+  const id = await open();
+  await use(id);
+  kit.brain.table.get(id)!.stateBytes = 2e8;
+  await archive(id);
+  assert.is(await open('b.ipynb').catch(({ code }) => code), 'quota');
+  await kit.brain.kernels.restart(id);
+  await open('b.ipynb');
+  assert.is(files.forgotten.kernels[0]!.stateBytes, 0);
+});
+
+test('a shutdown holds that comes while the store is being read', async () => {
+  const files = { forgotten: storedList() };
+  start(PATIENT, files);
+  const id = await open();
+  const { client } = await use(id);
+  await archive(id);
+  kit.agents.storeSays = new NbosError('store-unreachable', 'no answer');
+  client.run('print 1');
+  await until(() => kit.agents.requests.some(({ t }) => t === 'restore-replica'), 'it is read');
+  await kit.brain.kernels.remove(id);
+  assert.ok(files.forgotten.kernels[0]!.meta.removedAt! > 0);
+});
+
+test('a host that reports a deleted kernel late removes it from the store too', async () => {
+  start();
+  const id = await open();
+  const [late] = hostsOf(id);
+  kit.agents.cut(late!, true);
+  await until(() => !kit.brain.hosts.isUp(late!), 'the host is lost');
+  await kit.brain.kernels.remove(id, true);
+  kit.agents.cut(late!, false);
+  await until(() => kit.agents.groups.get(id)!.members.size === 0, 'no replica is left');
+  const stops = kit.agents.requests.filter((each) => each.t === 'stop-replica');
+  assert.equal(
+    stops.filter(({ closed }) => !closed),
+    [],
+  );
+});
+
+test('a gateway that exits while a replica leaves does not delete the kernel', async () => {
+  start(PATIENT);
+  const id = await open();
+  await use(id);
+  const { agents, brain } = kit;
+  const request = agents.request.bind(agents);
+  agents.request = async (host, asked) => {
+    const answer = await request(host, asked);
+    if (asked.t === 'change-members' && asked.remove !== undefined) brain.close();
+    return answer;
+  };
+  brain.drains.begin(brain.hosts.get(hostsOf(id)[0]!)!);
+  await until(() => agents.requests.some(({ t }) => t === 'stop-replica'), 'the replica leaves');
+  assert.not(agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
 });
 
 test.run();

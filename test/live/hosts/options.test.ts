@@ -4,9 +4,16 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedDocker } from '../../../cli/live/options/docker-options.ts';
-import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
+import {
+  addressOf,
+  describedCluster,
+  liveConfig,
+} from '../../../cli/live/options/system-options.ts';
 import { readCluster, writeCluster } from '../../../cli/live/serve/cluster-file.ts';
+import { resolveConfig } from '../../../core/config/config.ts';
+import { notebookos } from '../../../core/policies/notebookos.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
+import { liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
 
 /** How containers and other machines are described, and remembered. */
 const test = suite('options');
@@ -90,6 +97,18 @@ test('a data directory remembers containers and who may join', async () => {
   assert.equal(readCluster(data), joined);
   const again = await describedCluster({}, data);
   assert.equal(again, joined);
+});
+
+test('scaling rounds are short unless the user names an interval, whichever that is', async () => {
+  const roundOf = async (given: object): Promise<number> => {
+    const cluster = { policy: 'notebookos', hosts: [{ gpus: 1 }], config: given };
+    const { config } = await liveConfig(cluster as never, async (_, layers) => ({
+      policy: notebookos,
+      config: resolveConfig(notebookos.defaults, ...layers),
+    }));
+    return gatewayConfig(config, 1).scaleIntervalMs;
+  };
+  assert.equal([await roundOf({}), await roundOf({ scaleIntervalMs: 30_000 })], [1_000, 30_000]);
 });
 
 test.run();
