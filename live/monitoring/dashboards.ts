@@ -356,7 +356,11 @@ const HEALTH: Board = {
     graph({ title: 'Store: kernels behind', description: 'Kernels with state on its way' }, [
       'nbos_store_unsaved_kernels',
       'kernels',
-    ]).span(16),
+    ]),
+    graph({ title: 'Store: losses', description: 'State that the store lost, and got again' }, [
+      'nbos_host_store_losses',
+      '{{host}}',
+    ]),
     logs(
       { title: 'Warnings and errors', description: 'Of gateway and agents' },
       `${LINES} | json | level=~"warn|error" | line_format "{{.part}} {{.level}} {{.msg}} {{.err_message}}"`,

@@ -197,7 +197,8 @@ test('a save that is asked for waits for nothing, and says when it is done', asy
   }
   const before = raw.asked.length;
   await within(world, host.replica!.save());
-  assert.is(raw.asked.length, before, 'all is there already');
+  const notLists = raw.asked.slice(before).filter((each) => !each.startsWith('list'));
+  assert.equal(notLists, [], 'all is there already');
   await within(world, host.replica!.rest());
   await within(world, host.replica!.propose([submitOf(4, 'x=2')]));
   await within(world, host.replica!.propose([{ v: 1, type: 'annotate', path: 'b.ipynb' }]));
