@@ -4,17 +4,17 @@ import { JOIN_OPTIONS } from '../options/join-flags.ts';
 import type { LoadPolicy } from '../options/system-options.ts';
 import { endWithParent } from './children.ts';
 import { dataFolder, knownCluster } from './cluster-file.ts';
-import { joinSystem } from './join-actions.ts';
 import { openLog } from './log.ts';
-import { runAgent } from './run-agent.ts';
-import { runGateway } from './run-gateway.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
+
+// Each command imports its own half of the system: loading the other half would delay its start.
 
 /** `nbos gateway`: serves until Ctrl-C; kernels stay with their agents. */
 export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<void> {
   endWithParent();
   putSessionFirst();
+  const { runGateway } = await import('./run-gateway.ts');
   const gateway = await Promise.race([runGateway(given, load), untilInterrupted()]);
   // One that waits for the other gateway to fail has nothing to end.
   if (gateway === undefined) process.exit(0);
@@ -30,6 +30,7 @@ export async function serveAgent(given: Arguments): Promise<void> {
   endWithParent();
   putSessionFirst();
   if (given['join'] !== undefined) {
+    const { joinSystem } = await import('./join-actions.ts');
     await joinSystem(given);
     return;
   }
@@ -47,6 +48,7 @@ export async function serveAgent(given: Arguments): Promise<void> {
       `It has ${cluster.hosts.map((each) => each.id).join(', ')}.`,
     );
   const log = openLog(data, id, cluster.limits);
+  const { runAgent } = await import('./run-agent.ts');
   const agent = await runAgent({ data, cluster, host, log });
   process.stdout.write(`ready ${id}\n`);
   await untilInterrupted();

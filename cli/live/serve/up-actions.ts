@@ -27,8 +27,6 @@ import {
 } from './cluster-file.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
-import { runAgent } from './run-agent.ts';
-import { runGateway } from './run-gateway.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
@@ -73,6 +71,8 @@ function refuseCommand(data: string): void {
 }
 
 async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellReady): Promise<void> {
+  // Imported here, since `nbos up --split` only starts children and needs neither half.
+  const { runGateway } = await import('./run-gateway.ts');
   const nearby = new Nearby();
   const gateway = await runGateway(given, load, nearby);
   const { data, cluster } = gateway;
@@ -122,7 +122,8 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady):
 }
 
 /** All hosts of a system, in this process. */
-function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): Promise<Agent[]> {
+async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): Promise<Agent[]> {
+  const { runAgent } = await import('./run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
     cluster.hosts.map((host) =>
