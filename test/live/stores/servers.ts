@@ -2,7 +2,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { contentOf } from '../../../live/stores/checked-content.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
@@ -129,10 +129,32 @@ async function answers(url: string): Promise<boolean> {
   return answer.status < 500;
 }
 
+/**
+ * moto says that every multipart upload began in 2010, so the store's sweep would abort uploads
+ * that are under way. S3 tells the true time, and no upload of a test is old.
+ */
+const MOTO = `
+from datetime import datetime, timezone
+from moto.s3.responses import S3Response
+from moto.server import main
+
+original = S3Response.serialized
+
+def serialized(self, action):
+    if self.data.get('Action') == 'ListMultipartUploads':
+        for upload in action.result['Uploads']:
+            upload['Initiated'] = datetime.now(timezone.utc)
+    return original(self, action)
+
+S3Response.serialized = serialized
+main()
+`;
+
 export async function startMoto(): Promise<Server> {
   const [port, folder] = [await freePort(), await folderFor('moto')];
   const words = ['-H', '127.0.0.1', '-p', String(port)];
-  const daemon = new Daemon(found('moto_server')!, words, folder);
+  const python = join(dirname(found('moto_server')!), 'python3');
+  const daemon = new Daemon(python, ['-c', MOTO, ...words], folder);
   return serve(daemon, port, folder, () => answers(`http://127.0.0.1:${port}/moto-api/data.json`));
 }
 
@@ -199,6 +221,9 @@ export async function startHdfs(): Promise<Server> {
   const pages = join(CACHE, 'hdfs', 'pages');
   const words = [
     '-Xmx384m',
+    // The daemons live for a minute: the optimizing compiler would cost more than it gains.
+    '-XX:TieredStopAtLevel=1',
+    '-XX:+UseSerialGC',
     ...OPENED.flatMap((name) => ['--add-opens', `java.base/${name}=ALL-UNNAMED`]),
     ...['--add-opens', 'java.base/sun.nio.ch=ALL-UNNAMED'],
     '-cp',
