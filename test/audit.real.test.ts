@@ -1,3 +1,4 @@
+// needs-registry
 import { spawnSync } from 'node:child_process';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';

@@ -1,8 +1,9 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoCard } from './gpu/card.ts';
+import { bundleProgram } from './program.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
 
@@ -13,22 +14,25 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
   --slow      the files of whole systems and long runs (*.slow.test)
   --real      the files that need real parts (*.real.test)
   --gpu       the files that need an NVIDIA card (*.gpu.test); without one it fails at once
-  --jobs N    files at once (default 4, since many wait more than they work; with --real 3)
+  --jobs N    files at once (default 4, since many wait more than they work)
   --dir DIR   run the built files below DIR instead of this project's
   --scale N   N times the seeds in random tests, and N times every time limit
   --record    write the seconds of each file that passed to test/times.json
+  --shipped   slow and real files start dist/cli/main.js, not a bundle of it that loads faster
 A file raises its time limit with a comment of its own line: // time-limit: 600 s
-One that times what it sees, or whose parts leave ports to chance, runs after the others, with
-nothing beside it: // runs-alone`;
+One that overloads the machine, or whose parts leave ports to chance, runs after the others, with
+at most one such file beside it: // runs-last
+One that downloads packages keeps NODE_EXTRA_CA_CERTS: // needs-registry`;
 
 const DEFAULT_LIMIT_S = 300;
+const LAST_JOBS = 2;
 const HERE = dirname(fileURLToPath(import.meta.url));
 const TIMES_FILE = resolve(HERE, '..', '..', 'test', 'times.json');
 
 const KINDS = {
   quick: { script: 'npm test', needs: '', jobs: 4 },
   slow: { script: 'npm test', needs: 'take long, npm run test:slow', jobs: 4 },
-  real: { script: 'npm run test:real', needs: 'need real parts, npm run test:real', jobs: 3 },
+  real: { script: 'npm run test:real', needs: 'need real parts, npm run test:real', jobs: 4 },
   gpu: { script: 'npm run test:gpu', needs: 'need an NVIDIA card, npm run test:gpu', jobs: 1 },
 } as const;
 type Kind = keyof typeof KINDS;
@@ -39,6 +43,7 @@ interface Options {
   dir: string;
   scale: number;
   record: boolean;
+  bundle: boolean;
   filters: string[];
 }
 
@@ -61,6 +66,7 @@ function readOptions(words: readonly string[]): Options {
     dir: HERE,
     scale: 1,
     record: false,
+    bundle: true,
     filters: [],
   };
   const queue = [...words];
@@ -69,6 +75,7 @@ function readOptions(words: readonly string[]): Options {
     else if (word === '--jobs') options.jobs = Number(queue.shift());
     else if (word === '--scale') options.scale = Number(queue.shift());
     else if (word === '--record') options.record = true;
+    else if (word === '--shipped') options.bundle = false;
     else if (word === '--dir') options.dir = resolve(queue.shift() ?? '');
     else if (word.startsWith('-')) throw new Error(`unknown option ${word}\n\n${USAGE}`);
     else options.filters.push(word);
@@ -98,8 +105,8 @@ function limitSeconds(file: string): number {
   return marked ? Number(marked[1]) : DEFAULT_LIMIT_S;
 }
 
-function runsAlone(file: string): boolean {
-  return /^\/\/ runs-alone$/m.test(readFileSync(file, 'utf8'));
+function isMarked(file: string, mark: 'runs-last' | 'needs-registry'): boolean {
+  return readFileSync(file, 'utf8').split('\n').includes(`// ${mark}`);
 }
 
 function kindOf(file: string): Kind {
@@ -120,19 +127,39 @@ function recordTimes(outcomes: readonly Outcome[], names: readonly string[]): vo
   writeFileSync(TIMES_FILE, `${JSON.stringify(kept, null, 2)}\n`);
 }
 
+function environmentOf(file: string, scale: number, program: string): NodeJS.ProcessEnv {
+  const env: NodeJS.ProcessEnv = { ...process.env, NBOS_SCALE: String(scale) };
+  env['NBOS_TEST_PROGRAM'] = startsBundle(file) ? program : '';
+  // Each Node process parses these certificates for 0.1 s, and few tests reach a registry.
+  if (!isMarked(file, 'needs-registry')) delete env['NODE_EXTRA_CA_CERTS'];
+  return env;
+}
+
+function startsBundle(file: string): boolean {
+  return ['slow', 'real'].includes(kindOf(file));
+}
+
+/** The bundle of `nbos` for this run, in a folder that goes when the runner ends. */
+function temporaryBundle(): Promise<string> {
+  // Not mkdtemp, whose folders are closed to the other users that some gateways become.
+  const folder = join(HERE, `bundle-${process.pid}`);
+  process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
+  return bundleProgram(folder);
+}
+
 const running = new Set<ChildProcess>();
 /** ms that a file may take to exit once its results are there */
 const ENDING_MS = 20_000;
 
 /** Runs one file to its end, its crash or its time limit. */
-function runFile(file: string, name: string, scale: number): Promise<Outcome> {
+function runFile(file: string, name: string, scale: number, program: string): Promise<Outcome> {
   const limit = limitSeconds(file) * scale;
   const started = performance.now();
   // Its own process group, so that what a test started ends with it.
   const child = fork(join(HERE, 'run-file.js'), [file], {
     silent: true,
     detached: true,
-    env: { ...process.env, NBOS_SCALE: String(scale) },
+    env: environmentOf(file, scale, program),
   });
   running.add(child);
   const pieces: Buffer[] = [];
@@ -227,23 +254,27 @@ async function runAll(options: Options): Promise<boolean> {
   const all = testFiles(options.dir).filter(wanted);
   const { kinds } = options;
   const files = all.filter((file) => kinds.includes(kindOf(file)));
-  const alone = files.filter(runsAlone);
   // The longest files begin first, so that none is left over at the end.
   const times = recordedTimes();
   const length = (file: string): number => times[nameOf(file)] ?? DEFAULT_LIMIT_S;
-  const queue = files.filter((file) => !alone.includes(file)).sort((a, b) => length(b) - length(a));
+  const longestFirst = files.toSorted((a, b) => length(b) - length(a));
+  const program = options.bundle && files.some(startsBundle) ? await temporaryBundle() : '';
   const outcomes: Outcome[] = [];
-  const run = async (file: string): Promise<void> => {
-    const outcome = await runFile(file, nameOf(file), options.scale);
-    outcomes.push(outcome);
-    report(outcome, kindOf(file));
-  };
-  const worker = async (): Promise<void> => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) await run(file);
+  const runQueue = async (queue: string[], jobs: number): Promise<void> => {
+    const worker = async (): Promise<void> => {
+      for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
+        const outcome = await runFile(file, nameOf(file), options.scale, program);
+        outcomes.push(outcome);
+        report(outcome, kindOf(file));
+      }
+    };
+    await Promise.all(Array.from({ length: jobs }, worker));
   };
   const jobs = options.jobs ?? Math.min(...kinds.map((kind) => KINDS[kind].jobs));
-  await Promise.all(Array.from({ length: jobs }, worker));
-  for (const file of alone) await run(file);
+  const last = longestFirst.filter((file) => isMarked(file, 'runs-last'));
+  const first = longestFirst.filter((file) => !last.includes(file));
+  await runQueue(first, jobs);
+  await runQueue(last, Math.min(jobs, LAST_JOBS));
   for (const { name, skips } of outcomes)
     for (const skip of skips)
       process.stdout.write(`left out: ${name}: ${skip.name}: ${skip.reason}\n`);

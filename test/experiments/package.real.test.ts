@@ -1,4 +1,5 @@
 // time-limit: 600 s
+// needs-registry
 import { execFileSync } from 'node:child_process';
 import {
   copyFileSync,

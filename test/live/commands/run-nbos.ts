@@ -2,12 +2,13 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
 import { type Ended, ended } from '../../cli/nbos.ts';
+import { PROGRAM } from '../../program.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 
 /** Words after `node` that start the program: the source where tests run from source. */
 export const PROGRAM_WORDS: readonly string[] = import.meta.url.endsWith('.ts')
   ? ['--import', import.meta.resolve('tsx'), join(PROJECT_ROOT, 'cli', 'main.ts')]
-  : [join(PROJECT_ROOT, 'dist', 'cli', 'main.js')];
+  : [PROGRAM];
 
 const LIMIT_MS = 60_000;
 

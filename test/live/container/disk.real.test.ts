@@ -1,5 +1,4 @@
 // time-limit: 240 s
-// runs-alone
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskCases } from '../e2e/disk-cases.ts';

@@ -1,5 +1,4 @@
 // time-limit: 600 s
-// runs-alone
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { LABELS } from '../../../live/agent/container/names.ts';

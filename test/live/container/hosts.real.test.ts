@@ -1,5 +1,4 @@
 // time-limit: 300 s
-// runs-alone
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';

@@ -1,5 +1,6 @@
 // time-limit: 540 s
-// runs-alone
+// runs-last
+// Its busy loops would starve other files. Its hosts have networks of their own, and take no ports.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { suite } from 'uvu';

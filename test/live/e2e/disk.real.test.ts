@@ -1,4 +1,3 @@
-// runs-alone
 import { diskCases } from './disk-cases.ts';
 import { missingKernel } from './parts.ts';
 

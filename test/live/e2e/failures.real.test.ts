@@ -1,4 +1,3 @@
-// runs-alone
 import { failureCases } from './failure-cases.ts';
 import { missingKernel } from './parts.ts';
 import { System } from './system.ts';

@@ -1,4 +1,4 @@
-// time-limit: 420 s
+// time-limit: 600 s
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { PROGRAM } from '../../program.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 
 /** A start may pull an image first. */
@@ -24,7 +24,7 @@ export class System {
   url = '';
   output = '';
   /** what `start` and `spawn` run: another version in tests of upgrades */
-  program = join(PROJECT_ROOT, 'dist/cli/main.js');
+  program = PROGRAM;
   private readonly children: ChildProcess[] = [];
   private readonly clients: NotebookClient[] = [];
 
