@@ -7,7 +7,7 @@ import { PATIENT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, median } from './bench.ts';
 import { BareKernel } from './live-peers.ts';
-import { cpuMs, proportionalMb } from './process-tree.ts';
+import { cpuMs, isWorking, proportionalMb } from './process-tree.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');
 const ROUNDS = 3;
@@ -203,7 +203,8 @@ async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
     };
     const costs = await costsOf(subject);
     await subject.run(CHANGE);
-    await settle();
+    // The time of saving reaches the gateway beside the reply.
+    await pause(IDLE_MS);
     const { savedMs, unreplicated } = await system.kernel(id);
     if (unreplicated.length > 0) throw new Error(`not saved: ${JSON.stringify(unreplicated)}`);
     return { ...costs, savedMs };
@@ -212,8 +213,9 @@ async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
   }
 }
 
+/** On a busy machine a standby with work to do may get no CPU for a while. */
 async function isIdle(pid: number): Promise<boolean> {
-  return (await cpuShare(pid, IDLE_MS)) * IDLE_MS <= IDLE_CPU_MS;
+  return (await cpuShare(pid, IDLE_MS)) * IDLE_MS <= IDLE_CPU_MS && !isWorking(pid);
 }
 
 /** How much of a CPU the processes use during the next `ms`. */

@@ -28,3 +28,9 @@ export function cpuMs(pid: number): number {
   const own = ticks.reduce((sum, each) => sum + Number(each) * TICK_MS, 0);
   return own + childrenOf(pid).reduce((sum, child) => sum + cpuMs(child), 0);
 }
+
+/** Whether the main thread of the process or of a descendant runs, or waits for a CPU or a disk. */
+export function isWorking(pid: number): boolean {
+  const state = /^State:\s+(\w)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
+  return state === 'R' || state === 'D' || childrenOf(pid).some(isWorking);
+}

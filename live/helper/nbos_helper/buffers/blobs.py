@@ -154,6 +154,9 @@ def read_blob(blob):
     if len(content) != blob['bytes'] or not (
             is_checked or hashlib.sha256(content).hexdigest() == content_hash):
         raise BlobRefused('blob %s has other content than its name says' % content_hash)
+    if isinstance(content, mmap.mmap):
+        # Hashing has read all pages into this process. A standby may never need them.
+        content.madvise(mmap.MADV_DONTNEED)
     return content
 
 
