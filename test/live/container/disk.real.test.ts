@@ -1,4 +1,3 @@
-// time-limit: 240 s
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskCases } from '../e2e/disk-cases.ts';

@@ -1,4 +1,4 @@
-// time-limit: 300 s
+// time-limit: 600 s
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';

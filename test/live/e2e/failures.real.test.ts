@@ -1,3 +1,4 @@
+// time-limit: 600 s
 import { failureCases } from './failure-cases.ts';
 import { missingKernel } from './parts.ts';
 import { System } from './system.ts';

@@ -1,3 +1,4 @@
+// time-limit: 600 s
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
