@@ -258,7 +258,8 @@ async function runAll(options: Options): Promise<boolean> {
   const times = recordedTimes();
   const length = (file: string): number => times[nameOf(file)] ?? DEFAULT_LIMIT_S;
   const longestFirst = files.toSorted((a, b) => length(b) - length(a));
-  const program = options.bundle && files.some(startsBundle) ? await temporaryBundle() : '';
+  const wantsBundle = options.bundle && options.dir === HERE && files.some(startsBundle);
+  const program = wantsBundle ? await temporaryBundle() : '';
   const outcomes: Outcome[] = [];
   const runQueue = async (queue: string[], jobs: number): Promise<void> => {
     const worker = async (): Promise<void> => {

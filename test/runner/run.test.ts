@@ -143,13 +143,13 @@ test('a part that CI must have fails there and is skipped aloud elsewhere', () =
   rmSync(dir, { recursive: true });
 });
 
-test('time limits survive the build', () => {
+test('time limits and other marks survive the build', () => {
   const sources = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true }) as string[];
-  const marked = /^\/\/ time-limit: \d+ s$/m;
+  const marked = /^\/\/ (time-limit: \d+ s|runs-last|needs-registry)$/gm;
   for (const source of sources.filter((file) => file.endsWith('.test.ts'))) {
-    const limit = marked.exec(readFileSync(join(PROJECT_ROOT, 'test', source), 'utf8'))?.[0];
+    const marks = readFileSync(join(PROJECT_ROOT, 'test', source), 'utf8').match(marked);
     const built = join(PROJECT_ROOT, 'dist', 'test', source.replace(/\.ts$/, '.js'));
-    if (limit) assert.is(marked.exec(readFileSync(built, 'utf8'))?.[0], limit, source);
+    if (marks) assert.equal(readFileSync(built, 'utf8').match(marked), marks, source);
   }
 });
 
