@@ -54,7 +54,7 @@ export async function bundleProgram(folder: string): Promise<string> {
       {
         name: 'same layout',
         setup(bundler) {
-          // A policy file throws the NbosError of the shipped module, and `instanceof` must know it.
+          // Policy files throw the shipped NbosError, and `instanceof` must know it.
           const errors = join(DIST, 'core', 'errors.js');
           bundler.onResolve({ filter: /\/errors\.js$/ }, ({ path, resolveDir }) =>
             join(resolveDir, path) === errors ? { path: errors, external: true } : undefined,
