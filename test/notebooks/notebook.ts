@@ -11,13 +11,16 @@ export interface Notebook {
 export const FOLDER = join(PROJECT_ROOT, 'test/notebooks');
 
 export function cellsOf(text: string): string[] {
-  const cells = text.split(/^# %%.*\n/m).map((cell) => cell.trimEnd());
+  const cells = text
+    .split(/^# %%.*\n/m)
+    .slice(1)
+    .map((cell) => cell.trimEnd());
   return cells.filter((cell) => cell !== '');
 }
 
 /** The notebooks whose names contain one of the words; all without words. */
-export function notebooks(words: readonly string[]): Notebook[] {
-  const folder = join(FOLDER, 'cells');
+export function notebooks(words: readonly string[], set = 'cells'): Notebook[] {
+  const folder = join(FOLDER, set);
   return readdirSync(folder)
     .sort()
     .map((file) => file.replace(/\.py$/, ''))

@@ -12,10 +12,15 @@ import { type Shown, shownBy } from './shown.ts';
 /**
  * `npm run test:notebooks [-- WORDS]`: runs notebooks on a plain ipykernel and on a system that
  * runs each cell on another host than the one before, and says which cells show something else.
+ * `--training` takes the notebooks of training/. With `--stay` no kernel moves, for comparing times.
  */
 
+const WORDS = process.argv.slice(2);
+const IS_TRAINING = WORDS.includes('--training');
+const MOVES = !WORDS.includes('--stay');
+const ENVIRONMENT = IS_TRAINING ? 'training' : 'notebooks';
 const PYTHON =
-  process.env['NBOS_NOTEBOOKS_PYTHON'] ?? join(PROJECT_ROOT, '.cache/notebooks/bin/python');
+  process.env['NBOS_NOTEBOOKS_PYTHON'] ?? join(PROJECT_ROOT, '.cache', ENVIRONMENT, 'bin/python');
 const CELL_MS = 120_000;
 
 /** A kernel on one of the two sides. */
@@ -111,7 +116,8 @@ interface Result {
 async function compared(all: readonly Notebook[], known: readonly Known[]): Promise<Result> {
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-notebooks-'));
   const server = await StockServer.start(PYTHON, workspace);
-  const words = ['--hosts', '3', '--replicas', '3', '--move-every-cell', '--store', 'none'];
+  const words = ['--hosts', '3', '--replicas', '3', '--store', 'none'];
+  if (MOVES) words.push('--move-every-cell');
   const system = await System.up([...words, '--python', PYTHON, '--workspace', workspace]);
   const moves: Moves = { moved: 0, pinned: 0 };
   const plain = new Side(workspace, () => openPlain(server));
@@ -138,10 +144,10 @@ async function compared(all: readonly Notebook[], known: readonly Known[]): Prom
 
 async function run(words: readonly string[]): Promise<boolean> {
   if (!existsSync(PYTHON)) {
-    console.error(`There is no ${PYTHON}: .ci/notebooks makes it.`);
+    console.error(`There is no ${PYTHON}: .ci/${ENVIRONMENT} makes it.`);
     return false;
   }
-  const all = notebooks(words);
+  const all = notebooks(words, IS_TRAINING ? 'training' : 'cells');
   const known = knownIn(readFileSync(join(FOLDER, 'README.md'), 'utf8'));
   const { found, notes, moves, seconds } = await compared(all, known);
   const cells = all.reduce((sum, each) => sum + each.cells.length, 0);
@@ -153,7 +159,7 @@ async function run(words: readonly string[]): Promise<boolean> {
       !silent.some((each) => each.notebook === notebook && each.cell === cell),
   );
   if (notes.length > 0) console.log(`\nnotes under cells:\n  ${notes.join('\n  ')}`);
-  for (const { notebook, cell } of over)
+  for (const { notebook, cell } of MOVES ? over : [])
     console.log(`\n${notebook}, cell ${cell} differs no more: take it out of the README.`);
   const share = ((100 * (cells - found.length)) / cells).toFixed(1);
   const quiet = `${silent.length} in silence (${unknown.length} of them unknown)`;
@@ -163,8 +169,8 @@ ${all.length} notebooks, ${cells} cells
 ${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move
 ${share} % of the cells show the same as on a plain ipykernel
 ${found.length - silent.length} differ as announced, ${quiet}
-${still} on plain kernels, ${moved} on kernels that move`);
-  return moves.moved > 0 && unknown.length === 0 && over.length === 0;
+${still} on plain kernels, ${moved} on kernels that ${MOVES ? 'move' : 'stay'}: ${(seconds[1] / seconds[0]).toFixed(2)} times as long`);
+  return unknown.length === 0 && (!MOVES || (moves.moved > 0 && over.length === 0));
 }
 
-process.exitCode = (await run(process.argv.slice(2))) ? 0 : 1;
+process.exitCode = (await run(WORDS.filter((word) => !word.startsWith('--')))) ? 0 : 1;

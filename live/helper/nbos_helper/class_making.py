@@ -9,7 +9,7 @@ HEAP_TYPE = 1 << 9
 IMMUTABLE_TYPE = 1 << 8
 NOT_ATTRIBUTES = frozenset(
     '__dict__ __weakref__ __abstractmethods__ _abc_impl __module__ __qualname__ __slots__'
-    ' __slotnames__ __annotate_func__ __annotations_cache__ __annotate__ __class__'.split()
+    ' __slotnames__ __class__'.split()
 )
 ENUM_INTERNALS = frozenset(
     '_member_names_ _member_map_ _value2member_map_ _unhashable_values_ _member_type_'

@@ -2,7 +2,7 @@
 
 from .kernel import HELPER
 from .process import (  # noqa: F401 They register.
-    figures, library_settings, own_modules, settings, streams,
+    figures, libraries, library_settings, native_settings, own_modules, settings, streams,
 )
 from .shell.handlers import install
 

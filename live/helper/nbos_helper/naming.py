@@ -90,6 +90,16 @@ def is_installed(file):
     return file.startswith(INSTALLED) or any(folder in file for folder in PACKAGE_FOLDERS)
 
 
+def is_of_library(cls: type) -> bool:
+    """Whether a class comes from an installed package, and not from the notebook or beside it."""
+    return not is_users_module(type_name(cls, '__module__'))
+
+
+def is_users_module(name: object) -> bool:
+    file = getattr(sys.modules.get(name), '__dict__', {}).get('__file__')
+    return name in ('__main__', '__mp_main__') or isinstance(file, str) and not is_installed(file)
+
+
 def place_in_library(name, value):
     """(module, name) of an object that `from module import name` has brought; None for others."""
     defined = type_name(type(value), '__module__')

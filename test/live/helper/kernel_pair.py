@@ -273,6 +273,7 @@ def text_of(reply, shown):
         says = '' if reply['ename'] == 'SyntaxError' else ': ' + reply['evalue']
         text += (reply['ename'] + says).rstrip(': ')
     text = re.sub(r'^(CPU times|Wall time).*\n', '', text, flags=re.M)
+    text = re.sub(r'(process|kill) \d+', r'\1 N', text)
     # A blank line ends a block of a scenario.
     return re.sub(r'\n\s*\n', '\n', text).rstrip('\n')
 

@@ -9,7 +9,8 @@ from .. import wire
 from ..pickling.own_dicts import find_shared
 from ..buffers.packs import Pack
 from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
-from ..pickling.reducers import HANDLERS, classify
+from ..pickling.reducers import GENERAL_HANDLERS, HANDLERS, classify
+from ..pickling.whole import RandomStates
 from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
@@ -34,6 +35,7 @@ class Pass:
         self.shell_parts = parts_of_shell()
         # type -> handler(pickler, obj), None for pickle's own way
         self.classify = classify
+        self.general_handlers = GENERAL_HANDLERS
         self.handlers = dict(HANDLERS)
         self.handlers.update((type(part), reduce_shell_part)
                              for part, _ in self.shell_parts.values())
@@ -64,6 +66,16 @@ class Pass:
         self.submodules = None
         # whether pickling is on its last attempt, with a deep stack
         self.deep = False
+        # Of whole.py: the object one of whose attributes is pickled on trial; id of an attribute ->
+        # (it, whether it can travel); class -> the attributes that its `__setstate__` mentions.
+        self.probed_owner = None
+        self.probed = {}
+        self.rebuilt = {}
+        self.random_states = RandomStates()
+        # ids of tensors that their modules compute again before each use
+        self.recomputed = set()
+        # name -> what the user should know of a value that travels
+        self.remarks = {}
 
     def handler_of(self, cls):
         """How objects of a type are taken apart, None for pickle's own way."""
@@ -82,9 +94,11 @@ class Pass:
 
     def __exit__(self, *raised):
         self.watch.stop()
+        self.random_states.restore()
         sys.modules.pop(wire.MODULE_NAME, None)
         # Picklers refer to this, so without breaking the ring they would live until a collection.
-        for held in (self.dumps, self.dump_of, self.storages, self.storage_at, self.array_at):
+        for held in (self.dumps, self.dump_of, self.storages, self.storage_at, self.array_at,
+                     self.probed):
             held.clear()
         self.names = {}
         if self.collects:
@@ -125,6 +139,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         ]
         if changed or dropped:
             forget_old_blobs(registry)
+        registry.remarks = run.remarks
     return {
         'units': changed,
         'dropped': dropped,

@@ -121,6 +121,10 @@ class Registry:
         # root -> (id of its value, why nothing of it can be carried)
         self.hopeless = {}
         self.gpu_tensors = []
+        # process ids of data loaders' workers that wait for the next epoch
+        self.idle_workers = set()
+        # name -> what the last capture had to say of a value that travels
+        self.remarks = {}
         # type variables of __main__ by a stable key; small, so held
         self.once = {}
         self.clock = 0

@@ -163,6 +163,8 @@ def dump_all(question):
         result = dump_roots(run, roots, items, careful)
         if reasons is None or len(roots) == 1:
             reasons = reasons_of(run, result)
+            run.remarks.update((shown_name(run, roots[0]), remark)
+                               for remark in result.findings.remarks)
         finish_dump(run, result, reasons)
         dumps.append(result)
         question.add_links(result.findings.classes, result.findings.globals)

@@ -24,6 +24,7 @@ import weakref
 from operator import attrgetter
 
 from ..pickling.made_again import Plain
+from ..library_tables import ITEMS_OFFSET, addresses
 from ..naming import MADE_BY_HAND, share_freely
 from .patches import PATCHED_KINDS, is_data, patch_of
 from ..pickling.set_order import IS_LAYOUT_KNOWN as IS_SET_KNOWN
@@ -42,7 +43,9 @@ LEAVES = (
 CHANGEABLE = (enum.Enum, logging.Logger)
 FUNCTION_PARTS = attrgetter(
     '__code__', '__closure__', '__defaults__', '__kwdefaults__', '__dict__', '__name__',
-    '__qualname__', '__doc__', '__module__', '__annotations__',
+    '__qualname__', '__doc__', '__module__',
+    # Asking for the annotations would compute them.
+    '__annotate__' if sys.version_info >= (3, 14) else '__annotations__',
 )
 # Kind → function that gives the parts of an object.
 PARTS = {
@@ -51,8 +54,6 @@ PARTS = {
     'cell': attrgetter('cell_contents', '__class__'),
 }
 ATTRIBUTES = attrgetter('__dict__')
-# Of CPython's lists: the address of its items in the object.
-ITEMS_OFFSET = 24
 # Lists and sets of so many numbers and texts are compared as memory, without a look at each.
 MANY = 1000
 # Objects that are looked at together.
@@ -61,12 +62,6 @@ PIECE = 1000
 
 class Unsuitable(Exception):
     """The unit has objects that may change in ways that nobody sees from outside."""
-
-
-def addresses(items):
-    """A hash of which objects a list has."""
-    start = ctypes.c_void_p.from_address(id(items) + ITEMS_OFFSET).value
-    return hash(ctypes.string_at(start, 8 * len(items))) if items else 0
 
 
 def memory_of(whole):

@@ -15,7 +15,8 @@ from ..class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
 from ..naming import is_importable, type_name
 from .pickler import StatePickler, pickle_with
-from ..wire import class_by_id, class_methods, class_rest, named_type
+from .training import pytree_registration
+from ..wire import class_by_id, class_methods, class_registered, class_rest, named_type
 
 METHODS = (types.FunctionType, classmethod, staticmethod, property)
 
@@ -104,7 +105,9 @@ def reduce_class_content(pickler, content):
     methods = {key: value for key, value in attributes.items() if isinstance(value, METHODS)}
     others = {key: value for key, value in attributes.items() if key not in methods}
     state = ([*methods, *others], others, *rest)
-    return class_methods, (content.class_id, methods), state, None, None, class_rest
+    pytree = pytree_registration(content.cls)
+    state, setter = (state, class_rest) if pytree is None else ((state, pytree), class_registered)
+    return class_methods, (content.class_id, methods), state, None, None, setter
 
 
 def attributes_of(cls):
@@ -121,12 +124,6 @@ def attributes_of(cls):
     if '__doc__' in attributes:
         # A class that is made again has it first.
         attributes['__doc__'] = attributes.pop('__doc__')
-    if '__annotations__' not in attributes and sys.version_info >= (3, 14):
-        try:
-            attributes['__annotations__'] = cls.__annotations__
-        except Exception:
-            # forward references that lead nowhere yet
-            attributes['__annotate__'] = cls.__annotate__
     abstract = vars(cls).get('__abstractmethods__')
     virtual = []
     if isinstance(cls, abc.ABCMeta):

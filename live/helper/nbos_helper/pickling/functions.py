@@ -1,16 +1,18 @@
 """How functions and modules travel: by name where an import finds them, else by value."""
 
+import gc
 import linecache
 import marshal
 import sys
 import types
 
 from .idle_parts import made_again
+from ..library_tables import namespace_of
 from ..naming import is_importable, is_made_by_hand, is_of_notebook, is_replaced, share_freely
-from .refused import refusal_of
+from .refused import OWN, refusal_of, stream_name
 from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
-    original_function, set_cell, set_function, the_shell, user_module,
+    original_function, set_cell, set_class_cell, set_function, the_shell, user_module,
 )
 
 NAMED_TYPES = {
@@ -24,6 +26,8 @@ def reduce_function(pickler, function):
         return share_freely(pickler, function)
     code = function.__code__
     space = function.__globals__
+    if str(space.get('__name__')).partition('.')[0] == OWN:
+        return reduce_own_function(pickler, function)
     if not is_of_notebook(function) and is_replaced(function):
         ORIGINALS[function.__module__, function.__qualname__] = function
     if space is pickler.run.user_ns:
@@ -41,7 +45,7 @@ def reduce_function(pickler, function):
         'defaults': function.__defaults__,
         'kwdefaults': function.__kwdefaults__,
         'dict': function.__dict__ or None,
-        'annotations': annotations_of(function) or None,
+        **annotations_of(function),
         'type_params': getattr(function, '__type_params__', None) or None,
     }
     state = {key: value for key, value in state.items() if value is not None}
@@ -61,11 +65,26 @@ def reduce_module_space(pickler, space):
 
 
 def annotations_of(function):
-    try:
-        return function.__annotations__
-    except Exception:
-        # evaluated late, and not possible now
-        return None
+    """From Python 3.14 on they are computed when they are first asked for, so nobody asks here."""
+    annotate = getattr(function, '__annotate__', None)
+    if annotate is None:
+        return {'annotations': function.__annotations__ or None}
+    known = (function.__globals__, function.__builtins__, vars(function), function.__kwdefaults__)
+    computed = [each for each in gc.get_referents(function)
+                if type(each) is dict and not any(each is part for part in known)]
+    return {'annotations': computed[0]} if computed else {'annotate': annotate}
+
+
+def reduce_own_function(pickler, function):
+    """The helper's code is in every kernel, and a copy of it would take the whole helper along.
+
+    Libraries keep `sys.stderr.flush`, which is the helper's.
+    """
+    pickler.run.frozen.add(id(function))
+    held = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
+    if function.__name__ == 'flush_text' and 'stream' in held:
+        return getattr, (held['stream'].cell_contents, 'flush')
+    return pickler.placeholder('part of NotebookOS', 'it lives in its process only')
 
 
 def names_used(code):
@@ -106,9 +125,27 @@ def reduce_code(pickler, code):
 
 def reduce_cell(pickler, cell):
     try:
-        return make_cell, (), (cell.cell_contents,), None, None, set_cell
+        content = cell.cell_contents
     except ValueError:
         return make_cell, ()
+    cls = class_with_namespace(pickler.run, content)
+    if cls is None:
+        return make_cell, (), (content,), None, None, set_cell
+    return make_cell, (), cls, None, None, set_class_cell
+
+
+def class_with_namespace(run, content):
+    """The class whose own dict this is. Annotations and type parameters inside a class keep it."""
+    if type(content) is not dict or '__firstlineno__' not in content and '__doc__' not in content:
+        return None
+    if type(content.get('__module__')) is not str:
+        return None
+    known = (ref() for ref in run.registry.class_refs.values())
+    for classes in (known, None):
+        for each in gc.get_referrers(content) if classes is None else classes:
+            if issubclass(type(each), type) and namespace_of(each) is content:
+                return each
+    return None
 
 
 def reduce_method(pickler, method):
@@ -133,7 +170,7 @@ def reduce_builtin(pickler, function):
         ORIGINALS[place] = function
         return original_function, place
     what = refusal_of(type(owner))
-    if what is None or made_again(owner) is not None:
+    if what is None or stream_name(owner) or made_again(owner) is not None:
         return NotImplemented
     what = what(owner) if callable(what) else what
     return pickler.placeholder(what, 'it lives in its process only')

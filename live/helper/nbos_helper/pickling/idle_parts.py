@@ -6,15 +6,18 @@ still runs with the object, waits for it, or could not be told.
 
 import contextlib
 import contextvars
+import gc
 import os
 import re
 import stat
+import sys
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import full_name
 from ..wire import (
-    connect_again, ended_future, idle_pool, make_bare, make_context_variable, make_local, make_lock,
-    make_thread, open_again, set_context_variable, set_factories, set_loose, set_plain,
+    connect_again, ended_cursor, ended_future, ended_generator, idle_pool, make_bare,
+    make_context_variable, make_local, make_lock, make_thread, open_again, set_context_variable,
+    set_factories, set_loose, set_plain,
 )
 from ..wire.idle import THREAD_STATE
 
@@ -127,6 +130,24 @@ def database_again(connection):
     return connect_again, made, state, None, None, set_factories
 
 
+def cursor_again(cursor):
+    """A cursor of SQLite lets go of its statement when it has no rows left."""
+    is_plain = full_name(type(cursor)) == 'sqlite3.Cursor' and sys.version_info >= (3, 11)
+    if not is_plain or any(type(each).__name__ == 'Statement' for each in gc.get_referents(cursor)):
+        return None
+    if database_again(cursor.connection) is None:
+        return None
+    names = tuple(column[0] for column in cursor.description or ())
+    facts = {name: getattr(cursor, name)
+             for name in ('arraysize', 'lastrowid', 'rowcount', 'row_factory')}
+    return ended_cursor, (cursor.connection, names, facts)
+
+
+def generator_again(generator):
+    is_over = generator.gi_frame is None
+    return (ended_generator, (generator.__name__, generator.__qualname__)) if is_over else None
+
+
 def file_again(file):
     """A regular file: opened again by the same name, at the same place."""
     with contextlib.suppress(Exception):
@@ -195,6 +216,8 @@ AGAIN = {
     'asyncio.queues.Queue': loose_part,
     '_contextvars.ContextVar': context_variable_again,
     'sqlite3.Connection': database_again,
+    'sqlite3.Cursor': cursor_again,
+    'builtins.generator': generator_again,
     '_io.TextIOWrapper': file_again,
     '_io.BufferedReader': file_again,
     '_io.BufferedWriter': file_again,

@@ -4,14 +4,16 @@ import copyreg
 import gc
 import sys
 import types
+from typing import Any
 
 from .idle_parts import made_again
 from ..buffers.memory import PICKLE_PROTOCOL
-from ..naming import is_importable, is_installed, type_name
+from ..library_tables import LIBRARIES
+from ..naming import is_importable, is_installed, is_of_library, type_name
 from .refused import refusal_of
 from ..wire import (
     CarriedHash, LinesLeft, csv_reader, csv_writer, element_at, library_object, make_bare,
-    match_again, parse_element, set_plain, tree_of,
+    make_prepared, match_again, parse_element, set_plain, tree_of,
 )
 
 CSV_OPTIONS = (
@@ -78,6 +80,31 @@ def reduce_element(pickler, element):
     return parse_element, (etree.tostring(element, with_tail=False), is_html)
 
 
+def attributes_of(value):
+    try:
+        return object.__getattribute__(value, '__dict__')
+    except Exception:
+        return None
+
+
+def is_prepared_on_call(cls: type) -> bool:
+    """Whether a library's metaclass runs code of its own when an instance is made."""
+    return isinstance(type(cls).__call__, types.FunctionType) and is_of_library(cls)
+
+
+def reduce_prepared(pickler: Any, obj: object) -> Any:
+    """The first call of its class may have added attributes to the class, as lexers have it."""
+    cls, table = type(obj), LIBRARIES.table_of(type(obj))
+    added = {} if table is None else {
+        key: value for key, value in table.entries.items()
+        if key not in table.at_import and key[:2] != '__'}
+    reduced = obj.__reduce_ex__(PICKLE_PROTOCOL)
+    is_singleton = any(type(value) is cls for value in added.values())
+    if not added or is_singleton or reduced[0] is not copyreg.__newobj__ or len(reduced[1]) != 1:
+        return reduced
+    return (make_prepared, (cls, tuple(sorted(added))), *reduced[2:])
+
+
 def is_made_bare(cls):
     """Whether `cls.__new__` takes arguments that pickle knows nothing of, or may need its class
     whole, which it is not while that is on its way."""
@@ -93,8 +120,11 @@ def is_made_bare(cls):
 
 
 def reduce_bare(pickler, obj):
-    """Without its `__new__`: what that did is in its state."""
-    reduced = obj.__reduce_ex__(PICKLE_PROTOCOL)
+    return without_new(obj.__reduce_ex__(PICKLE_PROTOCOL))
+
+
+def without_new(reduced):
+    """What `__new__` did is in the object's state."""
     if reduced[0] is not copyreg.__newobj__ or len(reduced[1]) != 1:
         return reduced
     return (make_bare, *reduced[1:])
@@ -121,7 +151,8 @@ def reduce_library_object(pickler, obj):
     """
     place = pickler.run.library_objects.get(id(obj))
     if place is None:
-        return reduce_bare(pickler, obj) if is_made_bare(type(obj)) else NotImplemented
+        handler = pickler.run.classify(type(obj))
+        return NotImplemented if handler is None else handler(pickler, obj)
     file = getattr(sys.modules[place[0]], '__file__', None) or ''
     if is_installed(file):
         pickler.run.frozen.add(id(obj))

@@ -8,6 +8,7 @@ import copyreg
 import types
 
 from ..buffers.memory import PICKLE_PROTOCOL
+from .made_again import attributes_of
 
 
 def find_shared(run):
@@ -22,13 +23,6 @@ def find_shared(run):
                 run.handlers[cls] = reduce_shared
             if run.handlers[cls] is reduce_shared:
                 run.shared.add(id(value))
-
-
-def attributes_of(value):
-    try:
-        return object.__getattribute__(value, '__dict__')
-    except Exception:
-        return None
 
 
 def may_take_dict(cls):

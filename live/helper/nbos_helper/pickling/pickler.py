@@ -16,7 +16,7 @@ import threading
 import time
 import types
 
-from .made_again import plain_reduction, reduce_bare, reduce_library_object
+from .made_again import plain_reduction, reduce_library_object
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import place_in_library, type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
@@ -49,6 +49,8 @@ class Findings:
         # reasons of what was replaced by placeholders, and whether this process has some of it
         self.notes = []
         self.has_refused = False
+        # what the user should know of values that do travel
+        self.remarks = []
         # ids of classes referred to, names that functions use, file name -> source of a cell
         self.classes = set()
         self.globals = set()
@@ -198,7 +200,7 @@ def dump_roots(run, roots, items, careful):
     error = None
     for kind, key, value in items:
         place = place_in_library(key, value) if kind == 'n' else None
-        if place is not None and run.handler_of(type(value)) in (None, reduce_bare):
+        if place is not None and run.handler_of(type(value)) in run.general_handlers:
             run.library_objects[id(value)] = place
             run.handlers[type(value)] = reduce_library_object
     known = hopeless.get(roots[0]) if len(roots) == 1 else None

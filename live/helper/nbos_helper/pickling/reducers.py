@@ -16,20 +16,25 @@ from .functions import (
     reduce_module_space, reduce_shell,
 )
 from .made_again import (
-    delegates, is_made_bare, reduce_bare, reduce_csv_reader, reduce_csv_writer, reduce_delegating,
-    reduce_element, reduce_element_tree, reduce_hash, reduce_match, reduce_struct,
+    delegates, is_made_bare, is_prepared_on_call, reduce_bare, reduce_csv_reader, reduce_csv_writer,
+    reduce_delegating, reduce_element, reduce_element_tree, reduce_hash, reduce_match,
+    reduce_prepared, reduce_struct,
 )
 from ..naming import full_name, share_freely
 from .own_dicts import may_take_dict, reduce_attribute_dict
 from .refused import reduce_placeholder, reduce_refused, refusal_of
-from .tensors import (
-    StorageMemory, reduce_optimizer, reduce_storage_memory, reduce_tensor, reduce_torch_generator,
+from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
+from .training import (
+    TableOfLibrary, reduce_data_loader, reduce_hook_handle, reduce_jax_array, reduce_optimizer,
+    reduce_progress_bar, reduce_summary_writer, reduce_table_of_library, reduce_torch_generator,
+    reduce_torch_module,
 )
+from .whole import pickles_itself, reduce_whole, reduce_whole_bare
 from .values import (
     reduce_array_module, reduce_cached_property, reduce_callbacks, reduce_environment,
     reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
-    reduce_proxy, reduce_sentinel, reduce_type_variable, reduce_view, reduce_weak_container,
-    reduce_weakref, reduce_wrapped,
+    reduce_proxy, reduce_sentinel, reduce_type_alias, reduce_type_variable, reduce_view,
+    reduce_weak_container, reduce_weak_proxy, reduce_weakref, reduce_wrapped,
 )
 from ..wire import ClassContent, ModuleSpace, Placeholder
 
@@ -46,15 +51,23 @@ def classify(cls):
         handler = HANDLERS_OF_BASES.get(full_name(base))
         if handler is not None:
             return handler
+    if pickles_itself(cls):
+        return reduce_whole_bare if is_made_bare(cls) else reduce_whole
     if is_made_bare(cls):
         return reduce_bare
+    if is_prepared_on_call(cls) and not delegates(cls):
+        return reduce_prepared
     if delegates(cls):
         return reduce_delegating
     is_dict = issubclass(cls, dict) and cls.__dictoffset__ and may_take_dict(cls)
     return reduce_attribute_dict if is_dict else None
 
 
+# Those that know nothing of a particular type.
+GENERAL_HANDLERS = (None, reduce_bare, reduce_prepared, reduce_whole, reduce_whole_bare)
+
 HANDLERS = {
+    TableOfLibrary: reduce_table_of_library,
     Placeholder: reduce_placeholder,
     ClassContent: reduce_class_content,
     StorageMemory: reduce_storage_memory,
@@ -77,6 +90,8 @@ HANDLERS = {
     staticmethod: reduce_wrapped,
     memoryview: reduce_memoryview,
     array.array: reduce_array_module,
+    weakref.ProxyType: reduce_weak_proxy,
+    weakref.CallableProxyType: reduce_weak_proxy,
     weakref.WeakSet: reduce_weak_container,
     weakref.WeakKeyDictionary: reduce_weak_container,
     weakref.WeakValueDictionary: reduce_weak_container,
@@ -91,6 +106,7 @@ HANDLERS_OF_BASES = {
     'typing.TypeVar': reduce_type_variable,
     'typing.ParamSpec': reduce_type_variable,
     'typing.TypeVarTuple': reduce_type_variable,
+    'typing.TypeAliasType': reduce_type_alias,
     'typing.NewType': reduce_new_type,
     'logging.Handler': reduce_log_handler,
     'logging.Logger': share_freely,
@@ -138,5 +154,13 @@ HANDLERS_OF_BASES = {
     'torch.Tensor': reduce_tensor,
     'torch._C.Generator': reduce_torch_generator,
     'torch.optim.optimizer.Optimizer': reduce_optimizer,
+    'torch.nn.modules.module.Module': reduce_torch_module,
+    'torch.utils.hooks.RemovableHandle': reduce_hook_handle,
+    'torch.utils.data.dataloader.DataLoader': reduce_data_loader,
+    'torch.utils.tensorboard.writer.SummaryWriter': reduce_summary_writer,
+    'tensorboardX.writer.SummaryWriter': reduce_summary_writer,
+    'tqdm.std.tqdm': reduce_progress_bar,
+    'jaxlib._jax.ArrayImpl': reduce_jax_array,
+    'jaxlib.xla_extension.ArrayImpl': reduce_jax_array,
     'matplotlib.cbook.CallbackRegistry': reduce_callbacks,
 }

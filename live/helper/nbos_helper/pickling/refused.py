@@ -97,13 +97,17 @@ def refusal_of(cls):
     return None
 
 
+def stream_name(obj: object) -> str:
+    """Which of the kernel's own streams this is, even if a cell has put another in its place."""
+    names = ('stdin', 'stdout', 'stderr', '__stdin__', '__stdout__', '__stderr__')
+    return next((name for name in names if obj is STREAMS.get(name, getattr(sys, name, None))), '')
+
+
 def reduce_refused(pickler, obj):
     """The handler of all classes with a refusal."""
-    for name in ('stdin', 'stdout', 'stderr', '__stdin__', '__stdout__', '__stderr__'):
-        # The kernel's own, also while a cell has put others in their place.
-        if obj is STREAMS.get(name, getattr(sys, name, None)):
-            pickler.run.frozen.add(id(obj))
-            return standard_stream, (name,)
+    if stream_name(obj):
+        pickler.run.frozen.add(id(obj))
+        return standard_stream, (stream_name(obj),)
     if full_name(type(obj)).startswith('_io.') and obj.closed:
         return closed_file, (type(obj).__name__, str(getattr(obj, 'name', '')))
     reduced = made_again(obj)

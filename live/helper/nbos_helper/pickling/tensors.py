@@ -1,25 +1,26 @@
 """Tensors of torch: storages are carried once, tensors are views of them.
 
-Carried beside the data: requires_grad, grad, Parameters with their identity. Of the graph behind a
-result only the gradients are carried that `backward()` of a single number gives.
+Carried beside the data: requires_grad, grad, hooks, Parameters with their identity. The graph
+behind a result never travels: its values do, and `backward()` raises where the graph is not.
 """
 
-import contextlib
 import ctypes
 import pickle
 import sys
 
-from .arrays import vars_of
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
 from ..naming import loaded
 from ..wire import (
-    make_result, make_storage, make_tensor, make_torch_generator, set_scheduled, set_tensor,
-    storage_on_array,
+    GRAPH_LEFT_BEHIND, as_subclass, call, in_inference_mode, make_computed, make_storage,
+    make_tensor, set_tensor, storage_on_array,
 )
+from .arrays import vars_of
+from .graphs import Fate, search_graph
 
-# A graph with more steps, or more bytes of leaves, is not gone through after each cell.
-GRAPH_NODES = 10_000
-GRAPH_BYTES = 64 * 1024 * 1024
+# The gateway knows this reason by its beginning: see holdsOnlyGraphs in live/log/delta.ts.
+LIVE_GRAPH = 'graph of a tensor: backward() works only in the process that computed it'
+# A subclass with one of these keeps its values in its own way.
+OWN_WAYS = {'__torch_dispatch__', '__reduce_ex__', '__reduce__', '__getstate__', '__slots__'}
 
 
 class StorageMemory:
@@ -36,90 +37,67 @@ class StorageMemory:
         self.array = None
 
 
-def reduce_optimizer(pickler, optimizer):
-    """A scheduler has an optimiser count its steps, by a `step` that its state leaves out."""
-    reduced = optimizer.__reduce_ex__(PICKLE_PROTOCOL)
-    if 'step' not in vars(optimizer) or len(reduced) < 3:
-        return reduced
-    counts = {key: vars(optimizer)[key] for key in ('_step_count', '_opt_called')
-              if key in vars(optimizer)}
-    return (*reduced[:2], (reduced[2], counts), None, None, set_scheduled)
-
-
 def reduce_tensor(pickler, tensor):
     torch = sys.modules['torch']
-    cls = type(tensor)
-    if cls is not torch.Tensor and cls is not torch.nn.Parameter:
-        return NotImplemented
-    device = tensor.device.type
-    if tensor.layout is not torch.strided or tensor.is_quantized or device not in ('cpu', 'cuda'):
-        return NotImplemented
-    if tensor.is_conj() or tensor.is_neg():
-        return NotImplemented
-    memory = memory_of(torch, pickler.run, tensor.detach())
-    if tensor.grad_fn is not None:
-        return reduce_result(torch, pickler, tensor, memory)
-    state = {'grad': tensor.grad if tensor.is_leaf else None, 'dict': vars_of(tensor)}
-    state = {key: value for key, value in state.items() if value is not None}
-    made = (
-        memory, tensor.dtype, tensor.storage_offset(), tuple(tensor.size()), tensor.stride(),
-        tensor.requires_grad, cls is torch.nn.Parameter,
-        '' if device == 'cpu' else str(tensor.device),
+    if type(tensor) in (torch.Tensor, torch.nn.Parameter):
+        return take_apart(torch, pickler, tensor)
+    # Each attribute would call `__torch_function__` of the subclass.
+    with torch._C.DisableTorchFunction():
+        return take_apart(torch, pickler, tensor)
+
+
+def take_apart(torch, pickler, tensor):
+    node = tensor.grad_fn
+    if is_plain_tensor(torch, tensor):
+        make, arguments = make_tensor, (
+            memory_of(torch, pickler.run, tensor.detach()), tensor.dtype, tensor.storage_offset(),
+            tuple(tensor.size()), tensor.stride(), tensor.requires_grad and node is None,
+            type(tensor) is torch.nn.Parameter,
+            '' if tensor.device.type == 'cpu' else str(tensor.device),
+        )
+        if type(tensor) not in (torch.Tensor, torch.nn.Parameter):
+            make, arguments = as_subclass, (type(tensor), arguments)
+    else:
+        # torch's own pickle has the values, but neither gradient nor hooks.
+        reduced = tensor.__reduce_ex__(PICKLE_PROTOCOL)
+        if len(reduced) > 2:
+            return reduced
+        make, arguments = call, reduced
+    if node is not None:
+        fate, leaves = search_graph(node)
+        if fate is None and id(tensor) not in pickler.run.recomputed:
+            pickler.leave_behind(LIVE_GRAPH)
+        fate = tuple(fate or Fate(True, GRAPH_LEFT_BEHIND))
+        make, arguments = make_computed, (make, arguments, type(node).__name__, fate, leaves)
+    elif tensor.is_inference():
+        make, arguments = in_inference_mode, (make, arguments)
+    return make, arguments, state_of(tensor) or None, None, None, set_tensor
+
+
+def is_plain_tensor(torch, tensor):
+    """Whether a tensor is nothing but a view of its storage."""
+    cls, own = type(tensor), (torch.Tensor, torch.nn.Parameter)
+    is_plain_class = cls in own or not any(
+        OWN_WAYS & vars(base).keys() for base in cls.__mro__ if base not in own[1].__mro__)
+    return (
+        is_plain_class and tensor.layout is torch.strided
+        and tensor.device.type in ('cpu', 'cuda') and not tensor.is_quantized
+        and not tensor.is_conj() and not tensor.is_neg() and not getattr(tensor, 'is_nested', False)
     )
-    return make_tensor, made, state or None, None, None, set_tensor
 
 
-def reduce_result(torch, pickler, tensor, memory):
-    """One with a graph behind it. What `backward()` of a single number gives is computed here."""
-    made = (
-        memory, tensor.dtype, tensor.storage_offset(), tuple(tensor.size()), tensor.stride(),
-        False, False, '' if tensor.device.type == 'cpu' else str(tensor.device),
-    )
-    leaves, is_used_up = graph_behind(tensor)
-    gradients = None
-    if not is_used_up and leaves is not None and tensor.numel() == 1:
-        with contextlib.suppress(RuntimeError):
-            gradients = torch.autograd.grad(tensor, leaves, retain_graph=True, allow_unused=True)
-    if gradients is None:
-        leaves = []
-        if not is_used_up:
-            pickler.leave_behind(
-                'graph of a tensor: backward() works only in the process that computed it')
-    return make_result, (made, leaves, gradients)
-
-
-def graph_behind(tensor):
-    """(leaves, whether `backward()` has used the graph up); no leaves where they are too much."""
-    seen, waiting, leaves, nbytes = set(), [tensor.grad_fn], [], 0
-    while waiting:
-        node = waiting.pop()
-        if node is None or node in seen:
-            continue
-        seen.add(node)
-        leaf = getattr(node, 'variable', None)
-        if leaf is not None:
-            leaves.append(leaf)
-            nbytes += leaf.numel() * leaf.element_size()
-            if leaf._backward_hooks:
-                # Code of the user, which runs with each backward pass.
-                return None, False
-        elif is_used(node):
-            return None, True
-        if len(seen) > GRAPH_NODES or nbytes > GRAPH_BYTES:
-            return None, False
-        waiting += [each for each, _ in node.next_functions]
-    return leaves, False
-
-
-def is_used(node):
-    """Whether a step of the graph has given up the tensors that it had saved."""
-    for name in dir(node):
-        if name.startswith('_saved_'):
-            try:
-                getattr(node, name)
-            except RuntimeError:
-                return True
-    return False
+def state_of(tensor):
+    """What a tensor holds beside its values; see `set_tensor`."""
+    state = {'dict': vars_of(tensor), 'retains_grad': tensor.retains_grad or None}
+    if tensor.is_leaf or tensor.retains_grad:
+        state['grad'] = tensor.grad
+    if tensor.is_leaf:
+        # The hooks of a result belong to its graph.
+        for name in ('_backward_hooks', '_post_accumulate_grad_hooks'):
+            state[name] = getattr(tensor, name, None)
+        if tensor.requires_grad and getattr(tensor, 'grad_dtype', tensor.dtype) != tensor.dtype:
+            state['grad_dtype'] = (tensor.grad_dtype,)
+    return {key: value for key, value in state.items() if value is not None}
 
 
 def memory_of(torch, run, tensor):
@@ -191,7 +169,3 @@ def on_device(tensor, device, moved):
         moved[key] = (storage, untyped_storage(flat.to(device)))
     view = torch.empty(0, dtype=tensor.dtype, device=device)
     return view.set_(moved[key][1], tensor.storage_offset(), tensor.size(), tensor.stride())
-
-
-def reduce_torch_generator(pickler, generator):
-    return make_torch_generator, (str(generator.device), generator.get_state())

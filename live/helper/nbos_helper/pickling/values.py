@@ -15,9 +15,9 @@ from ..class_making import BY_NAME_ONLY
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL
 from ..naming import share_freely
 from ..wire import (
-    dataclass_sentinel, fill_weak_container, made_once, make_array,
-    make_cached_property, make_log_handler, make_weak_container, make_weakref, set_log_handler,
-    the_environment, view_of,
+    Placeholder, dataclass_sentinel, fill_weak_container, made_once, make_alias, make_array,
+    make_cached_property, make_log_handler, make_weak_container, make_weakref, set_alias,
+    set_log_handler, the_environment, view_of,
 )
 
 
@@ -60,6 +60,14 @@ def reduce_weakref(pickler, reference):
     return make_weakref, (reference(),)
 
 
+def reduce_weak_proxy(pickler: typing.Any, proxy: typing.Any) -> tuple:
+    """Pickle would take the proxy for a second object with the same attributes."""
+    try:
+        return weakref.proxy, (proxy.__getattribute__.__self__,)
+    except ReferenceError:
+        return Placeholder, ('object', 'it was gone')
+
+
 def reduce_weak_container(pickler, container):
     content = list(container.items() if hasattr(container, 'items') else container)
     return make_weak_container, (type(container),), content, None, None, fill_weak_container
@@ -75,10 +83,27 @@ def reduce_type_variable(pickler, variable):
     if kind is typing.TypeVar:
         for name in ('covariant', 'contravariant'):
             options[name] = getattr(variable, f'__{name}__')
+        if getattr(variable, '__infer_variance__', False):
+            options['infer_variance'] = True
+        if getattr(variable, 'has_default', bool)():
+            options['default'] = variable.__default__
         if variable.__bound__ is not None:
             options['bound'] = variable.__bound__
     arguments = (variable.__name__, *getattr(variable, '__constraints__', ()))
     return made_once, (key_of_once(pickler.run.registry, variable), kind, arguments, options)
+
+
+def reduce_type_alias(pickler: typing.Any, alias: typing.Any) -> typing.Any:
+    """A `type` statement is not evaluated for the move: its names may not exist yet."""
+    if alias.__module__ not in BY_NAME_ONLY and is_named(alias):
+        return share_freely(pickler, alias)
+    pickler.run.frozen.add(id(alias))
+    known = (type(alias), alias.__name__, alias.__type_params__, alias.__module__)
+    held = [each for each in gc.get_referents(alias) if not any(each is part for part in known)]
+    is_lazy = bool(held) and type(held[0]) is types.FunctionType
+    state = tuple(held) if is_lazy else (None, alias.__value__)
+    made = (alias.__name__, alias.__type_params__, alias.__module__)
+    return make_alias, made, state, None, None, set_alias
 
 
 def reduce_new_type(pickler, value):

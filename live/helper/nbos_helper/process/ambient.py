@@ -8,15 +8,17 @@ import contextlib
 import os
 import pickle
 import sys
+from os import chdir, getcwd  # A cell may replace those of the module.
 
 from ..shell.activity import BENIGN_PACKAGES
 from ..buffers.blobs import read_blob, write_blob
 from ..kernel import HELPER
+from ..library_tables import LIBRARIES
 from ..packages import packages_at_rest
 
 # Keys of the environment that belong to a process or its host.
 OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')
-OWN_VARIABLES = frozenset('HOSTNAME PWD OLDPWD SHLVL _ PYTHONHASHSEED'.split())
+OWN_VARIABLES = frozenset('HOSTNAME PWD OLDPWD SHLVL _'.split())
 # Loaded by the kernel when it needs them, not by the user.
 KERNEL_PACKAGES = BENIGN_PACKAGES - {'tqdm', 'joblib', 'loky', 'matplotlib'} | frozenset(
     'jedi parso traitlets encodings comm pexpect ptyprocess nbos'.split()
@@ -24,14 +26,20 @@ KERNEL_PACKAGES = BENIGN_PACKAGES - {'tqdm', 'joblib', 'loky', 'matplotlib'} | f
 AMBIENT_KIND = 'ambient'
 # (name, take, give, whether it is given before the names are loaded), in the order given.
 ADAPTERS = []
+SETTINGS = {}
 ABSENT = None
 
 
-def adapter(name, early=False):
-    """Registers a class with static take() → value or ABSENT, and give(value)."""
+def adapter(name, early=False, is_setting=False):
+    """Registers a class with static take() → value or ABSENT, and give(value).
+
+    A setting is given again after calls were repeated, because it tells how those ended.
+    """
 
     def register(cls):
         ADAPTERS.append((name, cls.take, cls.give, early))
+        if is_setting:
+            SETTINGS[name] = cls.give
         return cls
 
     return register
@@ -55,8 +63,9 @@ def remember_start():
     START['environment'] = dict(os.environ)
     Environment.seen = [None, {}]
     START['path'] = list(sys.path)
-    START['cwd'] = os.getcwd()
+    START['cwd'] = getcwd()
     START['modules'] = frozenset(sys.modules)
+    LIBRARIES.start(KERNEL_PACKAGES | {'sys', 'builtins', '__main__'})
     for name, take, give, early in ADAPTERS:
         with contextlib.suppress(Exception):
             AMBIENT.values[name] = take()
@@ -110,12 +119,18 @@ def apply_ambient(units, early):
     return failed
 
 
+def give_settings_again() -> None:
+    for name, give in SETTINGS.items():
+        with contextlib.suppress(Exception):
+            give(AMBIENT.values.get(name) or {})
+
+
 def reset_ambient():
     """As at the start, for what was set since. The rest is set when its unit is applied."""
     for name, take, give, early in ADAPTERS:
-        if name in ('environment', 'path', 'cwd'):
+        if name in ('environment', 'path', 'cwd', *SETTINGS):
             with contextlib.suppress(Exception):
-                give({} if name == 'environment' else START[name])
+                give(START[name] if name in ('path', 'cwd') else {})
                 AMBIENT.values[name] = take()
 
 
@@ -137,11 +152,11 @@ class SearchPath:
 class WorkingDirectory:
     @staticmethod
     def take():
-        return os.getcwd()
+        return getcwd()
 
     @staticmethod
     def give(value):
-        os.chdir(value)
+        chdir(value)
 
 
 @adapter('environment', early=True)

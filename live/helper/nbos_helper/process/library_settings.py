@@ -184,7 +184,9 @@ class TorchOptions:
         torch = loaded('torch')
         if torch is None or not hasattr(torch, 'get_default_dtype'):
             return ABSENT
-        device = torch.get_default_device() if hasattr(torch, 'get_default_device') else ''
+        # Not get_default_device(), which makes a tensor there, and so starts the device.
+        mode = getattr(torch, '_GLOBAL_DEVICE_CONTEXT', None)
+        device = getattr(getattr(mode, 'device_context', mode), 'device', 'cpu')
         return (str(torch.get_default_dtype()).partition('.')[2], str(device),
                 torch.is_grad_enabled())
 
@@ -199,5 +201,6 @@ class TorchOptions:
         # the one that it has would make each call of torch twice as slow.
         if device == TorchOptions.take()[1]:
             return
-        if device and (not device.startswith('cuda') or torch.cuda.is_available()):
+        if device and hasattr(torch, 'set_default_device') and (
+                not device.startswith('cuda') or torch.cuda.is_available()):
             torch.set_default_device(device)

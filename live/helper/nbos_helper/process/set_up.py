@@ -12,7 +12,7 @@ import sys
 import types
 from collections import deque
 
-from .ambient import AMBIENT, ambient_unit
+from .ambient import AMBIENT, ambient_unit, give_settings_again
 from .attached import watch_changes, watch_target
 from ..buffers.blobs import read_blob
 from ..kernel import HELPER
@@ -43,8 +43,8 @@ LEFT_ALONE = frozenset(
     ' boto3 botocore google azure azureml sagemaker snowflake databricks huggingface_hub kaggle'
     ' mlflow wandb comet_ml neptune clearml ray dask distributed prefect airflow openai'.split()
 )
-# Seeds are carried; devices are the executor's.
-LEFT_OUT = re.compile(r'seed|cuda|trace|profile', re.IGNORECASE)
+# Seeds and hooks are carried; devices are the executor's.
+LEFT_OUT = re.compile(r'seed|cuda|trace|profile|register_\w*hook', re.IGNORECASE)
 # Whether a cell is worth reading: a call of such a name, a decorator, a magic, `a.b = …`.
 WORTH = re.compile(
     r'^\s*[%@]|\.\w+(?:\[[^]\n]*\])?\s*[-+*/|&]?=(?!=)'
@@ -212,6 +212,8 @@ def make_calls(texts):
             eval(text, HELPER.shell.user_ns)
         except Exception:
             failed.append(text)
+    if texts:
+        give_settings_again()
     return failed
 
 

@@ -179,6 +179,19 @@ class ShellSettings:
         formatter.pprint = value.get('pprint', formatter.pprint)
 
 
+@adapter('futures')
+class Futures:
+    """`from __future__ import annotations` holds for all later cells."""
+
+    @staticmethod
+    def take() -> int:
+        return HELPER.shell.compile.flags
+
+    @staticmethod
+    def give(value: int) -> None:
+        HELPER.shell.compile.flags = value
+
+
 @adapter('folders')
 class Folders:
     """Where `%cd -` and `%popd` lead."""

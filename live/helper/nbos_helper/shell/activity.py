@@ -14,6 +14,7 @@ import types
 
 from ..kernel import HELPER
 from ..wire import Placeholder
+from .jobs import background_jobs, parent_of, process_ids, stat_field
 
 # Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
 BENIGN_PACKAGES = frozenset(
@@ -38,14 +39,14 @@ NOT_PINNING = (
     'lock', 'condition variable', 'threading event', 'semaphore', 'barrier', 'thread-local',
     'context', 'TLS context', 'stack frame', 'traceback', 'output stream', 'part of the event loop',
     'poll object', 'selector', 'comm', 'memoryview', 'class ', 'an output of more',
-    'the state of this kernel', 'object of type PyCapsule',
+    'the state of this kernel', 'object of type PyCapsule', 'part of NotebookOS',
 )
 
 
-def activity():
+def activity(idle_workers):
     """One sentence for each thing that would be lost when the kernel moves."""
     found = ['a callback of a widget is running'] if HELPER.comm_messages else []
-    for look in (live_threads, live_children, pending_tasks):
+    for look in (live_threads, lambda: live_processes(idle_workers), pending_tasks):
         try:
             found += look()
         except Exception as error:
@@ -75,7 +76,9 @@ def is_benign_thread(thread):
     owner = type(getattr(target, '__self__', None))
     if package_of(target) in BENIGN_PACKAGES or package_of(owner) in BENIGN_PACKAGES:
         return True
-    return is_idle_pool_thread(thread, target)
+    # A data loader's thread for pinned memory waits for its workers.
+    is_of_loader = getattr(target, '__name__', '') == '_pin_memory_loop'
+    return is_of_loader or is_idle_pool_thread(thread, target)
 
 
 def loop_of(thread):
@@ -115,40 +118,18 @@ def is_waiting(thread, function):
     return False
 
 
-def live_children():
-    """Child processes. Asking whether there is any costs microseconds, naming them more."""
+def live_processes(idle_workers):
+    """Children and background jobs. Asking for any costs microseconds, naming them more."""
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        children = [pid for pid in process_ids() if parent_of(pid) == os.getpid()]
     except (ChildProcessError, AttributeError):
-        return []
+        children = []
     return [
         'process %d (%s) is running' % (pid, command_of(pid))
-        for pid in children()
-        if not is_benign_child(pid)
+        for pid in children + background_jobs(bool(children))
+        if pid not in idle_workers and not is_benign_child(pid)
     ]
-
-
-def children():
-    """Process ids of the direct children: those of all processes whose parent is this one."""
-    own, pids = os.getpid(), []
-    for entry in os.listdir('/proc'):
-        if entry.isdigit() and parent_of(entry) == own:
-            pids.append(int(entry))
-    return pids
-
-
-def parent_of(pid):
-    return int(stat_field(pid, 1) or 0)
-
-
-def stat_field(pid, index):
-    """A field of /proc/PID/stat after the name; empty for a process that is gone."""
-    try:
-        with open('/proc/%s/stat' % pid) as file:
-            # The name in parentheses may hold anything, spaces and parentheses too.
-            return file.read().rpartition(')')[2].split()[index]
-    except (OSError, IndexError):
-        return ''
 
 
 def command_line(pid):
@@ -260,18 +241,16 @@ def mark_gone(unreplicated):
     for entry in unreplicated:
         value = user_ns.get(entry['name'])
         is_absent = entry['name'] in HELPER.excluded and entry['name'] not in user_ns
-        can_end = type(value) in (threading.Thread, types.GeneratorType, socket.socket)
+        can_end = type(value) in (threading.Thread, socket.socket)
         if is_absent or type(value) is Placeholder or (can_end and has_ended(value)):
             entry['isGone'] = True
 
 
 def has_ended(thing):
-    """Whether a thread, process, file, socket, task or generator has nothing left to lose."""
+    """Whether a thread, process, file, socket or task has nothing left to lose."""
     try:
         if isinstance(thing, threading.Thread):
             return not thing.is_alive()
-        if isinstance(thing, types.GeneratorType):
-            return thing.gi_frame is None
         if isinstance(thing, types.CoroutineType):
             return thing.cr_frame is None
         if getattr(thing, '_state', '') in ('CLOSE', 'TERMINATE'):

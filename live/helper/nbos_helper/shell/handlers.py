@@ -13,6 +13,7 @@ from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
 from ..process.history import begin_input
 from ..kernel import HELPER, no_interrupts, on_main_thread
+from .jobs import mark_descendants
 from .orphan import start_orphan_timer
 from ..packages import search_user_site
 from .progress import load_progress
@@ -21,6 +22,7 @@ from .reach import ALL_NAMES, names_reached
 from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
 )
+from ..process.libraries import Changes
 from ..process.set_up import look_before, note_set_up
 from .shortcuts import can_skip_announcement, take_shortcuts
 from ..pickling.tensors import cuda_has_started, to_devices
@@ -60,6 +62,7 @@ def handle_setup(content):
             os.chdir(content['cwd'])
     if not START['cwd']:
         search_user_site()
+        mark_descendants()
         remember_start()
         remember_before()
         start_orphan_timer()
@@ -195,6 +198,8 @@ def wrap_do_execute(original):
                 tell_imports(code)
         reply = await finished(original(*args, **kwargs))
         if is_recorded:
+            # Other cells are looked into when the kernel is idle.
+            Changes.is_due |= any(mark in code for mark in '(.@')
             with contextlib.suppress(Exception), no_interrupts():
                 note_set_up(code, reply['status'] == 'error')
             with contextlib.suppress(OSError):

@@ -15,6 +15,7 @@ from ..kernel import (
     HELPER, RECORD_FORMAT, RECORD_INLINE_BYTES, REPLY_RECORD_BYTES, no_interrupts, no_output,
     no_warnings,
 )
+from ..process.libraries import Changes
 from ..process.own_modules import reload_changed
 from ..packages import LOADED_PACKAGES
 from .reach import ALL_NAMES
@@ -22,7 +23,7 @@ from ..namespace.registry import Registry
 from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
 from ..process.streams import put_streams
 from ..pickling.tensors import cuda_has_started
-from .told import note_unreplicated
+from .told import note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
 
 REGISTRY = Registry(places=PLACES, attached=attached_values)
@@ -32,7 +33,7 @@ TRACKER = BufferTracker()
 def capture_delta(reached):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
-    before = activity()
+    before = activity(REGISTRY.idle_workers)
     if before or not HELPER.verified:
         # Threads and callbacks reach anything, whatever the cell names.
         reached = ALL_NAMES if before or HELPER.foreign else reached
@@ -40,10 +41,15 @@ def capture_delta(reached):
     HELPER.verified = reached is ALL_NAMES and not before
     HELPER.foreign = bool(before)
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded}
+    Changes.is_due |= reached is ALL_NAMES
+    idle_workers = len(REGISTRY.idle_workers)
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
+    if len(REGISTRY.idle_workers) > idle_workers:
+        before = activity(REGISTRY.idle_workers)
     mark_gone(delta['unreplicated'])
-    note_unreplicated(delta['unreplicated'])
+    note_unreplicated(delta['unreplicated'], REGISTRY.remarks)
+    note_jobs()
     delta['units'] = capture_history() + capture_ambient() + capture_set_up() + delta['units']
     delta['pinned'] = before + (pins(delta['unreplicated']) or open_controls())
     HELPER.unreplicated = delta['unreplicated']
@@ -126,7 +132,8 @@ def collect_record():
 
     Free when the last record looked at everything and nothing has run since.
     """
-    if HELPER.verified and not HELPER.foreign and HELPER.unsent is None and not activity():
+    is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
+    if is_known and not activity(REGISTRY.idle_workers):
         return None
     told = HELPER.pinned, HELPER.unreplicated
     with HELPER.lock, no_interrupts():

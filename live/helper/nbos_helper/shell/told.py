@@ -1,6 +1,7 @@
 """Says once, under the cell that made it, what cannot go to another host with the notebook."""
 
-from .activity import has_ended
+from .activity import command_of, has_ended, is_benign_child
+from .jobs import Jobs
 from ..process.ambient import ABSENT, adapter
 from ..kernel import HELPER
 from ..wire import Placeholder
@@ -9,6 +10,23 @@ from ..wire import Placeholder
 UNUSED = 'object of type PyCapsule'
 # More names of one cell than this are counted.
 NAMES_SHOWN = 5
+STAYS = (
+    '%s cannot go along when this notebook moves, and keeps it from hibernating. '
+    'Delete it when you are done with it, and make it again after a move.'
+)
+OVER_LIMIT = (
+    '%s is not saved, and is lost when this notebook moves. '
+    'Delete large variables, or write them to files.'
+)
+GRAPH = (
+    '%s keeps this notebook on its host until backward() has run, or for two idle hours by '
+    'default. After a move the values remain, and backward() raises an error. '
+    'If you need no gradient, use torch.no_grad() or .detach().'
+)
+JOB = (
+    'the background job `%s` (process %d) ends with this kernel, and keeps the notebook from '
+    'hibernating. Stop it with `!kill %d` when you no longer need it.'
+)
 
 
 @adapter('told')
@@ -18,6 +36,8 @@ class Told:
     names = frozenset()
     # What the next cell that ends has to say.
     waiting = []
+    # Process ids of the background jobs that were told of.
+    jobs = set()
 
     @staticmethod
     def take():
@@ -28,11 +48,37 @@ class Told:
         Told.names = frozenset(value)
 
 
-def note_unreplicated(entries):
+def note_unreplicated(entries, remarks):
     """Called with what a record says of names that stay behind, before ambient units are taken."""
     fresh = [each for each in entries if is_news(each['name'], each['reason'])]
     Told.names |= {key_of(each['name'], each['reason']) for each in fresh}
-    Told.waiting += fresh
+    by_advice = {}
+    for each in fresh:
+        by_advice.setdefault(advice_for(each['reason']), []).append(each)
+    Told.waiting += [advice % listed(group) for advice, group in by_advice.items()]
+    for name, remark in remarks.items():
+        if is_news(name, remark):
+            Told.names |= {key_of(name, remark)}
+            Told.waiting.append('`%s` has %s.' % (name, remark))
+
+
+def note_jobs() -> None:
+    for pid in set(Jobs.found) - Told.jobs:
+        if not is_benign_child(pid):
+            Told.waiting.append(JOB % (command_of(pid), pid, pid))
+    Told.jobs = set(Jobs.found)
+
+
+def advice_for(reason: str) -> str:
+    if reason.startswith('graph of a tensor'):
+        return GRAPH
+    return OVER_LIMIT if reason.startswith(('the state of this', 'this kernel has')) else STAYS
+
+
+def listed(entries: list) -> str:
+    shown = ['`%s` (%s)' % (each['name'], kind_of(each['reason'])) for each in entries]
+    more = len(shown) - NAMES_SHOWN
+    return ', '.join(shown[:NAMES_SHOWN]) + (' and %d more' % more if more > 0 else '')
 
 
 def key_of(name, reason):
@@ -42,7 +88,7 @@ def key_of(name, reason):
 def is_news(name, reason):
     if all(part.startswith(UNUSED) for part in reason.split('; ')):
         return False
-    if name in HELPER.excluded or not name.isidentifier() or name[0] == '_':
+    if name in HELPER.excluded or name[0] == '_' or name.startswith('Out['):
         return False
     if not Told.names.isdisjoint((name, key_of(name, reason))):
         return False
@@ -51,15 +97,9 @@ def is_news(name, reason):
 
 
 def waiting_note():
-    """The line for the cell that ends now, '' for none."""
-    entries, Told.waiting = Told.waiting, []
-    if not entries:
-        return ''
-    shown = ['`%s` (%s)' % (each['name'], kind_of(each['reason'])) for each in entries]
-    more = len(shown) - NAMES_SHOWN
-    text = ', '.join(shown[:NAMES_SHOWN]) + (' and %d more' % more if more > 0 else '')
-    return ('NotebookOS: %s cannot go along when this notebook moves to another host. '
-            'Make it again then.\n' % text)
+    """The lines for the cell that ends now, '' for none."""
+    notes, Told.waiting = Told.waiting, []
+    return ''.join('NotebookOS: %s\n' % note for note in notes)
 
 
 def kind_of(reason):

@@ -32,7 +32,15 @@ from .modules import (  # noqa: F401 Pickles look for them here.
 )
 from .idle import (  # noqa: F401 Pickles look for them here.
     connect_again, ended_future, idle_pool, make_context_variable, make_local, make_lock,
-    make_thread, set_context_variable, set_factories, set_loose, set_scheduled,
+    make_thread, set_context_variable, set_factories, set_loose,
+)
+from .objects import (  # noqa: F401 Pickles look for them here.
+    ended_cursor, ended_generator, is_blank, library_table, make_alias, make_prepared,
+    register_pytree, set_alias, set_whole, with_64_bits,
+)
+from .training import (  # noqa: F401 Pickles look for them here.
+    GRAPH_LEFT_BEHIND, IdleWorkers, call, in_inference_mode, set_scheduled, set_tensor,
+    without_graph,
 )
 
 # Under this name pickles know the module. It is in sys.modules only while one is written, because
@@ -315,9 +323,20 @@ def class_rest(content, state):
     fill_class(content.cls, *state)
 
 
+def class_registered(content, state):
+    """As `class_rest`, for a class that JAX knows as a pytree."""
+    class_rest(content, state[0])
+    register_pytree(content.cls, *state[1])
+
+
+def set_class_cell(cell, cls):
+    """Annotations inside a class look names up in the dict of the class itself."""
+    cell.cell_contents = gc.get_referents(type.__dict__['__dict__'].__get__(cls))[0]
+
+
 def make_tensor(memory, dtype, offset, size, stride, requires_grad, is_parameter, device):
     torch = importlib.import_module('torch')
-    tensor = torch.empty(0, dtype=dtype)
+    tensor = torch.empty(0, dtype=dtype, device='cpu')
     tensor.set_(untyped_storage(memory), offset, size, stride)
     if is_parameter:
         tensor = torch.nn.Parameter(tensor, requires_grad)
@@ -328,36 +347,29 @@ def make_tensor(memory, dtype, offset, size, stride, requires_grad, is_parameter
     return tensor
 
 
+def as_subclass(cls, made):
+    """torch's own pickle turns a leaf into a result, and a subclass of Parameter into Parameter."""
+    plain = make_tensor(*made[:-1], '')
+    tensor = importlib.import_module('torch').Tensor._make_subclass(cls, plain, plain.requires_grad)
+    if made[-1]:
+        LOADING.registry.gpu_tensors.append((weakref.ref(tensor), made[-1]))
+    return tensor
+
+
+def make_computed(make, arguments, name, fate, leaves):
+    """A tensor with the values that `make` gives, and a `grad_fn` of that name that raises."""
+    error = NotCarriedError if fate[0] else RuntimeError
+    return without_graph(make(*arguments), name, fate, error, leaves)
+
+
 def make_result(made, leaves, gradients):
-    """A tensor that was computed: `backward()` gives the leaves what it would have given them.
-
-    `gradients` is None where they did not come along; then it says so.
-    """
-    torch = importlib.import_module('torch')
-
-    class Computed(torch.autograd.Function):
-        @staticmethod
-        def forward(ctx, value, *inputs):
-            return value.view_as(value)
-
-        @staticmethod
-        def backward(ctx, given):
-            if gradients is None:
-                refuse_use(Placeholder('the graph behind this tensor', 'run its cell again'))
-            return (None, *[each if each is None else given * each for each in gradients])
-
-    inputs = leaves or [torch.zeros((), requires_grad=True)]
-    return Computed.apply(make_tensor(*made), *inputs)
+    """A result of an earlier release. Its stored gradients are first derivatives only, and pass
+    no hook, so they are not used."""
+    return make_computed(make_tensor, made, 'ComputedBackward', (True, GRAPH_LEFT_BEHIND), leaves)
 
 
 def library_object(module, name):
     return getattr(importlib.import_module(module), name)
-
-
-def set_tensor(tensor, state):
-    if 'grad' in state:
-        tensor.grad = state['grad']
-    vars(tensor).update(state.get('dict', {}))
 
 
 def open_again(name, mode, again, place, options):

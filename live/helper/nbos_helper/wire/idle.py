@@ -88,18 +88,3 @@ def set_loose(part, state):
     if not hasattr(part, '_loop'):
         # Python 3.9
         part._loop = event_loop()
-
-
-def set_scheduled(optimizer, state):
-    """An optimiser of torch whose steps a scheduler of the learning rate watches.
-
-    Only a scheduler can have them watched, so one is made and dropped.
-    """
-    own, counts = state
-    optimizer.__setstate__(own)
-    groups = [dict(group) for group in optimizer.param_groups]
-    importlib.import_module('torch.optim.lr_scheduler').LambdaLR(optimizer, lambda epoch: 1)
-    for group, before in zip(optimizer.param_groups, groups):
-        group.clear()
-        group.update(before)
-    vars(optimizer).update(counts)

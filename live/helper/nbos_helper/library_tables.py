@@ -1,0 +1,208 @@
+"""The tables in which loaded libraries keep their state, each with a copy from its import.
+
+A table is the namespace of a module or class, a dict that a module holds, or an object of settings.
+Comparing a table with its copy shows what has changed since, whoever changed it and however.
+"""
+
+import ctypes
+import gc
+import importlib
+import re
+import sys
+import threading
+import types
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from .class_making import HEAP_TYPE
+from .naming import is_installed
+
+SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
+CACHE_NAME = re.compile('cache|memo|seen|visited', re.IGNORECASE)
+DICTS = (dict, OrderedDict, defaultdict)
+# Larger dicts are data.
+MOST_ENTRIES = 2_000
+# Tables that are checked together, in C.
+GROUP = 256
+# Of CPython's lists: the address of its items in the object.
+ITEMS_OFFSET = 24
+
+
+def addresses(items: list) -> int:
+    """A hash of which objects a list has."""
+    start = ctypes.c_void_p.from_address(id(items) + ITEMS_OFFSET).value
+    return hash(ctypes.string_at(start, 8 * len(items))) if items else 0
+
+
+def fingerprint(dicts: list) -> int:
+    return addresses(gc.get_referents(*dicts))
+
+
+class Table:
+    """`address` is the module's name and the attributes that lead from there to the table."""
+
+    __slots__ = ('address', 'entries', 'at_import', 'is_namespace', 'seen')
+
+    def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
+        self.address = address
+        self.entries = entries
+        self.at_import = dict.copy(entries) if type(entries) is dict else dict(entries)
+        self.is_namespace = is_namespace
+        self.seen: int | None = None
+
+
+class Group:
+    def __init__(self, tables: list) -> None:
+        self.tables = tables
+        self.dicts = [table.entries for table in tables]
+        self.seen = fingerprint(self.dicts)
+
+
+class LibraryTables:
+    """There is one, `LIBRARIES`. It watches nothing until `start` is called."""
+
+    def __init__(self) -> None:
+        self.groups: list[Group] = []
+        # id of the entries → their table
+        self.tables: dict[int, Table] = {}
+        self.modules: set[str] = set()
+        self.count = 0
+        self.ignored: frozenset = frozenset()
+        # Called after each import that loaded something.
+        self.after_import: list[Callable[[], None]] = []
+
+    def start(self, ignored_packages: frozenset) -> None:
+        """Of the modules that are loaded already, only the namespaces are watched."""
+        self.ignored = ignored_packages
+        self.adopt(is_deep=False)
+        watch_imports(self.adopt)
+
+    def adopt(self, is_deep: bool = True) -> None:
+        """Copies the tables of the modules that were loaded since the last call."""
+        if len(sys.modules) == self.count:
+            return
+        self.count = len(sys.modules)
+        found = []
+        for name in sorted(sys.modules.keys() - self.modules, key=str):
+            module = sys.modules.get(name)
+            is_module = issubclass(type(module), types.ModuleType)
+            names = object.__getattribute__(module, '__dict__') if is_module else {}
+            if getattr(names.get('__spec__'), '_initializing', False):
+                self.count = 0
+                continue
+            self.modules.add(name)
+            if self.is_library(name, names):
+                found += self.tables_of(name, names, is_deep)
+        if self.groups and len(self.groups[-1].tables) < GROUP and found:
+            last = self.groups.pop()
+            was_changed = fingerprint(last.dicts) != last.seen
+            self.groups.append(Group(last.tables + found[:GROUP]))
+            self.groups[-1].seen += was_changed
+            found = found[GROUP:]
+        self.groups += [Group(found[at:at + GROUP]) for at in range(0, len(found), GROUP)]
+        for callback in self.after_import:
+            callback()
+
+    def is_library(self, name: str, names: dict) -> bool:
+        if names.get('__spec__') is None or name.partition('.')[0] in self.ignored:
+            return False
+        file = names.get('__file__')
+        return not isinstance(file, str) or is_installed(file)
+
+    def tables_of(self, module: str, names: dict, is_deep: bool) -> Iterator[Table]:
+        yield from self.new_table((module,), names, True)
+        for name, value in list(names.items()) if is_deep else ():
+            kind = type(value)
+            if kind is types.FunctionType or type(name) is not str or name[:2] == '__':
+                continue
+            if kind in DICTS:
+                if not CACHE_NAME.search(name):
+                    yield from self.new_table((module, name), value, False)
+            elif issubclass(kind, type):
+                yield from self.tables_of_class((module, name), value)
+            elif kind is not types.ModuleType and SETTINGS_NAME.search(name):
+                attributes = namespace_of(value)
+                yield from self.new_table((module, name), attributes, True) if attributes else ()
+
+    def tables_of_class(self, address: tuple, cls: type) -> Iterator[Table]:
+        attributes = namespace_of(cls)
+        package = str(attributes.get('__module__')).partition('.')[0]
+        is_own = package == address[0].partition('.')[0]
+        if not is_own or not cls.__flags__ & HEAP_TYPE or id(attributes) in self.tables:
+            return
+        yield from self.new_table(address, attributes, True)
+        for name, value in attributes.items():
+            if type(value) is dict and type(name) is str and SETTINGS_NAME.search(name):
+                yield from self.new_table((*address, name), value, False)
+
+    def new_table(self, address: tuple, entries: dict, is_namespace: bool) -> Iterator[Table]:
+        if id(entries) not in self.tables and (is_namespace or len(entries) <= MOST_ENTRIES):
+            self.tables[id(entries)] = Table(address, entries, is_namespace)
+            yield self.tables[id(entries)]
+
+    def changed(self) -> Iterator[Table]:
+        """Every table that has changed since the last call, and maybe some that have not."""
+        self.adopt()
+        for group in self.groups:
+            now = fingerprint(group.dicts)
+            if now == group.seen:
+                continue
+            group.seen = now
+            for table in group.tables:
+                before, table.seen = table.seen, fingerprint([table.entries])
+                if before is None and type(table.entries) is dict:
+                    before = fingerprint([table.at_import])
+                if table.seen != before:
+                    yield table
+
+    def address_of(self, entries: object) -> 'tuple | None':
+        table = self.tables.get(id(entries))
+        return None if table is None else table.address
+
+    def table_of(self, owner: object) -> 'Table | None':
+        return self.tables.get(id(owner if isinstance(owner, dict) else namespace_of(owner)))
+
+
+def namespace_of(owner: Any) -> dict:
+    """The dict of a class, module or object itself, without a call of its code."""
+    if issubclass(type(owner), type):
+        return gc.get_referents(type.__dict__['__dict__'].__get__(owner))[0]
+    try:
+        attributes = object.__getattribute__(owner, '__dict__')
+    except Exception:
+        return {}
+    return attributes if type(attributes) is dict else {}
+
+
+def watch_imports(on_imported: Callable[[], None]) -> None:
+    """Calls back when an import of the main thread has ended, with all that it imported itself.
+
+    A cell often imports a library and sets it up at once, so the cell's end is too late for a copy.
+    The lock around an import is replaced rather than the import, which would show in tracebacks.
+    """
+    machinery: Any = importlib._bootstrap
+    main, depth = threading.main_thread().ident, [0]
+
+    class Watching(machinery._ModuleLockManager):
+        def __enter__(self) -> None:
+            super().__enter__()
+            depth[0] += threading.get_ident() == main
+
+        def __exit__(self, *raised: object) -> None:
+            super().__exit__(*raised)
+            if threading.get_ident() != main:
+                return
+            try:
+                if depth[0] == 1:
+                    on_imported()
+            except Exception:
+                # The user's import must not fail for this. The next look tries again.
+                pass
+            finally:
+                depth[0] -= 1
+
+    machinery._ModuleLockManager = Watching
+
+
+LIBRARIES = LibraryTables()

@@ -1,0 +1,79 @@
+"""Whether the autograd graph behind a tensor can still be used. Nothing here runs the graph."""
+
+import functools
+import sys
+import types
+from typing import Any, NamedTuple
+
+# A larger graph is not searched to its end, and counts as live.
+MOST_NODES = 100_000
+
+
+class Fate(NamedTuple):
+    """What `backward()` raises in the process that computed a tensor."""
+
+    is_not_carried: bool
+    message: str
+
+
+class HookInTheWay(BaseException):
+    """Reading a saved tensor would have run Python code."""
+
+
+def search_graph(node: Any) -> 'tuple[Fate | None, list]':
+    """(what `backward()` raises, None if it works; the leaves that it would reach)."""
+    waiting, seen, leaves, fate = [node], set(), [], None
+    while waiting and len(seen) < MOST_NODES:
+        node = waiting.pop()
+        if node is None or node in seen:
+            continue
+        seen.add(node)
+        if type(node).__name__ == 'AccumulateGrad' and '_nbos_anchor' not in vars(node.variable):
+            leaves.append(node.variable)
+        known = getattr(type(node), '_nbos_fate', None)
+        fate = refusal_of_node(node) or known and Fate(*known) or fate
+        if fate is not None and not fate.is_not_carried:
+            return fate, []
+        waiting += [each for each, _ in node.next_functions]
+    return fate, leaves
+
+
+@functools.lru_cache(maxsize=1024)
+def saved_names(cls: type) -> list:
+    names = [name[len('_raw'):] for name in dir(cls) if name.startswith('_raw_saved_')]
+    return ['saved_tensors' if name == '_saved_tensors' else name for name in names]
+
+
+def refusal_of_node(node: Any) -> 'Fate | None':
+    """The error of a node whose saved tensors were freed, or changed in place."""
+    for name in saved_names(type(node)):
+        error = error_of_reading(node, name)
+        if error is not None:
+            return Fate(False, str(error))
+    return None
+
+
+def error_of_reading(node: Any, name: str) -> 'RuntimeError | None':
+    """Unpacking a saved tensor calls its hook, and checkpointing would run a whole forward pass.
+
+    So a profiler stops any Python function before its first instruction.
+    """
+    profiler = sys.getprofile()
+    sys.setprofile(stop_python_code)
+    try:
+        getattr(node, name)
+    except HookInTheWay:
+        pass
+    except RuntimeError as error:
+        return error
+    finally:
+        enable = getattr(profiler, 'enable', None)
+        sys.setprofile(None if enable else profiler)
+        if enable:
+            enable()
+    return None
+
+
+def stop_python_code(frame: types.FrameType, event: str, argument: object) -> None:
+    if event == 'call':
+        raise HookInTheWay

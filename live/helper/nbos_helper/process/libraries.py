@@ -1,0 +1,151 @@
+"""What has changed in the tables of libraries since their import, as far as it is the user's state.
+
+Settings are plain values, and come back before the variables. Hooks, patches and registrations
+hold the user's code, and travel with the variables. All else is the library's own bookkeeping.
+"""
+
+import functools
+import re
+import types
+from typing import Any
+
+from ..library_tables import LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, Table, namespace_of
+from ..naming import is_importable, is_of_library, is_users_module
+from ..wire import ORIGINALS, Absent, library_table
+from .ambient import START, adapter
+from .attached import FUNCTIONS, place
+
+SCALARS = (type(None), bool, int, float, str, bytes)
+# Flags by which a library remembers what it has done in this process.
+PROCESS_NAME = re.compile(
+    r'^_|init|loaded|started|regist|patched|installed|import|done|ready|available|pid$', re.I)
+
+
+class Changes:
+    """address of a table → its entries that differ from those at the import."""
+
+    settings: dict = {}
+    code: dict = {}
+    # False after a cell that cannot have reached a library.
+    is_due = True
+
+    @staticmethod
+    def look() -> None:
+        if not Changes.is_due:
+            return
+        Changes.is_due = False
+        for table in LIBRARIES.changed():
+            settings, code = changes_of(table)
+            for found, entries in ((Changes.settings, settings), (Changes.code, code)):
+                if entries:
+                    found[table.address] = entries
+                else:
+                    found.pop(table.address, None)
+
+
+def changes_of(table: Table) -> tuple:
+    """(settings, code) of one table."""
+    before, name = table.at_import, table.address[-1]
+    if not table.is_namespace and len(table.entries) > 2 * MOST_ENTRIES:
+        return {}, {}
+    changed = {
+        key: value for key, value in list(table.entries.items())
+        if (type(key) in (str, int) or issubclass(type(key), type))
+        and before.get(key, Absent) is not value and (type(key) is not str or key[:2] != '__'
+                                                      or is_users(value))
+    }
+    if not table.is_namespace and 'hook' in name.lower():
+        return {}, changed
+    code = {key: value for key, value in changed.items() if is_users(key) or is_users(value)}
+    plain = {key: value for key, value in changed.items() if type(key) is str and is_setting(value)}
+    if not table.is_namespace:
+        return plain if SETTINGS_NAME.search(name) else {}, code
+    # Where a library has built objects for itself, its flags say so, and must not travel alone.
+    has_built = any(
+        key not in code and key not in plain and key in before and not callable(value)
+        for key, value in changed.items())
+    if has_built or table.address[0] in START['modules']:
+        return {}, code
+    return {key: value for key, value in plain.items() if not PROCESS_NAME.search(key)}, code
+
+
+def is_setting(value: Any) -> bool:
+    if type(value) in (tuple, list):
+        return all(type(each) in SCALARS for each in value) and len(value) <= 100
+    return type(value) in SCALARS
+
+
+def is_users(value: Any) -> bool:
+    """Whether this is code of the notebook, or of a module beside it, or a wrapper of such code."""
+    kind = type(value)
+    if kind is types.FunctionType:
+        return is_users_module(value.__globals__.get('__name__'))
+    if issubclass(kind, type):
+        return not is_of_library(value)
+    if kind in (types.MethodType, classmethod, staticmethod):
+        return is_users(value.__func__)
+    if kind is functools.partial:
+        return is_users(value.func)
+    return is_users(value.fget) if kind is property else not is_of_library(kind)
+
+
+def put_changes(wanted: dict, present: dict) -> None:
+    """Makes the tables hold `wanted`. What is only `present` goes back to as it was imported."""
+    for address in {**present, **wanted}:
+        try:
+            owner = library_table(*address)
+        except (ImportError, AttributeError):
+            # The unit that needs the library says that it is missing.
+            continue
+        table, entries = LIBRARIES.table_of(owner), wanted.get(address, {})
+        for key in present.get(address, {}).keys() - entries.keys() if table else ():
+            put(owner, key, table.at_import.get(key, Absent))
+        for key, value in entries.items():
+            put(owner, key, value)
+    Changes.is_due = True
+
+
+def put(owner: Any, key: Any, value: object) -> None:
+    entries = owner if isinstance(owner, dict) else namespace_of(owner)
+    before = entries.get(key, Absent)
+    if isinstance(before, FUNCTIONS) and is_importable(before):
+        ORIGINALS.setdefault((before.__module__, before.__qualname__), before)
+    if value is before:
+        return
+    if isinstance(owner, type):
+        type.__delattr__(owner, key) if value is Absent else type.__setattr__(owner, key, value)
+    elif value is Absent:
+        del entries[key]
+    else:
+        entries[key] = value
+
+
+@adapter('library-values', early=True, is_setting=True)
+class LibraryValues:
+    @staticmethod
+    def take() -> dict:
+        Changes.look()
+        return dict(Changes.settings)
+
+    @staticmethod
+    def give(value: dict) -> None:
+        Changes.is_due = True
+        put_changes(value, LibraryValues.take())
+
+
+@place('hooks and patches of libraries')
+class LibraryCode:
+    # Once there were some, their absence is told too.
+    had = False
+
+    @staticmethod
+    def take() -> dict:
+        Changes.look()
+        LibraryCode.had |= bool(Changes.code)
+        return {'': None, **dict(sorted(Changes.code.items()))} if LibraryCode.had else {}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        LibraryCode.had = Changes.is_due = True
+        Changes.look()
+        put_changes({key: each for key, each in value.items() if key != ''}, Changes.code)

@@ -1,0 +1,120 @@
+"""Settings that libraries keep outside their tables, and show through getters.
+
+Each getter is read when its library is imported and after each cell; those that differ travel.
+Only getters that start no device and no thread belong here.
+"""
+
+import contextlib
+import functools
+import re
+import types
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ..kernel import no_warnings
+from ..library_tables import LIBRARIES
+from ..naming import is_plain, loaded
+from .ambient import adapter
+
+# Getters that need arguments, ask a device, or tell no setting.
+NO_SETTING = re.compile('backend|device|state|mode$|trace|thread_name|metadata|group|priority')
+PRECISIONS = [('generic', 'all')] + [
+    (backend, operation) for backend in ('cuda', 'mkldnn')
+    for operation in ('all', 'matmul', 'conv', 'rnn')
+]
+
+# name, getter, setter
+Accessors = Iterator[tuple]
+
+
+def of_torch(torch: types.ModuleType) -> Accessors:
+    core = vars(torch._C)
+    for name in sorted(core):
+        if not name.startswith('_get_') or NO_SETTING.search(name):
+            continue
+        attention = re.fullmatch(r'_get_(\w+)_sdp_enabled', name)
+        setter = core.get(f'_set_sdp_use_{attention[1]}' if attention else '_s' + name[2:])
+        if setter is not None and name != '_get_deterministic_algorithms':
+            yield name, core[name], spreading(setter)
+    for place in PRECISIONS if '_get_fp32_precision_getter' in core else ():
+        yield ('precision of %s %s' % place,
+               functools.partial(core['_get_fp32_precision_getter'], *place),
+               functools.partial(core['_set_fp32_precision_setter'], *place))
+    yield ('deterministic',
+           lambda: (torch.are_deterministic_algorithms_enabled(),
+                    torch.is_deterministic_algorithms_warn_only_enabled()),
+           lambda both: torch.use_deterministic_algorithms(both[0], warn_only=both[1]))
+    yield 'threads', torch.get_num_threads, torch.set_num_threads
+    yield 'anomaly', torch.is_anomaly_enabled, torch.set_anomaly_enabled
+    yield 'denormals', flushes_denormals, torch.set_flush_denormal
+
+
+def spreading(setter: Callable) -> Callable:
+    """Some getters give a tuple for a setter of several arguments."""
+    return lambda value: setter(*value) if type(value) is tuple else setter(value)
+
+
+def flushes_denormals(smallest: float = 5e-324) -> bool:
+    """torch has no getter; it sets a flag of the processor, which Python's arithmetic heeds too."""
+    return smallest * 2 == 0
+
+
+def of_jax(jax: types.ModuleType) -> Accessors:
+    for name, holder in jax.config._value_holders.items():
+        yield (name, functools.partial(getattr, holder, 'value'),
+               functools.partial(jax.config.update, name))
+
+
+def of_sklearn(sklearn: types.ModuleType) -> Accessors:
+    yield 'config', sklearn.get_config, lambda config: sklearn.set_config(**config)
+
+
+ACCESSORS = {'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn}
+
+
+@adapter('native-settings', early=True, is_setting=True)
+class NativeSettings:
+    """(package, name) → value, of the settings that are not as they were at the import."""
+
+    packages: set = set()
+    # (package, name) → (getter, setter, value at the import)
+    known: dict = {}
+
+    @staticmethod
+    def learn() -> None:
+        for package in ACCESSORS.keys() - NativeSettings.packages:
+            module = loaded(package)
+            if module is None:
+                continue
+            NativeSettings.packages.add(package)
+            # A module of that name may be the user's own, or of another version.
+            with contextlib.suppress(Exception), no_warnings():
+                for name, get, put in ACCESSORS[package](module):
+                    value = read(get)
+                    if is_plain(value):
+                        NativeSettings.known[package, name] = (get, put, value)
+
+    @staticmethod
+    def take() -> dict:
+        with no_warnings():
+            now = [(key, read(get), first) for key, (get, _, first) in NativeSettings.known.items()]
+        return {key: value for key, value, first in now
+                if value is not first and is_plain(value) and value != first}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        # In the order of their discovery: the older ways to set TF32 come before the newer one.
+        for key, (get, put, first) in NativeSettings.known.items():
+            wanted, now = value.get(key, first), read(get)
+            if wanted != now and (key in value or is_plain(now)):
+                put(wanted)
+
+
+def read(get: Callable) -> Any:
+    try:
+        return get()
+    except Exception as error:
+        return type(error)
+
+
+LIBRARIES.after_import.append(NativeSettings.learn)

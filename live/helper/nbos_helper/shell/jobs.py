@@ -1,0 +1,59 @@
+"""Processes that a cell started in the background (`nohup … &`), and whose parent has ended.
+
+They are no children of the kernel any more, but they end with it. They have inherited a variable
+of the kernel's environment, by which they are found.
+"""
+
+import contextlib
+import os
+import resource
+
+MARK = 'NBOS_PROCESS'
+
+
+class Jobs:
+    mark = b''
+    # What the ended children had used at the last search. A job is left by a child that ends.
+    usage: tuple = ()
+    found: list = []
+
+
+def mark_descendants() -> None:
+    os.environ[MARK] = os.urandom(8).hex()
+    Jobs.mark = f'{MARK}={os.environ[MARK]}\0'.encode()
+    Jobs.usage = tuple(resource.getrusage(resource.RUSAGE_CHILDREN))
+
+
+def background_jobs(has_children: bool) -> list:
+    """Their process ids. Costs nothing while no child has run."""
+    usage = tuple(resource.getrusage(resource.RUSAGE_CHILDREN))
+    if Jobs.mark and (Jobs.found or has_children or usage != Jobs.usage):
+        Jobs.usage = usage
+        parents = {pid: parent_of(pid) for pid in process_ids()}
+        marked = {pid for pid in parents if pid != os.getpid() and has_mark(pid)}
+        Jobs.found = sorted(pid for pid in marked if parents[pid] not in marked | {os.getpid()})
+    return Jobs.found
+
+
+def process_ids() -> list:
+    return [int(entry) for entry in os.listdir('/proc') if entry.isdigit()]
+
+
+def has_mark(pid: int) -> bool:
+    with contextlib.suppress(OSError), open(f'/proc/{pid}/environ', 'rb') as file:
+        return Jobs.mark in file.read()
+    return False
+
+
+def parent_of(pid: int) -> int:
+    return int(stat_field(pid, 1) or 0)
+
+
+def stat_field(pid: int, index: int) -> str:
+    """A field of /proc/PID/stat after the name; empty for a process that is gone."""
+    try:
+        with open(f'/proc/{pid}/stat') as file:
+            # The name in parentheses may hold anything, spaces and parentheses too.
+            return file.read().rpartition(')')[2].split()[index]
+    except (OSError, IndexError):
+        return ''

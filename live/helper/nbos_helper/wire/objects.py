@@ -1,0 +1,134 @@
+"""The part of wire/ that completes what a class's own pickling leaves out."""
+
+import contextlib
+import ctypes
+import functools
+import importlib
+import sys
+import typing
+from collections.abc import Callable
+from typing import Any
+
+SCALARS = (bool, int, float, complex, str, bytes)
+# Python 3.12 and later
+TypeAliasType: Any = getattr(typing, 'TypeAliasType', None)
+
+
+def is_blank(value: Any) -> bool:
+    if isinstance(value, dict):
+        return not dict.__len__(value)
+    return value is None or (type(value) in (list, tuple, set) and not value)
+
+
+def set_whole(obj: Any, whole: tuple) -> None:
+    """Sets the class's own state, then the attributes that it left out.
+
+    What a library's `__setstate__` has rebuilt stays; for the user's classes the original wins.
+    """
+    state, setter, extra, is_users = whole
+    if setter is not None:
+        setter(obj, state)
+    elif state is not None and hasattr(type(obj), '__setstate__'):
+        obj.__setstate__(state)
+    elif state is not None:
+        state, slots = state if type(state) is tuple else (state, {})
+        vars(obj).update(state or {})
+        for key, value in slots.items():
+            setattr(obj, key, value)
+    attributes = getattr(obj, '__dict__', None)
+    for key, value in extra.items() if type(attributes) is dict else ():
+        if is_users or is_blank(attributes.get(key)) or type(attributes[key]) in SCALARS:
+            attributes[sys.intern(key) if type(key) is str else key] = value
+
+
+def make_prepared(cls: type, names: tuple) -> object:
+    """A bare instance of a class to which its metaclass adds `names` when it is first called."""
+    if not all(name in vars(cls) for name in names):
+        own = vars(cls).get('__init__')
+        type.__setattr__(cls, '__init__', lambda self: None)
+        try:
+            with contextlib.suppress(TypeError):
+                cls()
+        finally:
+            type.__setattr__(cls, '__init__', own) if own else type.__delattr__(cls, '__init__')
+    return cls.__new__(cls)
+
+
+def library_table(module: str, *path: str) -> Any:
+    """A module, or a class, table or object of settings inside it."""
+    return functools.reduce(getattr, path, importlib.import_module(module))
+
+
+def ended_generator(name: str, qualname: str) -> Any:
+    generator: Any = (each for each in ())
+    generator.__name__, generator.__qualname__ = name, qualname
+    generator.close()
+    return generator
+
+
+def ended_cursor(connection: Any, names: tuple, facts: dict) -> Any:
+    """A cursor of SQLite without rows left. `facts` are its read-only attributes."""
+    cursor = connection.cursor()
+    if names:
+        columns = ', '.join('null as "%s"' % name.replace('"', '""') for name in names)
+        cursor.execute(f'select {columns} where 0')
+    words = words_of(cursor)
+    # CPython has these one after the other: arraysize, lastrowid, rowcount.
+    cursor.arraysize = 0x5A5A5A
+    at = next(at for at, word in enumerate(words) if word & 0xFFFFFFFF == 0x5A5A5A)
+    if words[at + 1] == id(cursor.lastrowid) and words[at + 2] == cursor.rowcount:
+        put_reference(words, at + 1, facts['lastrowid'])
+        words[at + 2] = facts['rowcount']
+    cursor.arraysize, cursor.row_factory = facts['arraysize'], facts['row_factory']
+    return cursor
+
+
+def make_alias(name: str, parameters: tuple, module: 'str | None') -> Any:
+    """A `type` statement, whose value comes later because it may refer to the alias."""
+    space = {'__name__': module, 'make': TypeAliasType, 'given': (name, Ellipsis),
+             'parameters': parameters}
+    return eval('make(*given, type_params=parameters)', space)
+
+
+def set_alias(alias: Any, state: tuple) -> None:
+    """CPython has the function that computes the value, then the value or NULL."""
+    compute, *value = state
+    words = words_of(alias)
+    at = list(words).index(id(Ellipsis))
+    if compute is not None:
+        put_reference(words, at - 1, compute)
+    if value:
+        put_reference(words, at, value[0])
+    else:
+        words[at] = 0
+
+
+def words_of(obj: object) -> Any:
+    return (ctypes.c_ssize_t * (type(obj).__basicsize__ // 8)).from_address(id(obj))
+
+
+def put_reference(words: Any, at: int, value: object) -> None:
+    """The reference that was there leaks: it is None, a small number or Ellipsis."""
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(value))
+    words[at] = id(value)
+
+
+def with_64_bits(make: Callable, arguments: tuple) -> Any:
+    """JAX would cut an array to 32 bits if its setting has changed since the array was made."""
+    jax = importlib.import_module('jax')
+    switches = jax if hasattr(jax, 'enable_x64') else importlib.import_module('jax.experimental')
+    with switches.enable_x64(True):
+        return make(*arguments)
+
+
+def register_pytree(cls: type, functions: tuple, fields: 'tuple | None') -> None:
+    """As a dataclass with these (data, static) fields, or else by its functions."""
+    trees = importlib.import_module('jax.tree_util')
+    # A standby may have the class from an earlier cell.
+    with contextlib.suppress(ValueError):
+        if fields is None:
+            trees.register_pytree_node(cls, *functions)
+            return
+        named = [*fields[0], *fields[1]]
+        dropped = [name for name in getattr(cls, '__dataclass_fields__', ()) if name not in named]
+        trees.register_dataclass(cls, *fields, dropped)

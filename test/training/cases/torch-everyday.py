@@ -1,0 +1,26 @@
+# loaded: torch torch.utils.tensorboard
+# %%
+import glob, torch
+from torch import nn
+from torch.utils.data import DataLoader
+from torch.utils.tensorboard import SummaryWriter
+torch.manual_seed(0)
+loader = DataLoader(list(range(8)), 4, shuffle=True, num_workers=1, persistent_workers=True,
+                    multiprocessing_context='fork')
+print(list(loader))
+# %%
+print(list(loader), torch.rand(1))
+# %%
+print(list(loader), torch.rand(1))
+writer = SummaryWriter('runs')
+writer.add_scalar('loss', 1.0, 1)
+# %%
+writer.add_scalar('loss', 0.5, 2)
+normed = nn.utils.parametrizations.weight_norm(nn.Linear(2, 2))
+older = nn.utils.weight_norm(nn.Linear(2, 2))
+# %%
+print(normed(torch.ones(2)).tolist(), older(torch.ones(2)).tolist())
+# %%
+from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+writer.close()
+assert [each.value for each in EventAccumulator('runs').Reload().Scalars('loss')] == [1.0, 0.5]

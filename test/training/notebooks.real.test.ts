@@ -1,0 +1,31 @@
+// time-limit: 900 s
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { compare, missingTraining } from './run-compare.ts';
+
+testWithPart(
+  test,
+  missingTraining,
+  'training gives the same bits, and only graphs pin',
+  async () => {
+    const files = ['training/cases', 'notebooks/training'].flatMap((folder) =>
+      readdirSync(join(PROJECT_ROOT, 'test', folder)).map((file) => join(folder, file)),
+    );
+    assert.equal((await compare(files)).sort(), [
+      'jax-flax-optax: 4 cells, 0 raise, 3 moves, notes on none',
+      'jax-settings-and-classes: 5 cells, 0 raise, 4 moves, notes on none',
+      'lightning-fit: 5 cells, 0 raise, 4 moves, notes on none',
+      'python-and-libraries: 13 cells, 0 raise, 12 moves, notes on none',
+      'torch-everyday: 6 cells, 0 raise, 5 moves, notes on loader',
+      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, notes on loss hidden y',
+      'torch-settings: 3 cells, 0 raise, 2 moves, notes on none',
+      'transformers-tuning: 5 cells, 0 raise, 4 moves, notes on none',
+      'types: 4 cells, 0 raise, 3 moves, notes on none',
+    ]);
+  },
+);
+
+test.run();
