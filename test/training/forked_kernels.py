@@ -25,7 +25,7 @@ from multiprocessing.reduction import recv_handle, send_handle
 
 HELPER = os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'live', 'helper')
 LIMIT_S = 240
-IMMORTAL = 3 << 30
+IMMORTAL = 7 << 29
 
 
 def fork(serve):
@@ -175,15 +175,13 @@ class WithHelper(Plain):
     def warm_up(self):
         """The first look at the libraries takes longest, and finds nothing.
 
-        Each look counts references to all that libraries hold, so each fork would copy 80 MB.
+        Each look counts references to all that libraries hold, so each fork would copy 65 MB.
         Python 3.14 does not count those of immortal objects.
         """
         self.records.attached_values()
         for group in self.libraries.groups if sys.version_info[:2] == (3, 14) else ():
-            for each in gc.get_referents(*group.dicts):
-                count = ctypes.c_uint32.from_address(id(each))
-                if count.value < IMMORTAL // 2:
-                    count.value = IMMORTAL
+            for each in (*group.dicts, *gc.get_referents(*group.dicts)):
+                ctypes.c_uint32.from_address(id(each)).value = IMMORTAL
 
     def begin(self):
         # The tracker of the zygote watches the zygote's pages.

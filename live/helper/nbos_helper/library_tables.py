@@ -1,6 +1,6 @@
 """The tables in which loaded libraries keep their state, each with a copy from its import.
 
-A table is the namespace of a module or class, a dict that a module holds, or an object of settings.
+A table is the namespace of a module or public class, a module's dict, or an object of settings.
 Comparing a table with its copy shows what has changed since, whoever changed it and however.
 """
 
@@ -35,7 +35,7 @@ def addresses(items: list) -> int:
     return hash(ctypes.string_at(start, 8 * len(items))) if items else 0
 
 
-def fingerprint(dicts: list) -> int:
+def fingerprint(dicts: tuple) -> int:
     return addresses(gc.get_referents(*dicts))
 
 
@@ -55,7 +55,7 @@ class Table:
 class Group:
     def __init__(self, tables: list) -> None:
         self.tables = tables
-        self.dicts = [table.entries for table in tables]
+        self.dicts = tuple(table.entries for table in tables)
         self.seen = fingerprint(self.dicts)
 
 
@@ -120,7 +120,9 @@ class LibraryTables:
                 if not CACHE_NAME.search(name):
                     yield from self.new_table((module, name), value, False)
             elif issubclass(kind, type):
-                yield from self.tables_of_class((module, name), value)
+                # Most classes are private, and each one makes every look take longer.
+                if '._' not in module and name[0] != '_':
+                    yield from self.tables_of_class((module, name), value)
             elif kind is not types.ModuleType and SETTINGS_NAME.search(name):
                 attributes = namespace_of(value)
                 yield from self.new_table((module, name), attributes, True) if attributes else ()
@@ -150,9 +152,9 @@ class LibraryTables:
                 continue
             group.seen = now
             for table in group.tables:
-                before, table.seen = table.seen, fingerprint([table.entries])
+                before, table.seen = table.seen, fingerprint((table.entries,))
                 if before is None and type(table.entries) is dict:
-                    before = fingerprint([table.at_import])
+                    before = fingerprint((table.at_import,))
                 if table.seen != before:
                     yield table
 
