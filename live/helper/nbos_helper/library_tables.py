@@ -19,6 +19,7 @@ from .class_making import HEAP_TYPE
 from .naming import is_installed
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
+REGISTRY_NAME = re.compile('regist', re.IGNORECASE)
 CACHE_NAME = re.compile('cache|memo|seen|visited', re.IGNORECASE)
 DICTS = (dict, OrderedDict, defaultdict)
 # Larger dicts are data.
@@ -47,7 +48,7 @@ class Table:
     def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
         self.address = address
         self.entries = entries
-        self.at_import = dict.copy(entries) if type(entries) is dict else dict(entries)
+        self.at_import = entries.copy() if type(entries) is dict else dict(dict.items(entries))
         self.is_namespace = is_namespace
         self.seen: int | None = None
 
@@ -66,6 +67,8 @@ class LibraryTables:
         self.groups: list[Group] = []
         # id of the entries → their table
         self.tables: dict[int, Table] = {}
+        # Tables that imports add to, each with its size when the running import began.
+        self.registries: dict[Table, int] = {}
         self.modules: set[str] = set()
         self.count = 0
         self.ignored: frozenset = frozenset()
@@ -76,7 +79,17 @@ class LibraryTables:
         """Of the modules that are loaded already, only the namespaces are watched."""
         self.ignored = ignored_packages
         self.adopt(is_deep=False)
-        watch_imports(self.adopt)
+        watch_imports(self.begin_import, self.end_import)
+
+    def begin_import(self) -> None:
+        self.registries = {table: dict.__len__(table.entries) for table in self.registries}
+
+    def end_import(self) -> None:
+        """What an import has registered is no change: every process that imports it has that."""
+        for table, size in self.registries.items():
+            if dict.__len__(table.entries) > size:
+                table.at_import.update(list(dict.items(table.entries))[size:])
+        self.adopt()
 
     def adopt(self, is_deep: bool = True) -> None:
         """Copies the tables of the modules that were loaded since the last call."""
@@ -116,7 +129,7 @@ class LibraryTables:
             kind = type(value)
             if kind is types.FunctionType or type(name) is not str or name[:2] == '__':
                 continue
-            if kind in DICTS:
+            if kind in DICTS or issubclass(kind, dict) and REGISTRY_NAME.search(name):
                 if not CACHE_NAME.search(name):
                     yield from self.new_table((module, name), value, False)
             elif issubclass(kind, type):
@@ -139,9 +152,12 @@ class LibraryTables:
                 yield from self.new_table((*address, name), value, False)
 
     def new_table(self, address: tuple, entries: dict, is_namespace: bool) -> Iterator[Table]:
-        if id(entries) not in self.tables and (is_namespace or len(entries) <= MOST_ENTRIES):
-            self.tables[id(entries)] = Table(address, entries, is_namespace)
-            yield self.tables[id(entries)]
+        is_data = not is_namespace and dict.__len__(entries) > MOST_ENTRIES
+        if id(entries) not in self.tables and not is_data:
+            table = self.tables[id(entries)] = Table(address, entries, is_namespace)
+            if not is_namespace and REGISTRY_NAME.search(address[-1]):
+                self.registries[table] = dict.__len__(entries)
+            yield table
 
     def changed(self) -> Iterator[Table]:
         """Every table that has changed since the last call, and maybe some that have not."""
@@ -177,8 +193,8 @@ def namespace_of(owner: Any) -> dict:
     return attributes if type(attributes) is dict else {}
 
 
-def watch_imports(on_imported: Callable[[], None]) -> None:
-    """Calls back when an import of the main thread has ended, with all that it imported itself.
+def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> None:
+    """Calls back around each outermost import of the main thread.
 
     A cell often imports a library and sets it up at once, so the cell's end is too late for a copy.
     The lock around an import is replaced rather than the import, which would show in tracebacks.
@@ -189,7 +205,10 @@ def watch_imports(on_imported: Callable[[], None]) -> None:
     class Watching(machinery._ModuleLockManager):
         def __enter__(self) -> None:
             super().__enter__()
-            depth[0] += threading.get_ident() == main
+            if threading.get_ident() == main:
+                if depth[0] == 0:
+                    on_begin()
+                depth[0] += 1
 
         def __exit__(self, *raised: object) -> None:
             super().__exit__(*raised)
@@ -197,7 +216,7 @@ def watch_imports(on_imported: Callable[[], None]) -> None:
                 return
             try:
                 if depth[0] == 1:
-                    on_imported()
+                    on_end()
             except Exception:
                 # The user's import must not fail for this. The next look tries again.
                 pass

@@ -1,4 +1,4 @@
-# loaded: torch._dynamo transformers.models.gpt2.modeling_gpt2 lightning
+# loaded: torch._dynamo torch.utils.tensorboard transformers.models.gpt2.modeling_gpt2 lightning
 # %%
 import hashlib, logging, warnings
 import lightning, torch

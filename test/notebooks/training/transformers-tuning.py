@@ -1,4 +1,4 @@
-# loaded: torch._dynamo transformers.models.gpt2.modeling_gpt2 lightning
+# loaded: torch._dynamo torch.utils.tensorboard transformers.models.gpt2.modeling_gpt2 lightning
 # %%
 import hashlib, logging, sys
 import torch, transformers
@@ -34,6 +34,8 @@ print(train(3), bits(model), model.lm_head.weight is model.transformer.wte.weigh
 # %%
 model.eval()
 print(model.generate(texts[:1, :4], max_new_tokens=4, do_sample=True).tolist())
+with torch.no_grad():
+    print(len(model(texts[:1], output_hidden_states=True).hidden_states))
 print(torch.are_deterministic_algorithms_enabled())
 handler = logging.getLogger('transformers').handlers[0]
 print(handler.flush == handler.stream.flush)

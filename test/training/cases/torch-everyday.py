@@ -1,4 +1,4 @@
-# loaded: torch torch.utils.tensorboard
+# loaded: torch._dynamo torch.utils.tensorboard transformers.models.gpt2.modeling_gpt2 lightning
 # %%
 import glob, torch
 from torch import nn
@@ -19,8 +19,13 @@ writer.add_scalar('loss', 0.5, 2)
 normed = nn.utils.parametrizations.weight_norm(nn.Linear(2, 2))
 older = nn.utils.weight_norm(nn.Linear(2, 2))
 # %%
+def tune():
+    from torch._dynamo import config
+    config.recompile_limit = 77
+tune()
 print(normed(torch.ones(2)).tolist(), older(torch.ones(2)).tolist())
 # %%
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+assert torch._dynamo.config.recompile_limit == 77
 writer.close()
 assert [each.value for each in EventAccumulator('runs').Reload().Scalars('loss')] == [1.0, 0.5]

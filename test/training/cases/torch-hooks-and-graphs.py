@@ -1,7 +1,8 @@
-# loaded: torch torch.utils.tensorboard
+# loaded: torch._dynamo torch.utils.tensorboard transformers.models.gpt2.modeling_gpt2 lightning
 # %%
 import torch
 from torch import nn
+torch.manual_seed(0)
 calls = []
 net = nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 1))
 net[1].register_full_backward_hook(lambda layer, into, out: calls.append(1))
@@ -44,8 +45,9 @@ net(torch.ones(1, 2)).sum().item()
 assert calls.count(2) == 3
 everywhere.remove()
 # %%
-net(torch.ones(1, 2)).sum().item()
+shown = net(torch.ones(1, 2)).sum().item()
 assert calls.count(2) == 3
+net(torch.ones(1, 2))
 # %%
 class Tagged(torch.Tensor):
     pass

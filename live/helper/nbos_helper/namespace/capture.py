@@ -14,7 +14,7 @@ from ..pickling.whole import RandomStates
 from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
-    LAST_OUTPUTS, OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, join, question_of,
+    OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, is_output, join, question_of,
     values_of,
 )
 from .witness import find_witness
@@ -279,10 +279,6 @@ def keep_pieces(registry, units, most):
             total -= UNIT_PIECES + len(record.hashes)
             record.travels = False
             record.reasons = dict.fromkeys(names, reason)
-
-
-def is_output(name):
-    return name.startswith('Out[') or name in LAST_OUTPUTS
 
 
 def unit_of(run, record):

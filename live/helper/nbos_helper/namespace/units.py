@@ -21,6 +21,7 @@ from ..buffers.memory import address_of_buffer
 from ..buffers.packs import Pack, pack
 from ..naming import is_importable, is_made_by_hand, type_name
 from ..pickling.pickler import dump_roots
+from ..pickling.tensors import LIVE_GRAPH
 from ..wire import ClassContent
 
 SKELETON_FORMAT = 1
@@ -202,8 +203,16 @@ def values_of(names, record):
 
 def reasons_of(run, dump):
     """What is said of each root of a dump that was not carried whole."""
-    reason = '; '.join(list(dict.fromkeys(dump.findings.notes))[:REASONS_SHOWN])
+    notes = dict.fromkeys(dump.findings.notes)
+    if all(kind == 'n' and is_output(key) for kind, key in dump.roots):
+        # A result that a cell only showed must not keep the kernel on its host.
+        notes.pop(LIVE_GRAPH, None)
+    reason = '; '.join(list(notes)[:REASONS_SHOWN])
     return {shown_name(run, root): reason for root in dump.roots} if reason else {}
+
+
+def is_output(name):
+    return name.startswith('Out[') or name in LAST_OUTPUTS
 
 
 def shown_name(run, root):

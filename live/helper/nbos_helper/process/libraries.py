@@ -7,6 +7,7 @@ hold the user's code, and travel with the variables. All else is the library's o
 import functools
 import re
 import types
+from collections import OrderedDict
 from typing import Any
 
 from ..library_tables import LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, Table, namespace_of
@@ -46,10 +47,10 @@ class Changes:
 def changes_of(table: Table) -> tuple:
     """(settings, code) of one table."""
     before, name = table.at_import, table.address[-1]
-    if not table.is_namespace and len(table.entries) > 2 * MOST_ENTRIES:
+    if not table.is_namespace and dict.__len__(table.entries) > 2 * MOST_ENTRIES:
         return {}, {}
     changed = {
-        key: value for key, value in list(table.entries.items())
+        key: value for key, value in list(dict.items(table.entries))
         if (type(key) in (str, int) or issubclass(type(key), type))
         and before.get(key, Absent) is not value and (type(key) is not str or key[:2] != '__'
                                                       or is_users(value))
@@ -58,6 +59,10 @@ def changes_of(table: Table) -> tuple:
         return {}, changed
     code = {key: value for key, value in changed.items() if is_users(key) or is_users(value)}
     plain = {key: value for key, value in changed.items() if type(key) is str and is_setting(value)}
+    if table in LIBRARIES.registries:
+        # Constructors register their classes, and unpickling calls no constructor.
+        code.update((key, value) for key, value in changed.items()
+                    if type(key) is not int and is_description(value))
     if not table.is_namespace:
         return plain if SETTINGS_NAME.search(name) else {}, code
     # Where a library has built objects for itself, its flags say so, and must not travel alone.
@@ -72,6 +77,18 @@ def changes_of(table: Table) -> tuple:
 def is_setting(value: Any) -> bool:
     if type(value) in (tuple, list):
         return all(type(each) in SCALARS for each in value) and len(value) <= 100
+    return type(value) in SCALARS
+
+
+def is_description(value: Any, depth: int = 4) -> bool:
+    """Whether this consists of scalars, and of classes and functions that an import finds."""
+    if isinstance(value, (type, types.FunctionType)):
+        return is_importable(value) or is_users(value)
+    if type(value) is dict or hasattr(type(value), '__dataclass_fields__'):
+        value = list((value if type(value) is dict else namespace_of(value)).items())
+    if type(value) in (list, tuple):
+        return depth > 0 and all(is_description(each, depth - (type(each) is not tuple))
+                                 for each in value)
     return type(value) in SCALARS
 
 
@@ -107,17 +124,17 @@ def put_changes(wanted: dict, present: dict) -> None:
 
 def put(owner: Any, key: Any, value: object) -> None:
     entries = owner if isinstance(owner, dict) else namespace_of(owner)
-    before = entries.get(key, Absent)
+    before = dict.get(entries, key, Absent)
     if isinstance(before, FUNCTIONS) and is_importable(before):
         ORIGINALS.setdefault((before.__module__, before.__qualname__), before)
     if value is before:
         return
     if isinstance(owner, type):
         type.__delattr__(owner, key) if value is Absent else type.__setattr__(owner, key, value)
-    elif value is Absent:
-        del entries[key]
-    else:
-        entries[key] = value
+        return
+    # Past the methods of a subclass, which may convert the key.
+    kind: Any = OrderedDict if isinstance(entries, OrderedDict) else dict
+    kind.__delitem__(entries, key) if value is Absent else kind.__setitem__(entries, key, value)
 
 
 @adapter('library-values', early=True, is_setting=True)

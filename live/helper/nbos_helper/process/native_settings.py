@@ -69,7 +69,27 @@ def of_sklearn(sklearn: types.ModuleType) -> Accessors:
     yield 'config', sklearn.get_config, lambda config: sklearn.set_config(**config)
 
 
-ACCESSORS = {'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn}
+def of_torch_config(config: types.ModuleType) -> Accessors:
+    """The options of torch.compile, as one setting: there are hundreds."""
+    entries, unset = config._config, loaded('torch.utils._config_module')._UNSET_SENTINEL
+
+    def overrides() -> dict:
+        given = {name: each.user_override for name, each in entries.items()
+                 if each.user_override is not unset}
+        return {name: value for name, value in given.items()
+                if is_plain(value) and value != entries[name].default}
+
+    def override(values: dict) -> None:
+        for name in {**overrides(), **values}:
+            setattr(config, name, values.get(name, entries[name].default))
+
+    yield 'overrides', overrides, override
+
+
+ACCESSORS = {
+    'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn,
+    'torch._dynamo.config': of_torch_config, 'torch._inductor.config': of_torch_config,
+}
 
 
 @adapter('native-settings', early=True, is_setting=True)
