@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 
 # A larger graph is not searched to its end, and counts as live.
 MOST_NODES = 100_000
+# `backward()` frees the saved tensors of all nodes, so the first few tell.
+MOST_READS = 32
 
 
 class Fate(NamedTuple):
@@ -22,7 +24,7 @@ class HookInTheWay(BaseException):
 
 def search_graph(node: Any) -> 'tuple[Fate | None, list]':
     """(what `backward()` raises, None if it works; the leaves that it would reach)."""
-    waiting, seen, leaves, fate = [node], set(), [], None
+    waiting, seen, leaves, fate, reads = [node], set(), [], None, 0
     while waiting and len(seen) < MOST_NODES:
         node = waiting.pop()
         if node is None or node in seen:
@@ -31,7 +33,11 @@ def search_graph(node: Any) -> 'tuple[Fate | None, list]':
         if type(node).__name__ == 'AccumulateGrad' and '_nbos_anchor' not in vars(node.variable):
             leaves.append(node.variable)
         known = getattr(type(node), '_nbos_fate', None)
-        fate = refusal_of_node(node) or known and Fate(*known) or fate
+        if known is not None:
+            fate = Fate(*known)
+        elif reads < MOST_READS:
+            reads += len(saved_names(type(node)))
+            fate = refusal_of_node(node) or fate
         if fate is not None and not fate.is_not_carried:
             return fate, []
         waiting += [each for each, _ in node.next_functions]

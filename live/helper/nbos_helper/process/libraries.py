@@ -12,7 +12,7 @@ from typing import Any
 
 from ..library_tables import LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, Table, namespace_of
 from ..naming import is_importable, is_of_library, is_users_module
-from ..wire import ORIGINALS, Absent, library_table
+from ..wire import ORIGINALS, Absent, Placeholder, library_table
 from .ambient import START, adapter
 from .attached import FUNCTIONS, place
 
@@ -118,7 +118,8 @@ def put_changes(wanted: dict, present: dict) -> None:
         for key in present.get(address, {}).keys() - entries.keys() if table else ():
             put(owner, key, table.at_import.get(key, Absent))
         for key, value in entries.items():
-            put(owner, key, value)
+            if type(value) is not Placeholder and type(key) is not Placeholder:
+                put(owner, key, value)
     Changes.is_due = True
 
 
