@@ -102,7 +102,7 @@ function redisOf(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
       'Write redis://HOST:PORT/0/PREFIX.',
     );
   const place = {
-    host: url.hostname || '127.0.0.1',
+    host: url.hostname.replace(/^\[(.*)\]$/, '$1') || '127.0.0.1',
     port: Number(url.port || 6379),
     db: Number(db || 0),
     tls: url.protocol === 'rediss:',

@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
+import { isIP } from 'node:net';
 import type { Redis, RedisOptions } from 'ioredis';
 import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
 import { parseStored } from '../format-version.ts';
-import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
+import type { Content, ObjectInfo, ObjectStore, PutMode, Reading, Risk } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
 export interface RedisPlace {
@@ -29,10 +30,12 @@ const SCANNED_AT_ONCE = 500;
 
 /**
  * In one step: the chunks stay, the object's own key names them, those of an object that was there
- * go. 0 when it is to be new and is there; -1 when a chunk went away meanwhile.
+ * go. 0 when it is to be new and is there; -1 when a chunk went away meanwhile. The client sends it
+ * again when the answer is lost, so a second run finds its own manifest and succeeds.
  */
 const COMMIT = `
 local old = redis.call('GET', KEYS[1])
+if old == ARGV[1] then return 1 end
 if old and ARGV[2] == 'create' then return 0 end
 for i = 2, #KEYS do if redis.call('PERSIST', KEYS[i]) == 0 then return -1 end end
 redis.call('SET', KEYS[1], ARGV[1])
@@ -77,7 +80,7 @@ export class RedisStore implements ObjectStore {
     this.#options = options;
     const { host, port, db, tls, prefix } = place;
     const path = `${db}/${prefix}`.replace(/\/$/, '');
-    this.name = `${tls ? 'rediss' : 'redis'}://${host}:${port}/${path}`;
+    this.name = `${tls ? 'rediss' : 'redis'}://${isIP(host) === 6 ? `[${host}]` : host}:${port}/${path}`;
   }
 
   put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
@@ -92,6 +95,7 @@ export class RedisStore implements ObjectStore {
         chunks.push(name);
         return redis.set(name, chunk, 'EX', UPLOAD_S);
       };
+      let isCommitSent = false;
       try {
         await pMap(inChunks(content), send, { concurrency: CHUNKS_AT_ONCE, signal });
         const manifest: Manifest = {
@@ -104,6 +108,7 @@ export class RedisStore implements ObjectStore {
         };
         const text = JSON.stringify(manifest);
         const last = [text, mode, this.#chunks(key)];
+        isCommitSent = true;
         const done = await redis.eval(COMMIT, 1 + chunks.length, own, ...chunks, ...last);
         if (done === 1) return true;
         if (chunks.length > 0) await redis.unlink(...chunks);
@@ -111,7 +116,9 @@ export class RedisStore implements ObjectStore {
         throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
       } catch (error) {
         // Redis takes the commands of a connection in order, so this follows the last chunk.
-        if (chunks.length > 0) await redis.unlink(...chunks).catch(() => undefined);
+        // A commit without an answer may have succeeded; if it has not, its chunks expire.
+        if (chunks.length > 0 && !isCommitSent)
+          await redis.unlink(...chunks).catch(() => undefined);
         throw error;
       }
     });
@@ -161,6 +168,27 @@ export class RedisStore implements ObjectStore {
     });
   }
 
+  risks(): Promise<Risk[]> {
+    return this.#told(async () => {
+      const info = await (await this.#open()).info();
+      const risks: Risk[] = [];
+      const policy = /^maxmemory_policy:(allkeys-\S+)/m.exec(info)?.[1];
+      if (policy !== undefined)
+        risks.push({
+          isCertain: !/^maxmemory:0\s/m.test(info),
+          found: `it evicts saved variables when its memory is full (${policy})`,
+          todo: 'Set maxmemory-policy to noeviction.',
+        });
+      if (/^aof_enabled:0/m.test(info))
+        risks.push({
+          isCertain: false,
+          found: 'a restart loses what was saved since its last snapshot, if it takes any',
+          todo: 'Set appendonly to yes.',
+        });
+      return risks;
+    });
+  }
+
   async close(): Promise<void> {
     (await this.#opened?.catch(() => undefined))?.disconnect();
   }
@@ -178,21 +206,29 @@ export class RedisStore implements ObjectStore {
       const { Redis } = await import('ioredis');
       const { host, port, db, tls, username, password } = this.#place;
       const options: Options = {
-        db,
         ...(username === '' ? {} : { username }),
         ...(password === '' ? {} : { password }),
-        ...(tls ? { tls: { servername: host } } : {}),
+        ...(tls ? { tls: isIP(host) ? {} : { servername: host } } : {}),
         lazyConnect: true,
         connectTimeout: CONNECT_MS,
         commandTimeout: COMMAND_MS,
         maxRetriesPerRequest: 1,
         retryStrategy: (times) => Math.min(50 * times, RECONNECT_MS),
+        // After a failover the connection still leads to the demoted server.
+        reconnectOnError: (error) => error.message.includes('READONLY'),
         ...this.#options,
       };
       const redis = new Redis(port, host, options);
       redis.on('error', (error) => {
         this.#lastError = error;
       });
+      // With the option `db`, the client would ignore a refusal and go on in database 0.
+      if (db !== 0)
+        await redis.select(db).catch((error) => {
+          redis.disconnect();
+          this.#opened = undefined;
+          throw error;
+        });
       return redis;
     })();
     return this.#opened;
@@ -245,6 +281,18 @@ export class RedisStore implements ObjectStore {
     if (/^OOM |MISCONF|No space left/i.test(reason)) return storeFull(this.name, reason);
     if (/NOAUTH|WRONGPASS|NOPERM|invalid password|invalid username/i.test(reason))
       return denied(this.name, reason);
+    if (/DB index is out of range/.test(reason))
+      return new NbosError(
+        'store-denied',
+        `${this.name}: the server has no database ${this.#place.db}`,
+        'Name a database that it has. Version 0.1 wrote to database 0 in this case.',
+      );
+    if (/^(CROSSSLOT|MOVED) |not allowed in cluster mode/.test(reason))
+      return new NbosError(
+        'store-denied',
+        `${this.name}: Redis Cluster is not supported`,
+        'Use a single primary, with or without replicas.',
+      );
     return unreachable(this.name, reason);
   }
 }

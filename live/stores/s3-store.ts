@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { PutObjectCommand, S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
 import { NbosError } from '../../core/errors.ts';
@@ -122,6 +123,18 @@ export class S3Store implements ObjectStore {
           Bucket: this.#place.bucket,
           Delete: { Objects: Objects.map(({ Key }) => ({ Key })), Quiet: true },
         });
+        // The SDK sends CRC32, and older MinIO and Dell ECS servers demand Content-MD5.
+        command.middlewareStack.add(
+          (next) => (args) => {
+            const { headers, body } = args.request as {
+              headers: Record<string, string>;
+              body: string;
+            };
+            headers['content-md5'] = createHash('md5').update(body).digest('base64');
+            return next(args);
+          },
+          { step: 'build' },
+        );
         const { Errors } = await client.send(command, { abortSignal: signal });
         const [first] = Errors ?? [];
         if (first !== undefined)

@@ -21,7 +21,16 @@ export interface ObjectStore {
   list(prefix: string, signal: AbortSignal): AsyncIterable<ObjectInfo>;
   /** What is not there is no error. */
   remove(keys: readonly string[], signal: AbortSignal): Promise<void>;
+  /** Settings of the server with which it loses objects; only some kinds can tell. */
+  risks?(): Promise<Risk[]>;
   close(): Promise<void>;
+}
+
+export interface Risk {
+  /** it loses objects in normal operation, not only after a failure */
+  readonly isCertain: boolean;
+  readonly found: string;
+  readonly todo: string;
 }
 
 export type PutMode = 'replace' | 'create';

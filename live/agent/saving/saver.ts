@@ -20,6 +20,14 @@ const SAVER_LIMITS: SaverLimits = {
   checkMs: AGENT_LIMITS.storeCheckMs,
 };
 
+interface Removal {
+  /** may still be saving the kernel */
+  readonly saving: SavedKernel | undefined;
+  readonly failures: number;
+  /** ms of the saver's clock */
+  readonly notBefore: number;
+}
+
 /**
  * Brings the state of the kernels that are led from here to the store, behind their backs: nothing
  * waits for it. A kernel is in the queue at most once, and what is saved is its newest table, so an
@@ -29,8 +37,8 @@ export class Saver {
   readonly #of: SaverOf;
   readonly #limits: SaverLimits;
   readonly #kernels = new Map<string, SavedKernel>();
-  /** kernels that ended and are to be removed from the store, with what may still be saving them */
-  readonly #ended = new Map<string, SavedKernel | undefined>();
+  /** kernels that ended and are to be removed from the store */
+  readonly #ended = new Map<string, Removal>();
   #running = 0;
   #losses = 0;
   /** of the store: what it said, and when it is tried again */
@@ -127,7 +135,7 @@ export class Saver {
   ended(kernel: string): void {
     const known = this.#kernels.get(kernel);
     this.forget(kernel);
-    this.#ended.set(kernel, known);
+    this.#ended.set(kernel, { saving: known, failures: 0, notBefore: 0 });
   }
 
   /** Files that are on their way to the store: they stay until they are there. */
@@ -145,15 +153,6 @@ export class Saver {
     if (this.#closed || (this.#outage !== undefined && now < this.#outage.until)) return;
     // While the store is out, one try at a time is enough.
     const most = this.#outage === undefined ? this.#limits.atOnce : 1;
-    for (const [kernel, saving] of this.#ended) {
-      if (this.#running >= most) return;
-      if (saving?.isRunning) continue;
-      this.#ended.delete(kernel);
-      this.#run(
-        () => this.#of.store.remove(kernel),
-        () => this.#ended.set(kernel, undefined),
-      );
-    }
     for (const [id, kernel] of this.#kernels) {
       if (this.#running >= most) return;
       if (!kernel.isDue(now)) continue;
@@ -161,6 +160,10 @@ export class Saver {
       this.#kernels.delete(id);
       this.#kernels.set(id, kernel);
       this.#save(kernel);
+    }
+    for (const [kernel, removal] of this.#ended) {
+      if (this.#running >= most) return;
+      if (!removal.saving?.isRunning && removal.notBefore <= now) this.#remove(kernel, removal);
     }
     // A check waits for all saves, and leaves room for the next one.
     for (const kernel of this.#kernels.values()) {
@@ -171,6 +174,26 @@ export class Saver {
         (error) => kernel.notChecked(error),
       );
     }
+  }
+
+  /** A store may refuse removals and take all else, so a failure here holds up no save. */
+  #remove(kernel: string, { failures }: Removal): void {
+    this.#ended.delete(kernel);
+    this.#running++;
+    this.#of.store
+      .remove(kernel)
+      .catch((err: unknown) => {
+        if (this.#closed || this.#kernels.has(kernel)) return;
+        const { retryMs, maxRetryMs } = this.#limits;
+        const notBefore = this.#of.now() + Math.min(retryMs * 2 ** failures, maxRetryMs);
+        this.#ended.set(kernel, { saving: undefined, failures: failures + 1, notBefore });
+        if (failures === 0)
+          this.#of.log.warn(
+            { err, kernel },
+            'a deleted kernel stays in the store until it can be removed',
+          );
+      })
+      .finally(() => this.#running--);
   }
 
   #save(kernel: SavedKernel): void {

@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { contentOf } from '../../stores/checked-content.ts';
 import { CheckedStore } from '../../stores/checked-store.ts';
 import { absoluteStore, openStore } from '../../stores/open-store.ts';
-import { type Check, ok, problem, type Told } from '../finding.ts';
+import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { skewTold } from './skew.ts';
 
 const LIMITS = { tries: 1, stallMs: 10_000 };
@@ -13,10 +13,15 @@ export const STORE: Check = {
   name: 'store',
   applies: ({ store }) => store !== '',
   async look({ store: url, env }) {
-    const store = new CheckedStore(openStore(absoluteStore(url), env), LIMITS);
+    const server = openStore(absoluteStore(url), env);
+    const store = new CheckedStore(server, LIMITS);
     const key = `doctor/probe-${randomBytes(8).toString('hex')}`;
     try {
-      return await triedOut(store, key);
+      const tried = await triedOut(store, key);
+      const risks = ((await server.risks?.()) ?? []).map(({ isCertain, found, todo }) =>
+        (isCertain ? problem : warning)(`${store.name}: ${found}`, todo),
+      );
+      return [...tried, ...risks];
     } catch (error) {
       if (error instanceof NbosError && error.code === 'store-denied') return [deniedTold(error)];
       throw error;

@@ -276,6 +276,24 @@ test('a kernel that ends leaves nothing, also one that is being saved then', asy
   assert.is(world.raw.keys('other').length, 2);
 });
 
+test('a removal that is always refused holds up no save, and is told once', async () => {
+  const world = new SaverWorld();
+  await new Kernel(world, 'deleted').change('x', 70_000);
+  await world.run(1_000);
+  const remove = world.raw.remove;
+  world.raw.remove = () => Promise.reject(new NbosError('store-denied', 'no right to delete'));
+  world.saver.ended('deleted');
+  await world.run(3_000);
+  const kernel = new Kernel(world, 'goes-on');
+  await kernel.change('x', 70_000);
+  await world.run(1_000);
+  assert.ok(kernel.isSaved(kernel.log.changedAt));
+  assert.equal(world.said, ['a deleted kernel stays in the store until it can be removed']);
+  world.raw.remove = remove;
+  await world.run(70_000);
+  assert.equal(world.raw.keys('deleted'), []);
+});
+
 /** Names of the variables that a restore would find, with all their bytes. */
 async function restorable({ store }: SaverWorld, id: string): Promise<string[]> {
   const units = (await store.latestTable(id))?.state.units ?? [];

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'uvu';
@@ -76,6 +77,24 @@ test('the signal ends requests that hang, and the parts are removed', async () =
   const { result, seen } = await uploading;
   assert.is(result, 'store-unreachable');
   assert.ok(seen.abort);
+});
+
+test('a removal has the Content-MD5 that older servers demand', async () => {
+  const server = createServer(async (request, response) => {
+    const body = Buffer.concat(await request.toArray());
+    const isRight =
+      request.headers['content-md5'] === createHash('md5').update(body).digest('base64');
+    response.writeHead(isRight ? 200 : 400).end(isRight ? '<DeleteResult/>' : '');
+  });
+  await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
+  const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const credentials = { accessKeyId: 'key', secretAccessKey: 'secret' };
+  const store = new S3Store({ bucket: 'b', prefix: '', endpoint, region: 'r' }, { credentials });
+  const removed = store.remove(['x'], new AbortController().signal);
+  const result = await removed.then(() => 'removed', String);
+  await store.close();
+  server.close();
+  assert.is(result, 'removed');
 });
 
 test.run();
