@@ -46,16 +46,17 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
       .waitFor();
     await button('Pause').click();
     await page.getByText('paused', { exact: true }).waitFor();
-    await page.reload();
-    await button('Resume').click();
-    await page.getByText('runs 1000 times as fast as the trace').waitFor();
 
+    // While it is paused: at this speed the workload may end before a second page has loaded.
     const { token } = await system.json<{ token: string }>('/nbos/tokens', {
       method: 'POST',
       body: JSON.stringify({ name: 'ann' }),
     });
     assert.is(await (await opened(token)).getByText('Workloads').count(), 0);
 
+    await page.reload();
+    await button('Resume').click();
+    await page.getByText('runs 1000 times as fast as the trace').waitFor();
     await button('Stop').click();
     await page.getByText('stopped', { exact: true }).waitFor();
     assert.equal((await system.status()).kernels, []);
