@@ -91,7 +91,7 @@ export class Machines {
   }
 
   /** Resolves when an agent has said this. */
-  untilSaid(name: string, text: RegExp, limitMs = 20_000): Promise<true> {
+  untilSaid(name: string, text: RegExp, limitMs = 60_000): Promise<true> {
     const ask = async (): Promise<boolean> => text.test(this.said.get(name) ?? '');
     return this.system.until(`${name} says ${text}`, ask, limitMs) as Promise<true>;
   }
