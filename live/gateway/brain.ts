@@ -25,6 +25,7 @@ import { Forgotten, type ForgottenFile } from './kernels/forgotten.ts';
 import { Kept, type KeptOptions } from './kernels/kept.ts';
 import type { LiveKernel, Member } from './kernels/kernel.ts';
 import { Kernels } from './kernels/kernels.ts';
+import type { Locate } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import { Sleep } from './kernels/sleep.ts';
 import { KernelTable } from './kernels/table.ts';
@@ -40,7 +41,6 @@ import { Recovery } from './recovery/recovery.ts';
 import { Restorer } from './recovery/restore-kernel.ts';
 import { Pools } from './replicas/pools.ts';
 import { Replicas, type ReplicasOptions } from './replicas/replicas.ts';
-import type { WorkspaceSettings } from './user-folders.ts';
 
 export interface BrainOptions {
   policy: Policy;
@@ -53,7 +53,7 @@ export interface BrainOptions {
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
   specs: () => Promise<KernelSpecs>;
-  workspace: WorkspaceSettings;
+  locate: Locate;
   defaultGpus: number;
   clock: () => number;
   /** The scheduler has failed: nothing is decided any more. Another brain must take over. */
@@ -175,10 +175,13 @@ export class Brain {
     this.#notices = new Notices({ ...all, recovery: this.recovery });
     this.kernels = new Kernels({
       ...{ ...all, visits, specs, onNeeded: (kernel) => this.sleep.need(kernel) },
-      onRemoved: (kernel) => this.forgotten.remove(kernel),
+      onRemoved: (kernel) => {
+        replicas.deleted(kernel);
+        this.forgotten.remove(kernel);
+      },
       recovered: this.recovery.done,
       isDraining: () => this.draining,
-      workspace: options.workspace,
+      locate: options.locate,
       defaultGpus: options.defaultGpus,
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
@@ -290,6 +293,7 @@ export class Brain {
         if (this.recovery.isDone) this.drains.cameUp(host);
       },
       positions: (host, positions) => {
+        this.#replicas.purgeThrough(host.id);
         for (const position of positions) {
           const kernel = this.table.get(position.kernel);
           const member = kernel?.members.get(position.member);

@@ -23,6 +23,7 @@ import type { HubSettings } from './http/jupyterhub.ts';
 import type { HttpLimits } from './http/limits.ts';
 import { type HttpServer, serveHttp } from './http/serve.ts';
 import { forgottenFile } from './kernels/forgotten.ts';
+import { locateIn } from './kernels/notebook.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
@@ -256,7 +257,15 @@ function brainOf(
     return recording;
   };
   const brain = new Brain({
-    ...{ policy, config, links, log, limits, hosts, specs, workspace, witness },
+    policy,
+    config,
+    links,
+    log,
+    limits,
+    hosts,
+    specs,
+    witness,
+    locate: locateIn(workspace),
     files: { quotas: quotasFile(folder, log), forgotten: forgottenFile(folder, log) },
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),

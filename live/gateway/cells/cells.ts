@@ -262,6 +262,8 @@ export class Cells {
       kernel.epoch = Math.max(kernel.epoch, entry.epoch);
       kernel.emptied();
       this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
+      // A cell that was sent after the restart may have its number already.
+      kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
     return true;
   }

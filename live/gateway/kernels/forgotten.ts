@@ -120,12 +120,9 @@ export class Forgotten {
     this.#options.loop.post({ kind: 'kernel-stored', session, on: false });
   }
 
-  /** The kernel was shut down: the store need not keep it. */
+  /** The kernel is deleted. */
   remove(kernel: LiveKernel): void {
-    if (!this.#kernels.has(kernel.id)) return;
-    const { hosts, replicas, log } = this.#options;
-    const host = hosts.all().find(({ id }) => hosts.isHeard(id));
-    if (host !== undefined) replicas.discard(host.id, kernel.id, 0, true);
+    const { log } = this.#options;
     try {
       this.strike(kernel);
     } catch (error) {

@@ -106,6 +106,11 @@ export class Kept {
     await isOverWithin(ended, NOTE_MS);
   }
 
+  /** The list of archived kernels gets the kernel's marks, if the kernel is on it. */
+  noteStored(kernel: LiveKernel): void {
+    this.#options.onStoredAnnotated(kernel);
+  }
+
   /** Resolves once the kernel's log has the fields, or the list of kernels in the store. */
   async annotate(kernel: LiveKernel, fields: Annotation): Promise<void> {
     const { proposals, onStoredAnnotated, onNamed } = this.#options;
@@ -138,9 +143,9 @@ export class Kept {
 
 /** It has variables, and a notebook that may be opened again. */
 export function isWorthKeeping(kernel: LiveKernel): boolean {
-  const { meta, count, visits, minority, resetDue } = kernel;
+  const { meta, count, visits, minority } = kernel;
   // A minority of the replicas may not know of the cells that have run.
-  const mayHaveState = (count > 0 || minority !== undefined) && !resetDue;
+  const mayHaveState = count > 0 || minority !== undefined;
   return mayHaveState && meta.language === 'python' && !visits && meta.file !== undefined;
 }
 

@@ -2,7 +2,7 @@ import type { StartContainer } from '../../../core/effects.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { heldBy } from '../../log/delta.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
-import type { KernelPosition, KernelReport } from '../../wire/messages.ts';
+import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from '../cells/cell.ts';
 import { OutputStreams } from '../delivery/output-streams.ts';
 import { ReplayBuffer } from '../delivery/replay-buffer.ts';
@@ -33,6 +33,8 @@ export interface Member {
   /** performance.now() of when its process was asked for again */
   wokenAt: number;
   position: KernelPosition | undefined;
+  /** the first members of the log, while this is one of them and its host has not confirmed it */
+  founders?: readonly MemberAddress[] | undefined;
   /** performance.now() of its start; `BEFORE` when a gateway before this one had it started */
   startedAt: number;
 }

@@ -13,12 +13,10 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Router } from '../delivery/router.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
-import type { WorkspaceSettings } from '../user-folders.ts';
-import { kernelFolder } from './folders.ts';
 import type { Kept } from './kept.ts';
 import { LiveKernel } from './kernel.ts';
 import { lacksHosts, late, shutDown, tooFewHosts, tooLarge, unwanted } from './not-started.ts';
-import { notebookOf } from './notebook.ts';
+import type { Locate } from './notebook.ts';
 import { restartVisiting } from './restart-visiting.ts';
 import type {
   Attachment,
@@ -48,7 +46,7 @@ export interface KernelsOptions {
   /** resolves when kernels of a gateway before this one are known */
   recovered: Promise<void>;
   isDraining: () => boolean;
-  workspace: WorkspaceSettings;
+  locate: Locate;
   /** GPUs that a kernel subscribes to when nothing says how many */
   defaultGpus: number;
   replicas: number;
@@ -93,9 +91,8 @@ export class Kernels implements KernelService {
     const { table, loop, log } = this.#options;
     if (this.#options.isDraining())
       throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
-    const { workspace, kept } = this.#options;
-    const folder = await kernelFolder(request, workspace);
-    const notebook = await notebookOf(request, folder, workspace);
+    const { locate, kept } = this.#options;
+    const { folder, notebook } = await locate(request);
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const meta = { ...(await this.#metaOf(request, place)), ...file };
@@ -243,9 +240,9 @@ export class Kernels implements KernelService {
     kernel.isDeleted = true;
     delivery.status(kernel, 'dead');
     this.#settle(kernel, shutDown(kernel));
+    this.#options.onRemoved(kernel);
     loop.post({ kind: 'session-closed', session: kernel.session });
     visits?.closed(kernel);
-    this.#options.onRemoved(kernel);
     delivery.forget(kernel);
     table.delete(kernel);
   }
@@ -262,10 +259,13 @@ export class Kernels implements KernelService {
       await restartVisiting(this.#options, kernel);
       return this.#model(kernel);
     }
-    if (this.#isGivenUp(kernel)) {
+    if (kernel.restoring) {
       // There is no log to say it in, and nothing of it is to come back any more.
-      Object.assign(kernel, { beginsEmpty: true, lastFailure: '' }).emptied();
-      if (kernel.isForgotten) await this.#options.kept.annotate(kernel, {});
+      Object.assign(kernel, { beginsEmpty: true, lastFailure: '', restarting: false }).emptied();
+      const reason = 'kernel-restarted';
+      const message = 'the kernel was restarted';
+      this.#options.cells.withdraw(kernel, { first: reason, behind: reason, message });
+      this.#options.kept.noteStored(kernel);
       return this.#model(kernel);
     }
     kernel.restarting = true;
@@ -291,11 +291,6 @@ export class Kernels implements KernelService {
       ready.catch(() => undefined);
     }
     return this.#model(kernel);
-  }
-
-  /** Its hosts are lost and the store was asked in vain: it begins anew with its next cell. */
-  #isGivenUp({ restoring, session }: LiveKernel): boolean {
-    return restoring && this.#options.loop.core.state.sessions[session]?.kernel !== 'placed';
   }
 
   async annotate(id: string, fields: SessionFields): Promise<void> {

@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { basename, extname, isAbsolute, join } from 'node:path';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../user-folders.ts';
-import { type KernelFolder, reachedPath } from './folders.ts';
+import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
 import type { CreateKernel } from './service.ts';
 
 /** A new notebook is smaller. */
@@ -14,6 +14,18 @@ export interface Notebook {
   file: string;
   /** none of its cells has any code yet */
   isBlank: boolean;
+}
+
+/** Finds the folder and the notebook of a new kernel. */
+export type Locate = (
+  request: CreateKernel,
+) => Promise<{ folder: KernelFolder; notebook: Notebook | undefined }>;
+
+export function locateIn(workspace: WorkspaceSettings): Locate {
+  return async (request) => {
+    const folder = await kernelFolder(request, workspace);
+    return { folder, notebook: await notebookOf(request, folder, workspace) };
+  };
 }
 
 /**

@@ -203,14 +203,8 @@ export class Visits {
       if (!loop.core.state.containers.has(container)) this.#places.delete(container);
   }
 
-  /** The kernel was shut down: what hosts and store have of it is removed. */
+  /** The kernel is deleted. */
   closed(kernel: LiveKernel): void {
-    const { hosts, replicas } = this.#options;
-    const isThere = [...kernel.members.values()].some(({ host }) => hosts.isUp(host));
-    const any = hosts.all().find(({ id }) => hosts.isUp(id))?.id;
-    for (const member of [...kernel.members.values()]) replicas.leave(kernel, member);
-    // The store has it all the same.
-    if (!isThere && any !== undefined && kernel.created) replicas.discard(any, kernel.id, 0, true);
     for (const [container, whose] of this.#places)
       if (whose === kernel) this.#places.delete(container);
   }
@@ -325,20 +319,25 @@ export class Visits {
 
   /**
    * What only its last host has of it goes to the store before it is begun from there, and to its
-   * clients.
+   * clients. True when a host has saved it: a store without it must then not replace that host's log.
    */
-  async #saveAll(kernel: LiveKernel, members: readonly Member[]): Promise<void> {
+  async #saveAll(kernel: LiveKernel, members: readonly Member[]): Promise<boolean> {
     const { hosts, savedFirst } = this.#options;
+    let isSaved = false;
     for (const member of members) {
       const isUp = (): boolean =>
         !kernel.isOver && kernel.reachable((id) => hosts.isUp(id)).includes(member);
       if (isUp() && !kernel.beginsEmpty)
-        await savedFirst.save(kernel, member).catch((error: NbosError) => {
-          if (!NOTHING_THERE.has(error.code)) throw error;
-        });
+        try {
+          await savedFirst.save(kernel, member);
+          isSaved = true;
+        } catch (error) {
+          if (!NOTHING_THERE.has((error as NbosError).code)) throw error;
+        }
       // Replies of a gateway before this one, whose outputs are asked for again.
       while (isUp() && kernel.waitsFor(member.member)) await sleep(LOOK_MS);
     }
+    return isSaved;
   }
 
   /** A cell has ended in a container: in core's pool it is to be warm for any kernel. */

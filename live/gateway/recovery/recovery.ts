@@ -228,6 +228,11 @@ export class Recovery {
         if (isSuccessor(kernel, report)) this.#succeed(kernel, host, report);
         const isSure = hearOf(kernel, { host, report }, { loop, replicas, isUp: this.#isUp });
         if (!isSure && !kernel.members.has(report.member)) continue;
+        // The notice of a restart's entry was lost with a link.
+        if ((report.resetAt ?? 0) > kernel.resetAt) {
+          Object.assign(kernel, { resetDue: false, count: report.count });
+          replicas.resetAt(kernel, report.resetAt!);
+        }
         replicas.reported(kernel, host, report);
         reconciler.take(kernel, report);
         delivery.catchUp(kernel, host, report);

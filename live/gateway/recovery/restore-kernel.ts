@@ -28,8 +28,8 @@ export interface RestorerOptions {
 
 /** What else belongs to a beginning. */
 export interface Preparation {
-  /** before the store is asked; what it rejects with ends the try */
-  before(): Promise<void>;
+  /** Before the store is asked. True: the store must have the kernel. A rejection ends the try. */
+  before(): Promise<boolean>;
   /** the new log is there, and nothing has gone into it yet */
   begun(): void;
 }
@@ -43,7 +43,7 @@ interface Waiter {
 const REST_MS = 1_000;
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied']);
 const NAMES_TOLD = 8;
-const NOTHING: Preparation = { before: () => Promise.resolve(), begun: () => undefined };
+const NOTHING: Preparation = { before: () => Promise.resolve(false), begun: () => undefined };
 
 /**
  * A kernel whose log is on no host any more begins anew with what the store has of it. What had not
@@ -90,11 +90,14 @@ export class Restorer {
     const { isForgotten, meta } = kernel;
     kernel.restoring = true;
     try {
-      await preparation.before();
+      const isSaved = await preparation.before();
       if (kernel.isOver)
         throw new NbosError('kernel-unknown', `kernel ${kernel.id} is not this gateway's any more`);
       kernel.isForgotten = false;
-      const answer = await this.#ask(kernel, member, pooled, isForgotten);
+      const { beginsEmpty } = kernel;
+      const answer = await this.#ask(kernel, member, pooled, isForgotten || isSaved);
+      if (kernel.beginsEmpty && !beginsEmpty)
+        throw new NbosError('change-refused', 'the kernel was restarted while the store was read');
       // Its host may have been given up meanwhile, and the kernel begun on another.
       const isWanted = !kernel.isOver && kernel.members.get(member.member) === member;
       if (isWanted) {

@@ -46,6 +46,8 @@ const NO_PROCESS = { process: 'starting', pid: 0 } as const;
 export class Replicas {
   readonly #options: ReplicasOptions;
   readonly #changes: MemberChanges;
+  /** ids of deleted kernels that the store may still have */
+  readonly #unpurged = new Set<string>();
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
@@ -94,16 +96,24 @@ export class Replicas {
     const members = added.map(({ member, host }) => ({ member, host }));
     effects.forEach((effect, index) => {
       const member = added[index]!;
-      const pooled = this.pooledOf(effect);
-      this.#request(kernel, member, pooled, members, { joins: false, niced: index > 0 }).then(
-        () => this.recovering(kernel, member),
-        (error) => {
-          // No log of it is anywhere, as far as can be told.
-          if (kernel.visits) member.joined = false;
-          this.#notStarted(kernel, member, error);
-        },
-      );
+      member.founders = members;
+      this.#found(kernel, member, this.pooledOf(effect), index > 0);
     });
+  }
+
+  /** Starts one of the first members of a log. Its host makes it once, however often it is asked. */
+  #found(kernel: LiveKernel, member: Member, pooled: string, niced: boolean): void {
+    this.#request(kernel, member, pooled, member.founders!, { joins: false, niced }).then(
+      () => {
+        member.founders = undefined;
+        this.recovering(kernel, member);
+      },
+      (error) => {
+        // The start failed, so assume that no host has a log for this kernel.
+        if (kernel.visits) member.joined = false;
+        this.#notStarted(kernel, member, error);
+      },
+    );
   }
 
   #startOne(kernel: LiveKernel, effect: StartContainer): void {
@@ -114,7 +124,8 @@ export class Replicas {
     if (old?.joined === true && !old.leaving) {
       // The host is back with its log, or its process may yet start: nothing has to be copied.
       old.container = effect.container;
-      if (old.ready) this.started(old);
+      if (old.founders !== undefined) this.#found(kernel, old, '', true);
+      else if (old.ready) this.started(old);
       else this.recovering(kernel, old);
       return;
     }
@@ -281,6 +292,7 @@ export class Replicas {
 
   position(kernel: LiveKernel, member: Member, position: KernelPosition): void {
     member.position = { ...position };
+    member.founders = undefined;
     const { process, applied, role } = position;
     if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
     if (kernel.visits) this.#options.onVisit(kernel, member);
@@ -316,6 +328,11 @@ export class Replicas {
   /** A replica that its host does not report is gone with its log, or is to be started yet. */
   missing(kernel: LiveKernel, member: Member): void {
     const { container } = member;
+    // Without its first members the log has no majority that could replace them.
+    if (member.founders !== undefined && member.joined && container === -1) {
+      this.#found(kernel, member, '', true);
+      return;
+    }
     const isNew = member.position === undefined && !member.ready;
     if (isNew && performance.now() - member.startedAt < this.#options.startMs) return;
     member.ready = false;
@@ -401,5 +418,20 @@ export class Replicas {
       error.code === 'link-timeout' ? ask() : Promise.reject(error),
     );
     inBackground(log, 'not removed', stopped, { kernel, host });
+    if (closed) stopped.catch(() => this.#unpurged.add(kernel));
+  }
+
+  /** The kernel is deleted: its replicas go, and some host removes it from the store. */
+  deleted(kernel: LiveKernel): void {
+    const members = [...kernel.members.values()];
+    for (const member of members) this.leave(kernel, member);
+    const isTold = members.some(({ host }) => this.#options.hosts.isUp(host));
+    if (kernel.created && !isTold) this.#unpurged.add(kernel.id);
+  }
+
+  /** The host is heard, so it can remove from the store what no other host could. */
+  purgeThrough(host: string): void {
+    for (const kernel of this.#unpurged) this.discard(host, kernel, 0, true);
+    this.#unpurged.clear();
   }
 }

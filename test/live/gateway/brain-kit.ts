@@ -5,6 +5,7 @@ import { notebookos } from '../../../core/policies/notebookos.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { Brain, type BrainOptions } from '../../../live/gateway/brain.ts';
 import { liveConfig } from '../../../live/gateway/gateway.ts';
+import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
 import type { Attachment, KernelClient } from '../../../live/gateway/kernels/service.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
@@ -23,6 +24,8 @@ const SPECS = {
     },
   },
 };
+const WORKSPACE = { folder: '/', reached: '/', isShared: false, isContained: false, hidden: [] };
+const LOG = pino({ level: process.env['NBOS_LOG'] ?? 'silent' });
 const WAIT_MS = 30_000;
 /** Times of a gateway whose agents are in its own process. */
 const FAST = { beatMs: 20, suspectMs: 100, patienceLeastMs: 200, recoveryMs: 200 };
@@ -40,6 +43,7 @@ export interface KitOptions {
   provisioner?: BrainOptions['provisioner'];
   policy?: Policy;
   files?: BrainOptions['files'];
+  locate?: BrainOptions['locate'];
   /** those whose agents are there from the start; all when left out */
   connected?: readonly string[];
 }
@@ -78,11 +82,11 @@ export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
     provisioner,
     links: agents,
-    log: pino({ level: process.env['NBOS_LOG'] ?? 'silent' }),
+    log: LOG,
     limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
     hosts: agents.hosts,
     specs: () => Promise.resolve(SPECS),
-    workspace: { folder: '/', reached: '/', isShared: false, isContained: false, hidden: [] },
+    locate: options.locate ?? locateIn(WORKSPACE),
     defaultGpus: 1,
     clock: Date.now,
     witness,

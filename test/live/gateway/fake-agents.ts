@@ -55,6 +55,8 @@ export class FakeAgents implements Agents {
   saveMs = 1;
   /** outputs that are lost on their way, once each */
   readonly lost = new Set<number>();
+  /** the last restore, by host and kernel */
+  readonly #restores = new Map<string, Promise<unknown>>();
   readonly #cut = new Set<string>();
   readonly #gone = new Set<string>();
   readonly #timer: NodeJS.Timeout;
@@ -104,7 +106,8 @@ export class FakeAgents implements Agents {
       const executor = group.members.get(group.log.executor);
       if (executor?.host === host) group.run = undefined;
       for (const member of group.members.values())
-        if (member.host === host) member.process = processAfter(group);
+        if (member.host === host && member.process !== 'resting')
+          member.process = processAfter(group);
     }
   }
 
@@ -164,7 +167,10 @@ export class FakeAgents implements Agents {
         this.#start(host, request);
         return undefined;
       case 'stop-replica':
+        // An agent does one thing at a time for a kernel.
+        await this.#restores.get(`${host} ${request.kernel}`)?.catch(() => undefined);
         for (const group of this.#logs.all(request.kernel)) group.members.delete(request.member);
+        if (request.closed) this.saved.delete(request.kernel);
         return undefined;
       case 'rest-replica':
         this.#rest(request.kernel, request.member);
@@ -187,8 +193,11 @@ export class FakeAgents implements Agents {
           if (output.seq >= request.from) this.#sendOutput(request.kernel, group, output);
         return undefined;
       }
-      case 'restore-replica':
-        return this.#restore(host, request);
+      case 'restore-replica': {
+        const restored = this.#restore(host, request);
+        this.#restores.set(`${host} ${request.meta.kernel}`, restored);
+        return restored;
+      }
       case 'report':
         return this.#logs.reports(host);
       case 'start-pooled':
@@ -211,6 +220,17 @@ export class FakeAgents implements Agents {
     );
     if (alive.length * 2 <= group.addresses.size) throw new NbosError('no-quorum', 'no majority');
     return group;
+  }
+
+  /** The logs of a kernel that some host still has. */
+  logsOf(kernel: string): FakeGroup[] {
+    return this.#logs.all(kernel).filter(({ members }) => members.size > 0);
+  }
+
+  /** Names of the variables that have a copy on a host or in the store. */
+  variablesOf(kernel: string): Set<string> {
+    const stored = this.saved.get(kernel)?.state.units.map(({ id }) => id) ?? [];
+    return new Set([...stored, ...this.logsOf(kernel).flatMap(({ log }) => [...log.units.keys()])]);
   }
 
   /** The state of a kernel as it is now comes to the store. */
@@ -280,7 +300,10 @@ export class FakeAgents implements Agents {
     if (this.groups.get(kernel)?.members.has(member) !== true)
       throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
     if (this.storeSays !== undefined) throw this.storeSays;
+    const { log } = this.groups.get(kernel)!;
+    if (this.isOld && log.saved >= log.changedAt) return;
     this.save(kernel);
+    log.saved = log.applied;
   }
 
   #started(kernel: string, member: number): void {

@@ -5,9 +5,16 @@ import type { FakeGroup } from './fake-group.ts';
 
 const NO_CHANGE: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 
+function deltaOf(name: string, version: number): Delta {
+  const skeleton = { hash: 'f'.repeat(64), bytes: 1, mac: '', inline: 'eA==' };
+  const unit = { id: name, version, kind: 'names' as const, names: [name], skeleton, buffers: [] };
+  return { ...NO_CHANGE, units: [unit] };
+}
+
 /**
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
- * interrupt, `slow MS` takes that long. `say` takes its outputs, `ended` its END.
+ * interrupt, `slow MS` takes that long, `set NAME` leaves a variable.
+ * `say` takes its outputs, `ended` its END.
  */
 export function runCell(
   group: FakeGroup,
@@ -25,8 +32,9 @@ export function runCell(
     const status = failed ? 'error' : 'ok';
     const content = JSON.stringify({ status, execution_count: start.count, ename: word });
     const { cell, attempt, epoch } = start;
+    const delta = word === 'set' && !failed ? deltaOf(argument!, cell) : NO_CHANGE;
     ended({
-      ...{ v: 1, type: 'end', cell, attempt, epoch, delta: NO_CHANGE },
+      ...{ v: 1, type: 'end', cell, attempt, epoch, delta },
       reply: { content, metadata: '{}' },
       lastOutput: group.nextOutput - 1,
       timings: { prepareMs: 0, runMs: 1, captureMs: 0, saveMs: 0 },

@@ -1,0 +1,92 @@
+import * as assert from 'uvu/assert';
+import type { Brain } from '../../../../live/gateway/brain.ts';
+import { Client } from '../brain-kit.ts';
+
+interface SentCell {
+  readonly id: string;
+  readonly code: string;
+}
+
+/** Said of a kernel, whatever its cell prints. */
+const OF_KERNEL = /^NotebookOS: (?!.*were lost here)/s;
+
+/** A user's notebook with one kernel, and what the user was told about its cells and variables. */
+export class Notebook {
+  readonly path: string;
+  readonly session: string;
+  readonly kernel: string;
+  state: 'open' | 'retained' | 'deleted' = 'open';
+  client: Client;
+  /** A connection ends with its gateway, and the next one is another object. */
+  readonly #clients: Client[] = [];
+  readonly cells: SentCell[] = [];
+  /** Cells from this one on were sent after the last event that may rightly remove variables. */
+  #keptFrom = 0;
+  /** Variables that a restart has removed, as its answer said. */
+  readonly removed = new Set<string>();
+
+  constructor(path: string, kernel: string, brain: Brain) {
+    this.path = path;
+    this.session = `s${kernel.slice(-3)}`;
+    this.kernel = kernel;
+    this.client = this.attach(brain);
+  }
+
+  attach(brain: Brain): Client {
+    this.client = new Client(this.session).attach(brain, this.kernel);
+    this.#clients.push(this.client);
+    return this.client;
+  }
+
+  run(code: string): string {
+    const id = this.client.run(code);
+    this.cells.push({ id, code });
+    return id;
+  }
+
+  replies(id: string): Record<string, unknown>[] {
+    return this.#clients.flatMap((client) => client.of(id, 'execute_reply'));
+  }
+
+  unanswered(): SentCell[] {
+    return this.cells.filter(({ id }) => this.replies(id).length === 0);
+  }
+
+  /** As a client does that has lost its gateway. */
+  sendAgain(): void {
+    for (const { id, code } of this.unanswered()) {
+      const header = { msg_id: id, msg_type: 'execute_request', session: this.session };
+      const whole = { ...header, username: '', date: '', version: '' };
+      this.client.again(whole, { code, silent: false }, {}, 'shell');
+    }
+  }
+
+  /** Variables whose cells were answered with `ok`, and that nothing may have removed since. */
+  acknowledged(): string[] {
+    return this.cells
+      .slice(this.#keptFrom)
+      .filter(({ id, code }) => code.startsWith('set') && this.replies(id)[0]?.['status'] === 'ok')
+      .map(({ code }) => code.slice('set '.length));
+  }
+
+  /** The variables of all cells so far may be gone. */
+  excuse(): void {
+    this.#keptFrom = this.cells.length;
+  }
+
+  /** Each cell has its reply and its outputs, once unless a gateway died in between. */
+  checkCells({ mayRepeat, mayLose }: { mayRepeat: boolean; mayLose: boolean }): void {
+    for (const { id, code } of this.cells) {
+      const replies = this.replies(id);
+      if (!mayRepeat) assert.is(replies.length, 1, `replies to ${id}`);
+      if (replies[0]?.['status'] !== 'ok' || !code.startsWith('print')) continue;
+      const lines = this.#clients
+        .flatMap((client) => client.of(id, 'stream'))
+        .map(({ text }) => String(text))
+        .filter((line) => !OF_KERNEL.test(line));
+      const wanted = Array.from({ length: Number(code.slice(6)) }, (_, line) => `${line}\n`);
+      if (mayLose && lines.some((line) => line.includes('were lost here'))) continue;
+      assert.equal(mayRepeat ? [...new Set(lines)] : lines, wanted, `outputs of ${id}`);
+    }
+  }
+}

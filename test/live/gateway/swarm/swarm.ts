@@ -1,0 +1,494 @@
+import * as assert from 'uvu/assert';
+import { NbosError } from '../../../../core/errors.ts';
+import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
+import { lcp } from '../../../../core/policies/lcp.ts';
+import { reservation } from '../../../../core/policies/reservation.ts';
+import type { Brain } from '../../../../live/gateway/brain.ts';
+import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
+import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
+import { brainOver, type KitOptions, pause, storedList, USER } from '../brain-kit.ts';
+import { FakeAgents } from '../fake-agents.ts';
+import { disagreements } from './agreement.ts';
+import { Notebook } from './notebook.ts';
+
+const STEPS = 40;
+const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
+const BEAT_MS = 250;
+const RESTORING_GAP_MS = 4_000;
+const SECOND = { minutes: 1 / 60, days: 1 / 86_400 };
+const LIMITS = {
+  beatMs: BEAT_MS,
+  suspectMs: 600,
+  patienceLeastMs: 900,
+  recoveryMs: 500,
+  majorityMs: 1_000,
+  startMs: 3_000,
+  hostsMs: 2_000,
+  saveMs: 1_000,
+  sleepAgainMs: 1_000,
+  unsteadyWaitMs: 0,
+};
+const IDLE_LIMITS = {
+  standbyWarmMin: 0.5 * SECOND.minutes,
+  hibernateAfterMin: SECOND.minutes,
+  forgetAfterDays: 2 * SECOND.days,
+};
+
+const KINDS: readonly (KitOptions & { name: string })[] = [
+  { name: 'notebookos' },
+  {
+    name: 'hosts that come and go',
+    config: { minHosts: 2, bufferHosts: 0, scaleIntervalMs: 200, scaleInHoldMs: 600 },
+    provisioner: (hosts) => new HostPool(hosts),
+  },
+  { name: 'reservation', policy: reservation },
+  { name: 'batch-fcfs', policy: batchFcfs },
+  { name: 'lcp', policy: lcp },
+];
+
+/** Numbers from 0 to below `n`, the same for the same seed. */
+function drawsOf(seed: number): (n: number) => number {
+  let state = (seed * 0x9e3779b9) >>> 0;
+  return (n) => {
+    state = (state + 0x6d2b79f5) >>> 0;
+    let t = Math.imul(state ^ (state >>> 15), 1 | state);
+    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t;
+    return ((t ^ (t >>> 14)) >>> 0) % n;
+  };
+}
+
+type About = { kernel?: string; member?: number };
+type Action = (notebook: Notebook) => unknown;
+
+/**
+ * One random life of three notebooks on a gateway whose hosts, store and process fail. Each seed
+ * leaves some kinds of action out, so that the others meet more often.
+ */
+export class Swarm {
+  readonly agents = new FakeAgents(4, BEAT_MS);
+  /** what was done and when, for the message of a failure */
+  readonly history: string[] = [];
+  #brain: Brain;
+  readonly #draw: (n: number) => number;
+  readonly #options: KitOptions;
+  readonly #actions: [string, Action][];
+  /** every notebook that has had a kernel, the newest of each path last */
+  readonly #notebooks: Notebook[] = [];
+  readonly #down = new Set<string>();
+  readonly #deleted = new Set<string>();
+  /** deleted under a gateway that ended, maybe before a host could purge them: `nbos gc` does */
+  #forGc = new Set<string>();
+  #drained = '';
+  #kernels = 0;
+  readonly #happened = new Set<string>();
+
+  constructor(seed: number) {
+    const draw = drawsOf(seed);
+    const kind = KINDS[seed % KINDS.length]!;
+    this.#draw = draw;
+    const limits = {
+      ...LIMITS,
+      ...(draw(3) > 0 ? IDLE_LIMITS : {}),
+      gpusPerUser: draw(4) === 0 ? 2 : 0,
+      keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
+    };
+    this.#options = {
+      ...kind,
+      limits,
+      files: { forgotten: storedList() },
+      locate: async ({ path }) => ({
+        folder: { cwd: '/', notice: '' },
+        notebook: { file: path, isBlank: false },
+      }),
+      witness: ({ drains, table }) => {
+        drains.recall(this.#drained ? [this.#drained] : []);
+        for (const id of this.#deleted) table.markRemoved(id);
+        return { removed: (id) => void this.#deleted.add(id) };
+      },
+    };
+    this.agents.isOld = !this.#isSingle && draw(8) === 0;
+    this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
+    this.agents.saveMs = [1, 40, 300][draw(3)]!;
+    this.#actions = this.#chooseActions();
+    this.history.push(`${kind.name} ${JSON.stringify(limits)}`);
+    this.#brain = brainOver(this.agents, this.#options);
+    this.agents.connect(this.#brain);
+    this.#delayProposals();
+  }
+
+  /** A kernel's log is on one host at a time. */
+  get #isSingle(): boolean {
+    return this.#options.policy !== undefined;
+  }
+
+  #chooseActions(): [string, Action][] {
+    const draw = this.#draw;
+    const always: [string, Action][] = [
+      ['wait a moment', () => pause(draw(60))],
+      ['wait', () => pause(draw(draw(3) === 0 ? 3_000 : 400))],
+      ['heal', () => this.#heal()],
+    ];
+    const cells = Array.from({ length: 4 }, (): [string, Action] => [
+      'run',
+      (notebook) => this.#run(notebook),
+    ]);
+    const some: Record<string, Action> = {
+      interrupt: ({ kernel, state }) => state === 'open' && this.#brain.kernels.interrupt(kernel),
+      'kill the process': ({ kernel }) => this.agents.die(kernel),
+      'replace the gateway': () => this.#replaceGateway(),
+      'lose a host': () => this.#loseHost(1),
+      'lose a majority': () => this.#loseHost(this.#isSingle ? 1 : 2),
+      'move every cell': () => Object.assign(this.#brain, { moveEveryCell: draw(2) === 0 }),
+      reconnect: (notebook) => this.#reconnect(notebook),
+      restart: (notebook) => this.#restart(notebook),
+      hibernate: (notebook) => this.#hibernate(notebook),
+      'shut down': (notebook) => this.#shutDown(notebook, draw(4) === 0),
+      rename: (notebook) => this.#rename(notebook),
+      'store fails': () => {
+        const fails = this.agents.storeSays === undefined;
+        this.agents.storeSays = fails ? new NbosError('store-unreachable', 'no answer') : undefined;
+      },
+      'store forgets': () => this.#storeForgets(),
+    };
+    if (this.#options.provisioner !== undefined) some['drain'] = () => this.#drain();
+    return [...always, ...cells, ...Object.entries(some).filter(() => draw(5) < 3)];
+  }
+
+  /**
+   * Some entries are on their way for so long that another gateway is there when they commit. A log
+   * on one host commits at once, and no host hears a former gateway.
+   */
+  #delayProposals(): void {
+    const request = this.agents.request.bind(this.agents);
+    this.agents.request = async (host, asked) => {
+      const brain = this.#brain;
+      if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
+      if (this.#isSingle && this.#brain !== brain) throw new NbosError('link-lost', 'closed');
+      const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
+      this.history.push(
+        `${performance.now()}     ${host} ${asked.t} ${kernel.slice(-3)} ${member}`,
+      );
+      return request(host, asked);
+    };
+  }
+
+  async live(): Promise<void> {
+    for (const path of PATHS) await this.#open(path);
+    for (let step = 0; step < STEPS; step++) {
+      const path = PATHS[this.#draw(PATHS.length)]!;
+      const [name, act] = this.#actions[this.#draw(this.#actions.length)]!;
+      const notebook = this.#newest(path);
+      this.history.push(`${performance.now()} ${name} ${path} ${notebook?.state}`);
+      this.#happened.add(name);
+      if (notebook?.state === 'open' || (notebook !== undefined && name !== 'run'))
+        await act(notebook);
+      else await this.#open(path);
+      this.#check();
+    }
+    await this.#finish();
+  }
+
+  /** The kernels as the gateway has them now. */
+  describe(): string[] {
+    return [...this.#brain.table].map((kernel) => {
+      const { id, state, isKept, isForgotten, restoring, lastFailure, cells, members } = kernel;
+      const open = [...cells.values()].map((cell) => cell.state);
+      const replicas = [...members.values()].map(({ position, ...member }) => member);
+      const booked = this.#brain.loop.core.state.sessions[kernel.session]?.replicas;
+      const flags = { isKept, isForgotten, restoring };
+      return JSON.stringify({ id, state, flags, lastFailure, open, replicas, booked });
+    });
+  }
+
+  close(): void {
+    this.#brain.close();
+    this.agents.close();
+  }
+
+  #newest(path: string): Notebook | undefined {
+    return this.#notebooks.findLast((each) => each.path === path);
+  }
+
+  #inState(state: Notebook['state']): Notebook[] {
+    return this.#notebooks.filter((each) => each.state === state);
+  }
+
+  #kernelOf({ kernel }: Notebook): LiveKernel {
+    const known = this.#brain.table.get(kernel);
+    assert.ok(known, `the gateway does not know kernel ${kernel}`);
+    return known;
+  }
+
+  async #open(path: string): Promise<void> {
+    const brain = this.#brain;
+    const wished = `00000000-0000-0000-0000-${String(++this.#kernels).padStart(12, '0')}`;
+    const request = { spec: 'python3', user: USER, path, name: '', type: 'notebook', id: path };
+    const former = this.#newest(path);
+    const isDue = former?.state === 'retained' && !this.#kernelOf(former).lostQuorum;
+    const model = await brain.kernels
+      .create({ ...request, env: { KERNEL_ID: wished } })
+      .catch((error) => assert.match(error.code, /^(quota|kernel-failed)$/, error.stack));
+    if (model === undefined) return;
+    const known = this.#notebooks.find(({ kernel }) => kernel === model.id);
+    if (isDue) assert.ok(known, `${path} did not get its kernel back`);
+    if (known !== undefined) {
+      assert.is(known.state, 'retained');
+      this.#notebooks.push(...this.#notebooks.splice(this.#notebooks.indexOf(known), 1));
+      known.state = 'open';
+      known.attach(brain);
+      known.sendAgain();
+      return;
+    }
+    const notebook = new Notebook(path, model.id, brain);
+    this.#notebooks.push(notebook);
+    // Before its first cell, a visiting kernel is nowhere but in its gateway.
+    if (this.#kernelOf(notebook).visits) notebook.run('print 1');
+  }
+
+  #run(notebook: Notebook): void {
+    const set = `set v${notebook.cells.length}`;
+    const codes = [set, set, set, 'print 3', 'fail', `slow ${this.#draw(30)}`, 'hang'];
+    notebook.run(codes[this.#draw(codes.length)]!);
+  }
+
+  #reconnect(notebook: Notebook): void {
+    if (notebook.state !== 'open') return;
+    notebook.client.attachment!.detach();
+    notebook.attach(this.#brain);
+  }
+
+  /** Nobody is connected either, so that the kernel may be archived before its user returns. */
+  async #hibernate(notebook: Notebook): Promise<void> {
+    if (notebook.state !== 'open') return;
+    try {
+      this.#brain.sleep.send(this.#kernelOf(notebook), false);
+    } catch (error) {
+      assert.is((error as NbosError).code, 'change-refused');
+      return;
+    }
+    if (this.#draw(2) === 0) return;
+    notebook.client.attachment!.detach();
+    await pause(this.#draw(4_500));
+    notebook.attach(this.#brain);
+  }
+
+  #restart(notebook: Notebook): void {
+    if (notebook.state !== 'open') return;
+    const before = notebook.acknowledged();
+    notebook.excuse();
+    this.#brain.kernels.restart(notebook.kernel).then(
+      ({ execution_state: state }) => {
+        if (state === 'restarting') return;
+        for (const name of before) notebook.removed.add(name);
+      },
+      () => undefined,
+    );
+  }
+
+  #rename({ kernel, path, state }: Notebook): void {
+    if (state !== 'open') return;
+    const fields = { path, name: `n${this.#draw(100)}`, type: 'notebook', id: path };
+    this.#brain.kernels.annotate(kernel, fields).catch(() => undefined);
+  }
+
+  async #shutDown(notebook: Notebook, isFinal: boolean): Promise<void> {
+    if (notebook.state !== 'open') return;
+    const hasVariables = notebook.acknowledged().length > 0 && !this.#kernelOf(notebook).visits;
+    notebook.state = 'retained';
+    const removed = this.#brain.kernels.remove(notebook.kernel, isFinal);
+    const isDeleted = this.#deleted.has(notebook.kernel);
+    if (isFinal) assert.ok(isDeleted, 'a final shutdown deletes');
+    else if (hasVariables) assert.not(isDeleted, 'a shutdown has deleted variables');
+    await removed;
+  }
+
+  /** An operator takes one host out of service, or back into it. */
+  #drain(): void {
+    const { drains, hosts, provisioning } = this.#brain;
+    if (this.#drained === '') {
+      this.#drained = this.agents.hosts[this.#draw(this.agents.hosts.length)]!;
+      drains.begin(hosts.get(this.#drained)!);
+      return;
+    }
+    const host = hosts.get(this.#drained)!;
+    this.#drained = '';
+    drains.end(host);
+    provisioning.enable(host);
+  }
+
+  #loseHost(most: number): void {
+    const { agents } = this;
+    while (this.#down.size < most) {
+      const host = agents.hosts[this.#draw(agents.hosts.length)]!;
+      if (this.#down.has(host)) continue;
+      this.#down.add(host);
+      this.history.push(`  ${host} is away`);
+      if (this.#draw(2) === 0) agents.kill(host);
+      else agents.cut(host, true);
+    }
+  }
+
+  #heal(): void {
+    for (const host of this.#down) {
+      this.agents.cut(host, false);
+      this.agents.hello(host);
+    }
+    this.#down.clear();
+  }
+
+  /** Nothing can save a kernel that has left its hosts, or whose read-back has just been answered. */
+  async #storeForgets(): Promise<void> {
+    this.agents.saved.clear();
+    for (const notebook of this.#notebooks) {
+      const kernel = this.#brain.table.get(notebook.kernel);
+      const isListed = this.#options
+        .files!.forgotten!.read()!
+        .kernels.some(({ meta }) => meta.kernel === notebook.kernel);
+      if (kernel !== undefined && isListed) notebook.excuse();
+    }
+  }
+
+  async #replaceGateway(): Promise<void> {
+    // The next gateway would not know of a kernel whose hosts are all away.
+    if (this.#isSingle || this.#down.size > 1) this.#heal();
+    const before = this.#brain;
+    // Before a host has its log, a kernel ends with its gateway.
+    const isNowhere = ({ kernel }: Notebook): boolean =>
+      this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
+    if (this.#inState('open').some(isNowhere)) return;
+    before.close();
+    this.#forGc = new Set(this.#deleted);
+    // Numbers of replicas that no log has yet are told apart by the second of the gateway's start.
+    if ([...before.table].some(({ restoring }) => restoring)) await pause(RESTORING_GAP_MS);
+    const brain = brainOver(this.agents, this.#options);
+    this.#brain = brain;
+    this.agents.connect(
+      brain,
+      this.agents.hosts.filter((host) => !this.#down.has(host)),
+    );
+    await brain.recovery.done;
+    for (const notebook of this.#notebooks) {
+      const { kernel } = notebook;
+      const isKnown = (): boolean => this.#deleted.has(kernel) || !!brain.table.get(kernel);
+      await this.#until(isKnown, `kernel ${kernel} is known`);
+      // A shutdown or reopening that no majority had taken is lost with its gateway.
+      const isKept = brain.table.get(kernel)?.isKept ?? true;
+      if (notebook.state === 'retained' && !isKept) await brain.kernels.remove(kernel);
+      else if (notebook.state === 'open' && isKept) notebook.state = 'retained';
+      if (notebook.state !== 'open') continue;
+      notebook.attach(brain);
+      notebook.sendAgain();
+    }
+  }
+
+  async #until(holds: () => boolean, what: string): Promise<void> {
+    for (let waitMs = 5; !holds(); waitMs = Math.ceil(waitMs * 1.3)) {
+      assert.ok(waitMs < 30_000, `never: ${what}`);
+      await pause(waitMs);
+    }
+  }
+
+  /** A kernel on one host goes on from the store when that host is lost, with what the store has. */
+  get #mayLoseVariables(): boolean {
+    const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
+    return this.#isSingle && falls;
+  }
+
+  /** What must hold after every step. */
+  #check(): void {
+    assert.equal(disagreements(this.#brain), []);
+    const { used, most } = this.#brain.quotas.usageOf(USER.id).gpus;
+    const isExact = most > 0 && !this.#happened.has('replace the gateway');
+    if (isExact) assert.ok(used <= most, `${used} of ${most} GPUs`);
+    for (const notebook of this.#notebooks) {
+      if (this.#deleted.has(notebook.kernel)) {
+        assert.is.not(notebook.state, 'open', `open kernel ${notebook.kernel} was deleted`);
+        notebook.state = 'deleted';
+      }
+      if (notebook.state === 'deleted' || this.#mayLoseVariables) continue;
+      const copies = this.agents.variablesOf(notebook.kernel);
+      const gone = notebook.acknowledged().filter((name) => !copies.has(name));
+      assert.equal(gone, [], `variables of kernel ${notebook.kernel} have no copy`);
+    }
+  }
+
+  /** All failures end. Every notebook gets its answers and has its variables; nothing is left over. */
+  async #finish(): Promise<void> {
+    this.history.push(`${performance.now()} finish`);
+    this.#heal();
+    this.agents.storeSays = undefined;
+    if (this.#drained !== '') this.#drain();
+    const hasRestarted = this.#happened.has('replace the gateway');
+    // With the only host that had accepted a request, its gateway may have gone too.
+    if (this.#isSingle && hasRestarted) for (const each of this.#inState('open')) each.sendAgain();
+    for (const notebook of this.#inState('open')) await this.#answerAll(notebook);
+    for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
+    this.#check();
+    if (this.#options.provisioner === undefined) await this.#deleteAll();
+    else await this.#hostsSettle();
+    for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
+    const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
+    const mayLose = falls || (this.#isSingle && hasRestarted);
+    for (const notebook of this.#notebooks)
+      notebook.checkCells({ mayRepeat: hasRestarted, mayLose });
+  }
+
+  async #answerAll(notebook: Notebook): Promise<void> {
+    const kernel = this.#kernelOf(notebook);
+    let open = -1;
+    while (notebook.unanswered().length + kernel.cells.size > 0) {
+      open = notebook.unanswered().length + kernel.cells.size;
+      await this.#until(() => {
+        if (kernel.running !== undefined) void this.#brain.kernels.interrupt(kernel.id);
+        return notebook.unanswered().length + kernel.cells.size !== open;
+      }, `the cells of kernel ${kernel.id} are answered`);
+    }
+    await this.#until(() => kernel.state !== 'restarting', `kernel ${kernel.id} has restarted`);
+  }
+
+  async #checkVariables(notebook: Notebook): Promise<void> {
+    const { kernel } = notebook;
+    const run = async (): Promise<Record<string, unknown>> => {
+      const id = notebook.run('print 1');
+      await this.#until(() => notebook.replies(id).length > 0, `kernel ${kernel} runs a cell`);
+      return notebook.replies(id)[0]!;
+    };
+    let reply = await run();
+    // The cell may have met the last effects of a failure.
+    if (reply['status'] !== 'ok') reply = await run();
+    if (reply['status'] !== 'ok' && this.#happened.has('store forgets')) {
+      assert.match(this.#kernelOf(notebook).lastFailure, /does not have it/);
+      assert.equal(notebook.acknowledged(), []);
+      await this.#brain.kernels.restart(kernel);
+      reply = await run();
+    }
+    assert.is(reply['status'], 'ok', JSON.stringify(reply));
+    if (this.#mayLoseVariables) return;
+    const { units } = this.agents.groups.get(kernel)!.log;
+    const lost = notebook.acknowledged().filter((name) => !units.has(name));
+    assert.equal(lost, [], `kernel ${kernel} has lost variables`);
+    const back = [...notebook.removed].filter((name) => units.has(name));
+    assert.equal(back, [], `kernel ${kernel} has variables from before its restart`);
+  }
+
+  async #deleteAll(): Promise<void> {
+    for (const notebook of this.#inState('open')) await this.#shutDown(notebook, true);
+    const isLeft = (id: string): boolean =>
+      this.agents.logsOf(id).length > 0 || (this.agents.saved.has(id) && !this.#forGc.has(id));
+    const left = (): string[] => [...this.#deleted].filter(isLeft);
+    await this.#until(() => left().length === 0, `hosts and store drop ${left()}`);
+  }
+
+  /** Each kernel on hosts has three replicas, on as few hosts as that takes. */
+  async #hostsSettle(): Promise<void> {
+    const { hosts, loop } = this.#brain;
+    const isWhole = ({ kernel }: Notebook): boolean => {
+      const places = [...this.agents.groups.get(kernel)!.members.values()];
+      return places.length === 3 && places.every(({ host }) => hosts.isUp(host));
+    };
+    await this.#until(() => this.#inState('open').every(isWhole), 'all kernels are whole');
+    const { state } = loop.core;
+    const isSmall = (): boolean => state.up.length <= 3 && state.draining.length === 0;
+    await this.#until(isSmall, 'no more hosts than replicas are in use');
+  }
+}
