@@ -33,6 +33,7 @@ export type Event =
   | MoveRequested
   | SessionPinned
   | KernelStored
+  | PrewarmedTaken
   | ExecutionYielded
   | ExecutionReleased
   | ExecutionReplied
@@ -257,6 +258,12 @@ export interface KernelStored {
   at: number;
   session: number;
   on: boolean;
+}
+/** The driver has given the process of a prewarmed container to a replica that had none. */
+export interface PrewarmedTaken {
+  kind: 'prewarmed-taken';
+  at: number;
+  container: number;
 }
 /** The replica that was told to execute cannot, and has yielded. */
 export interface ExecutionYielded {

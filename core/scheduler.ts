@@ -69,6 +69,10 @@ const HANDLERS: Handlers = {
     const container = state.containers.get(id);
     if (container !== undefined) containerLost(state, container, container.state === 'starting');
   },
+  'prewarmed-taken': (state, { container: id }) => {
+    const container = state.containers.get(id);
+    if (container?.role === 'pool') containerLost(state, container, false);
+  },
   'replica-joined': (state, { container: id, stateReadMs }) => {
     const container = state.containers.get(id);
     if (container === undefined) return;

@@ -82,13 +82,14 @@ function uses(source: Source, words: RegExp): string[] {
     });
 }
 
+const IMPURE =
+  /\b(async|await|Promise|Date|Math\.random|setTimeout|setInterval|setImmediate|queueMicrotask|performance|console|process|globalThis|require|fetch|crypto)\b(?!:)/;
+
 test('core is pure: no async, clock, chance, output, or import from elsewhere', () => {
-  const impure =
-    /\b(async|await|Promise|Date|Math\.random|setTimeout|setInterval|setImmediate|queueMicrotask|performance|console|process|globalThis|require|fetch|crypto)\b(?!:)/;
   const core = ALL.filter(isIn('core'));
   assert.ok(core.length > 10);
   assert.equal(
-    core.flatMap((source) => uses(source, impure)),
+    core.flatMap((source) => uses(source, IMPURE)),
     [],
   );
   const foreign = core.flatMap((source) =>
@@ -97,6 +98,38 @@ test('core is pure: no async, clock, chance, output, or import from elsewhere', 
       .map(({ target }) => `${source.path} imports ${target}`),
   );
   assert.equal(foreign, []);
+});
+
+const LIFECYCLE = 'live/gateway/lifecycle/';
+
+test('the state machine of a kernel is pure, and imports no part of the gateway', () => {
+  const files = ALL.filter(({ path }) => path.startsWith(LIFECYCLE));
+  assert.ok(files.length > 0);
+  const isAllowed = (target: string): boolean =>
+    target.startsWith(LIFECYCLE) || target === 'live/log/delta.ts';
+  const wrong = files.flatMap((source) => [
+    // A replica's position has a field that is called `process`.
+    ...uses(source, IMPURE).filter((use) => !use.endsWith(' process')),
+    ...uses(source, /(?<!\.)\bprocess\./),
+    ...importsOf(source)
+      .filter(
+        ({ target, typeOnly }) =>
+          !isAllowed(target) && !(typeOnly && /^live\/(log|wire)\//.test(target)),
+      )
+      .map(({ target }) => `${source.path} imports ${target}`),
+  ]);
+  assert.equal(wrong, []);
+});
+
+test('only its state machine writes the life of a kernel', () => {
+  const writes = /\b(life|rest)(\.\w+)+ (\|\||&&|\?\?)?= |Object\.assign\([\w.]*\b(life|rest)\b/;
+  const others = ALL.filter(
+    ({ path }) => path.startsWith('live/gateway/') && !path.startsWith(LIFECYCLE),
+  );
+  assert.equal(
+    others.flatMap((source) => uses(source, writes)),
+    [],
+  );
 });
 
 test('the simulator has no clock but its heap, and no chance but its draws', () => {

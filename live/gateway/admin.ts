@@ -26,11 +26,10 @@ import { isFailure, sourceOf } from './cells/request.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
-import { isWorthKeeping } from './kernels/kept.ts';
 import type { LiveKernel, Member } from './kernels/kernel.ts';
 import type { User } from './kernels/service.ts';
-import { whyAwake } from './kernels/sleep.ts';
 import { totalsOf } from './kernels/totals.ts';
+import { isWorthKeeping, whyAwake } from './lifecycle/status.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Parts } from './record/parts.ts';
@@ -190,9 +189,7 @@ export class Admin implements AdminService {
   }
 
   async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
-    const [{ sleep }, kernel] = [this.#options.brain, this.#known(id)];
-    sleep.send(kernel, force);
-    await sleep.ended(kernel);
+    await this.#options.brain.lifecycle.hibernate(this.#known(id), force);
   }
 
   #knownHost(id: string): LiveHost {

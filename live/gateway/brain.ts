@@ -22,12 +22,11 @@ import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { Silence } from './hosts/silence.ts';
 import { Forgotten, type ForgottenFile } from './kernels/forgotten.ts';
-import { Kept, type KeptOptions } from './kernels/kept.ts';
 import type { LiveKernel, Member } from './kernels/kernel.ts';
 import { Kernels } from './kernels/kernels.ts';
+import { LifecycleRunner } from './kernels/lifecycle-runner.ts';
 import type { Locate } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
-import { Sleep } from './kernels/sleep.ts';
 import { KernelTable } from './kernels/table.ts';
 import { Visits } from './kernels/visits.ts';
 import { WithoutProcess } from './kernels/without-process.ts';
@@ -111,11 +110,10 @@ export class Brain {
   readonly #replicas: Replicas;
   readonly #notices: Notices;
   readonly #visits: Visits | undefined;
-  readonly forgotten: Forgotten;
+  readonly #forgotten: Forgotten;
   readonly quotas: Quotas;
-  readonly sleep: Sleep;
+  readonly lifecycle: LifecycleRunner;
   readonly #witness: Witness;
-  readonly #end = (kernel: LiveKernel): void => this.kernels.end(kernel);
 
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs } = options;
@@ -149,15 +147,36 @@ export class Brain {
     const onNamed = (kernel: LiveKernel): void => this.#witness.named(kernel);
     const parts = { ...ofCells, loop, links, log, table, hosts, pools, onNamed };
     const reconciler = new Reconciler({ ...parts, isHeard: (host) => hosts.isHeard(host) });
-    const onBegun = (kernel: LiveKernel): void => this.forgotten.strike(kernel);
+    const onBegun = (kernel: LiveKernel): void => {
+      this.#forgotten.strike(kernel);
+      this.lifecycle.step(kernel, { kind: 'restored' });
+    };
     const restorer = new Restorer({ ...parts, reconciler, restoreMs, onBegun });
     const replicas = this.#forReplicas({ ...parts, restorer, startMs, changeMs }, parts);
     this.#replicas = replicas;
     const all = { ...parts, reconciler, restorer, replicas, startMs };
     const visits = options.policy.container === 'session' ? undefined : new Visits(all);
     this.#visits = visits;
-    this.forgotten = new Forgotten({ ...all, file: options.files?.forgotten });
-    this.sleep = new Sleep({ ...all, forgotten: this.forgotten, limits, onExpired: this.#end });
+    const forgotten = new Forgotten({ loop, table, log, onNamed, file: options.files?.forgotten });
+    this.#forgotten = forgotten;
+    const { cells, delivery, proposals, savedFirst, router, isUp, quotas } = ofCells;
+    const lifecycle = new LifecycleRunner({
+      loop,
+      links,
+      hosts,
+      table,
+      pools,
+      replicas,
+      visits,
+      cells,
+      delivery,
+      proposals,
+      savedFirst,
+      forgotten,
+      log,
+      limits,
+    });
+    this.lifecycle = lifecycle;
     const driver = new Driver({ ...all, visits, provisioning: this.provisioning });
     this.#driver = driver;
     this.recover = new RecoverKernel({
@@ -166,19 +185,27 @@ export class Brain {
       recovery: () => this.recovery,
     });
     this.recovery = new Recovery({
-      ...{ ...all, driver, visits, forgotten: this.forgotten, patience: patienceOf(limits) },
+      ...{ ...all, driver, visits, forgotten, lifecycle, patience: patienceOf(limits) },
       expected: options.hosts,
       waitMs: limits.recoveryMs,
       majorityMs: limits.majorityMs,
       onNotice: (host, notice) => this.notice(host, notice, []),
     });
-    this.#notices = new Notices({ ...all, recovery: this.recovery });
+    this.#notices = new Notices({ ...all, lifecycle, recovery: this.recovery });
     this.kernels = new Kernels({
-      ...{ ...all, visits, specs, onNeeded: (kernel) => this.sleep.need(kernel) },
-      onRemoved: (kernel) => {
-        replicas.deleted(kernel);
-        this.forgotten.remove(kernel);
-      },
+      loop,
+      table,
+      cells,
+      delivery,
+      router,
+      visits,
+      isUp,
+      log,
+      specs,
+      startMs,
+      quotas,
+      lifecycle,
+      onNamed,
       recovered: this.recovery.done,
       isDraining: () => this.draining,
       locate: options.locate,
@@ -187,17 +214,8 @@ export class Brain {
       isPooled: config.prewarmPool !== 'none',
       hostsMs: limits.hostsMs,
       proposeMs: limits.proposeMs,
-      kept: this.#forKept({ ...all, limits }),
     });
     this.#witness = { ...NOBODY, ...options.witness?.(this) };
-  }
-
-  #forKept(parts: Omit<KeptOptions, 'onKept' | 'onStoredAnnotated'>): Kept {
-    return new Kept({
-      ...parts,
-      onKept: (kernel) => this.sleep.putAway(kernel),
-      onStoredAnnotated: (kernel) => this.forgotten.annotated(kernel),
-    });
   }
 
   #perform(event: Event, effects: readonly Effect[], log: Logger): void {
@@ -265,7 +283,7 @@ export class Brain {
     const intake = new Intake({ ...limits, ...parts, cells, queueLimit, queueBytes, isDraining });
     const router = new Router({
       ...{ ...parts, cells, intake, limits, withoutProcess: new WithoutProcess(delivery) },
-      onNeeded: (kernel) => this.sleep.need(kernel),
+      onNeeded: (kernel) => this.lifecycle.step(kernel, { kind: 'needed' }),
       onShutdown: async (kernel, restart) => {
         if (restart) await this.kernels.restart(kernel.id);
         else await this.kernels.remove(kernel.id);
@@ -327,7 +345,7 @@ export class Brain {
   start(): void {
     this.loop.post({ kind: 'cluster-started' });
     this.hosts.start();
-    this.forgotten.recall();
+    this.#forgotten.recall();
     // Before that a host with kernels would seem empty.
     void this.recovery.done.then(() => {
       for (const host of this.hosts.all()) this.drains.cameUp(host);
@@ -359,10 +377,10 @@ export class Brain {
     this.delivery.close();
     this.waiting.close();
     this.#cellLimits.close();
-    this.sleep.close();
     this.loop.close();
     // What proposes or waits for agents in the background ends by itself.
     for (const kernel of this.table) kernel.isHandedOver = true;
+    this.lifecycle.close();
     this.kernels.close();
   }
 }

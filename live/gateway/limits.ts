@@ -30,6 +30,7 @@ const SLEEP = {
     OR_ZERO,
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
+  archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
   sleepsAtOnce: [4, 'idle processes that one host stops concurrently'],
   standbyWarmMin: [15, 'idle time until standby processes end; 0: never', OR_ZERO],
 } as const;

@@ -11,6 +11,7 @@ import type { Router } from './delivery/router.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import { UnfitGpus } from './hosts/unfit-gpus.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
+import type { LifecycleRunner } from './kernels/lifecycle-runner.ts';
 import type { KernelTable } from './kernels/table.ts';
 import type { Reconciler } from './recovery/reconcile.ts';
 import type { Recovery } from './recovery/recovery.ts';
@@ -30,6 +31,7 @@ export interface NoticesOptions {
   pools: Pools;
   reconciler: Reconciler;
   recovery: Recovery;
+  lifecycle: LifecycleRunner;
 }
 
 type Of<T extends AgentNotice['t']> = Extract<AgentNotice, { t: T }>;
@@ -79,12 +81,15 @@ export class Notices {
   }
 
   #applied(kernel: LiveKernel, notice: Of<'applied'>): void {
-    const { cells, replicas, reconciler } = this.#options;
+    const { cells, replicas, reconciler, lifecycle } = this.#options;
+    const { entry } = notice;
     const isNew = cells.applied(kernel, notice);
-    // A gateway before this one had the kernel annotated, and its hosts reported before that.
-    if (isNew && notice.entry.type === 'create' && kernel.annotating === 0)
-      kernel.meta = notice.entry.meta;
-    if (isNew && notice.entry.type === 'reset') replicas.resetAt(kernel, notice.index);
+    if (isNew && entry.type === 'create')
+      lifecycle.step(kernel, { kind: 'annotation-applied', meta: entry.meta });
+    if (isNew && entry.type === 'reset') {
+      replicas.resetAt(kernel, notice.index);
+      lifecycle.step(kernel, { kind: 'reset-applied', epoch: entry.epoch });
+    }
     if (kernel.needsReport) reconciler.look(kernel);
   }
 
@@ -148,8 +153,6 @@ export class Notices {
       kernel.notice =
         `NotebookOS: the process of this kernel had died (${how}) and was started anew. Its ` +
         'variables are lost, since only those of Python can be brought back: run its cells again.\n';
-    // Until the new process is ready.
-    kernel.restarting = true;
-    this.#options.delivery.status(kernel, 'died');
+    this.#options.lifecycle.step(kernel, { kind: 'state-died' });
   }
 }

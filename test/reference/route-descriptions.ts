@@ -43,7 +43,9 @@ const JUPYTER: Descriptions = {
     query: ['final'],
   },
   'POST /api/kernels/{id}/interrupt': { summary: 'Interrupt', status: 204 },
-  'POST /api/kernels/{id}/restart': { summary: 'Restart without variables' },
+  'POST /api/kernels/{id}/restart': {
+    summary: 'Restart without variables; the state `restarting` means that it is still pending',
+  },
   'GET /api/kernels/{id}/channels': {
     summary: 'WebSocket, with or without the subprotocol `v1.kernel.websocket.jupyter.org`',
     status: 101,

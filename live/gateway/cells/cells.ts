@@ -8,6 +8,7 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
+import { noteLog } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
 import type { Cell, QueueEnding } from './cell.ts';
 import { devicesOf, submittedAtOf } from './core-terms.ts';
@@ -105,7 +106,7 @@ export class Cells {
       }
       case 'leave-host':
         kernel.members.delete(cell.executor);
-        kernel.restoring = true;
+        noteLog(kernel, 'lost');
         break;
       case 'reply':
         this.#reply(kernel, cell);
@@ -260,7 +261,7 @@ export class Cells {
         this.step(kernel, cell, { kind: 'decided', entry, at: index, hasOutputs });
     } else if (entry.type === 'reset') {
       kernel.epoch = Math.max(kernel.epoch, entry.epoch);
-      kernel.emptied();
+      Object.assign(kernel, { count: 0, stateBytes: 0 });
       this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
       // A cell that was sent after the restart may have its number already.
       kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));

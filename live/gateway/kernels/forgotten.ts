@@ -3,11 +3,9 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
-import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
-import type { Hosts } from '../hosts/hosts.ts';
+import { newLife } from '../lifecycle/life.ts';
 import { kernelOf } from '../recovery/reports.ts';
-import type { Replicas } from '../replicas/replicas.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 import type { LiveKernel } from './kernel.ts';
 import type { KernelTable } from './table.ts';
@@ -15,9 +13,6 @@ import type { KernelTable } from './table.ts';
 export interface ForgottenOptions {
   loop: CoreLoop;
   table: KernelTable;
-  savedFirst: SavedFirst;
-  replicas: Replicas;
-  hosts: Hosts;
   log: Logger;
   /** undefined: the list does not outlive this gateway */
   file: ForgottenFile | undefined;
@@ -27,8 +22,6 @@ export interface ForgottenOptions {
 /** Where the list of kernels that are in the store only is kept. */
 export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
 
-const AGAIN_MS = 600_000;
-
 /**
  * Kernels that nobody has used for so long that no host keeps anything of them: their logs and
  * variables are in the store. The gateway's list says which kernels these are; a kernel leaves the
@@ -37,8 +30,6 @@ const AGAIN_MS = 600_000;
 export class Forgotten {
   readonly #options: ForgottenOptions;
   readonly #kernels = new Map<string, StoredKernel>();
-  /** performance.now() from which a kernel that could not be stored is tried again */
-  readonly #later = new WeakMap<LiveKernel, number>();
 
   constructor(options: ForgottenOptions) {
     this.#options = options;
@@ -49,10 +40,10 @@ export class Forgotten {
     const { table, loop, file, onNamed } = this.#options;
     for (const stored of file?.read()?.kernels ?? []) {
       if (table.wasRemoved(stored.meta.kernel)) continue;
-      const kernel = kernelOf(stored, table.newSession());
+      const life = newLife('archived', stored.beginsEmpty);
+      const kernel = kernelOf(stored, table.newSession(), life);
       this.#kernels.set(kernel.id, stored);
-      Object.assign(kernel, { restoring: true, isForgotten: true, everReady: true });
-      kernel.beginsEmpty = stored.beginsEmpty === true;
+      kernel.everReady = true;
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;
@@ -61,63 +52,19 @@ export class Forgotten {
     }
   }
 
-  /** Brings the kernel to the store, and frees its hosts, unless somebody needs it meanwhile. */
-  async forget(kernel: LiveKernel): Promise<void> {
-    const { savedFirst, log, hosts } = this.#options;
-    const members = [...kernel.members.values()];
-    // A host that is away would come back with a log that is of no use any more.
-    if (!members.every(({ host, joined }) => joined && hosts.isHeard(host))) return;
-    if (kernel.isFallingAsleep) return;
-    if (kernel.annotating > 0 || performance.now() < (this.#later.get(kernel) ?? 0)) return;
-    this.#later.set(kernel, performance.now() + AGAIN_MS);
-    const leader = members.find(({ position }) => position?.role === 'leader') ?? members[0]!;
-    const usedAt = kernel.lastActivityMs;
-    try {
-      const answer = await savedFirst.save(kernel, leader);
-      if (answer?.checked !== 'read-back')
-        throw new NbosError(
-          'change-refused',
-          `the agent of ${leader.host} does not read the store's copy back`,
-          'Upgrade it, so that kernels can be archived.',
-        );
-      // The kernel may have worked, and fallen asleep again, during a slow save.
-      if (kernel.lastActivityMs !== usedAt) return void this.#later.delete(kernel);
-      const { isAsleep, isOver, restoring, annotating } = kernel;
-      if (isAsleep && !isOver && !restoring && annotating === 0) this.#leave(kernel);
-    } catch (error) {
-      log.warn({ err: error, kernel: kernel.id }, 'a kernel stays on its hosts');
-    }
-  }
-
-  #leave(kernel: LiveKernel): void {
-    const { loop, replicas, log } = this.#options;
+  /** @throws NbosError file-unwritable */
+  add(kernel: LiveKernel): void {
     const { id, meta, epoch, executor, nextCell, nextAttempt, count, resetAt, stateBytes } = kernel;
     const applied = Math.max(kernel.appliedIndex, kernel.heardIndex);
     const numbers = { epoch, executor, nextCell, nextAttempt, count, resetAt };
     const stored = { meta, applied, ...numbers, stateBytes, activeAt: kernel.lastActivityMs };
     this.#write(new Map(this.#kernels).set(id, stored));
-    this.#later.delete(kernel);
-    Object.assign(kernel, { restoring: true, isForgotten: true });
-    loop.post({ kind: 'kernel-stored', session: kernel.session, on: true });
-    for (const member of [...kernel.members.values()]) replicas.leave(kernel, member);
-    log.info({ kernel: id }, 'a kernel that nobody used is in the store only');
   }
 
-  /**
-   * The kernel was renamed, restarted, shut down or given back. False when it is not on the list.
-   * @throws NbosError file-unwritable
-   */
-  annotated({ id, meta, count, stateBytes, beginsEmpty }: LiveKernel): boolean {
-    const stored = this.#kernels.get(id);
-    if (stored === undefined) return false;
-    const changed = { ...stored, meta, count, stateBytes, beginsEmpty };
+  /** The kernel was renamed, restarted, shut down or reopened. @throws NbosError file-unwritable */
+  update({ id, meta, count, stateBytes, life: { beginsEmpty } }: LiveKernel): void {
+    const changed = { ...this.#kernels.get(id)!, meta, count, stateBytes, beginsEmpty };
     this.#write(new Map(this.#kernels).set(id, changed));
-    return true;
-  }
-
-  /** Has core find hosts for the kernel, because somebody needs it. */
-  wake({ session }: LiveKernel): void {
-    this.#options.loop.post({ kind: 'kernel-stored', session, on: false });
   }
 
   /** The kernel is deleted. */
@@ -154,7 +101,6 @@ export class Forgotten {
     const others = new Map(this.#kernels);
     others.delete(kernel.id);
     this.#write(others);
-    kernel.isForgotten = false;
   }
 
   #write(kernels: Map<string, StoredKernel>): void {

@@ -6,6 +6,7 @@ import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/mes
 import { type Cell, isUnstarted, type Line } from '../cells/cell.ts';
 import { OutputStreams } from '../delivery/output-streams.ts';
 import { ReplayBuffer } from '../delivery/replay-buffer.ts';
+import { type Kernel, type Life, newLife, newRest, type Rest } from '../lifecycle/life.ts';
 import type { ClientLink } from './service.ts';
 
 /** What the gateway keeps of one kernel. Plain data; the parts beside this file change it. */
@@ -26,21 +27,13 @@ export interface Member {
   givenUp: boolean;
   /** `ready` said by positions counts only from this index of the log on */
   readyFrom: number;
-  /** its process was ended because nobody needed it; its log goes on */
-  isCold: boolean;
-  /** its host has not confirmed the end of its process yet, and may still call it ready */
-  isEnding?: boolean;
-  /** performance.now() of when its process was asked for again */
-  wokenAt: number;
+  readonly rest: Rest;
   position: KernelPosition | undefined;
   /** the first members of the log, while this is one of them and its host has not confirmed it */
   founders?: readonly MemberAddress[] | undefined;
   /** performance.now() of its start; `BEFORE` when a gateway before this one had it started */
   startedAt: number;
 }
-
-/** Of a member whose process runs, or is being started. */
-export const WARM = { isCold: false, wokenAt: Number.NEGATIVE_INFINITY };
 
 export const BEFORE = Number.NEGATIVE_INFINITY;
 
@@ -49,7 +42,8 @@ export const DECIDED_KEPT = 64;
 /** … unless their requests are longer than this together. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
-export class LiveKernel implements Line {
+export class LiveKernel implements Line, Kernel {
+  readonly life: Life;
   meta: KernelMeta;
   readonly id: string;
   readonly session: number;
@@ -61,21 +55,12 @@ export class LiveKernel implements Line {
   isDeleted = false;
   /** this gateway exits, and leaves the kernel as it is to the next one */
   isHandedOver = false;
-  /** its log is on no host: it begins anew from the store */
-  restoring = false;
-  /** nobody has used it for so long that it is in the store only */
-  isForgotten = false;
-  /** and with empty state, as its user asked */
-  beginsEmpty = false;
   /** its log is being begun on another host: nothing goes into the old one meanwhile */
   moving = false;
   /** up to this index its log is in the store for sure */
   savedIndex = 0;
   /** index of its last RESET, 0 for none */
   resetAt = 0;
-  restarting = false;
-  /** the RESET of a restart is not applied yet */
-  resetDue = false;
   /** a replica has been ready at least once */
   everReady = false;
   failedStarts = 0;
@@ -131,8 +116,6 @@ export class LiveKernel implements Line {
 
   /** performance.now() until which the client that asked for the kernel is expected */
   claimedUntil = 0;
-  /** names and marks of the kernel that its log has not accepted yet */
-  annotating = 0;
   lastActivityMs: number;
   /** when a client was last seen connected, ms since the epoch */
   lastOpenMs = 0;
@@ -142,8 +125,6 @@ export class LiveKernel implements Line {
   savedMs = 0;
   /** A replica said that the log commits nothing after `index`. `hasLeader`: one was heard since. */
   stall: { readonly index: number; hasLeader: boolean } | undefined;
-  /** its user wants it to sleep, until it is needed */
-  isSentToSleep = false;
   /** its next cell says so to whoever watches */
   hasSlept = false;
   /** by host: what it was taken over from while fewer than a majority had told of it */
@@ -153,7 +134,8 @@ export class LiveKernel implements Line {
   /** starts of replicas that wait until a majority has told, and until such a cell is over */
   readonly heldStarts: StartContainer[] = [];
 
-  constructor(meta: KernelMeta, session: number) {
+  constructor(meta: KernelMeta, session: number, life = newLife('on-hosts')) {
+    this.life = life;
     this.meta = meta;
     this.id = meta.kernel;
     this.session = session;
@@ -165,7 +147,7 @@ export class LiveKernel implements Line {
     const member: Member = {
       ...{ member: this.nextMember++, host, container, joined },
       ...{ leaving: false, givenUp: false, ready: false, readyFrom: 0, position: undefined },
-      ...WARM,
+      rest: newRest(),
       startedAt: performance.now(),
     };
     this.members.set(member.member, member);
@@ -182,6 +164,20 @@ export class LiveKernel implements Line {
     return [...this.members.values()].filter(
       ({ joined, givenUp, host }) => joined && !givenUp && isUp(host),
     );
+  }
+
+  /** It is in the store only. */
+  get isForgotten(): boolean {
+    return this.life.log.is === 'archived';
+  }
+
+  /** No host has its log, so it goes on with what the store has. */
+  get restoring(): boolean {
+    return this.life.log.is !== 'on-hosts' && this.life.log.is !== 'archiving';
+  }
+
+  get restarting(): boolean {
+    return this.life.restart !== undefined;
   }
 
   /** This gateway does nothing more for it. */
@@ -202,6 +198,12 @@ export class LiveKernel implements Line {
     const away = voters.filter(({ host }) => !isUp(host)).length;
     const needsThem = !this.visits && !this.restoring && !this.isKept;
     return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
+  }
+
+  /** A majority of the log's first members exists. Before that, a lost gateway would strand it. */
+  get isFounded(): boolean {
+    const voters = [...this.members.values()].filter(({ joined }) => joined);
+    return voters.filter(({ founders }) => founders !== undefined).length * 2 < voters.length;
   }
 
   hasLog(isUp: (host: string) => boolean): boolean {
@@ -240,25 +242,20 @@ export class LiveKernel implements Line {
   get isAsleep(): boolean {
     // A replica on a lost host was never told to rest.
     const members = [...this.members.values()].filter(
-      (each) => each.isCold || each.container !== -1,
+      (each) => each.rest.isCold || each.container !== -1,
     );
-    const isCold = members.length > 0 && members.every((each) => each.isCold);
+    const isCold = members.length > 0 && members.every((each) => each.rest.isCold);
     return (this.isForgotten || isCold) && !this.isNeeded;
   }
 
   /** The last changes of the executor's process may still be on their way into the log. */
   get isFallingAsleep(): boolean {
-    return this.members.get(this.executor)?.isEnding === true;
+    return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
   /** What would be lost with its processes, as far as they have told; '' for nothing. */
   get holds(): string {
     return heldBy(this);
-  }
-
-  /** The user's restart has removed all variables. */
-  emptied(): void {
-    Object.assign(this, { count: 0, stateBytes: 0, resetDue: false });
   }
 
   /** Clients have all replies that have left: moves `toldReplied` on. */

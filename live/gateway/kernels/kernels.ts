@@ -5,19 +5,27 @@ import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import { OpenQuestions } from '../../open-questions.ts';
-import { isOverWithin } from '../../within.ts';
 import type { Cells } from '../cells/cells.ts';
-import type { Proposals } from '../cells/proposals.ts';
 import { needOfGpus } from '../cells/request.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Router } from '../delivery/router.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
-import type { Kept } from './kept.ts';
+import type { LifeEvent } from '../lifecycle/events.ts';
+import type { Quotas } from '../quotas.ts';
+import { formerKernels, keptBeyond, kernelToReopen } from './kept.ts';
 import { LiveKernel } from './kernel.ts';
-import { lacksHosts, late, shutDown, tooFewHosts, tooLarge, unwanted } from './not-started.ts';
+import type { LifecycleRunner } from './lifecycle-runner.ts';
+import {
+  gatewayEnded,
+  lacksHosts,
+  late,
+  shutDown,
+  tooFewHosts,
+  tooLarge,
+  unwanted,
+} from './not-started.ts';
 import type { Locate } from './notebook.ts';
-import { restartVisiting } from './restart-visiting.ts';
 import type {
   Attachment,
   CreateKernel,
@@ -36,7 +44,6 @@ export interface KernelsOptions {
   table: KernelTable;
   cells: Cells;
   delivery: Delivery;
-  proposals: Proposals;
   router: Router;
   /** where kernels have a process for their cells only */
   visits: Visits | undefined;
@@ -58,11 +65,8 @@ export interface KernelsOptions {
   hostsMs: number;
   /** ms for which a rename waits for the log */
   proposeMs: number;
-  kept: Kept;
-  /** somebody waits for the kernel's process, and there may be none */
-  onNeeded: (kernel: LiveKernel) => void;
-  /** the kernel was shut down */
-  onRemoved: (kernel: LiveKernel) => void;
+  quotas: Quotas;
+  lifecycle: LifecycleRunner;
   /** a kernel's numbers and names, for the record */
   onNamed: (kernel: LiveKernel) => void;
 }
@@ -71,6 +75,13 @@ export interface KernelsOptions {
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
+const BACK =
+  'NotebookOS: this notebook has the kernel back that it had before, with its variables. ' +
+  'Restart the kernel to begin without them.\n';
+/** The client that asked for a kernel connects within this time, or has forgotten it. */
+const CLAIM_MS = 60_000;
+/** How long a shutdown or reopening waits for the kernel's log. */
+const NOTE_MS = 2_000;
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 /** The kernels that clients see; what the Jupyter API asks for. */
@@ -91,14 +102,15 @@ export class Kernels implements KernelService {
     const { table, loop, log } = this.#options;
     if (this.#options.isDraining())
       throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
-    const { locate, kept } = this.#options;
+    const { locate, quotas } = this.#options;
     const { folder, notebook } = await locate(request);
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const meta = { ...(await this.#metaOf(request, place)), ...file };
-    const known = kept.giveBack(meta, notebook);
-    if (known !== undefined) return this.#model(known);
-    for (let old = kept.overQuota(meta); old; old = kept.overQuota(meta)) this.end(old);
+    const known = notebook && kernelToReopen(table, meta, notebook);
+    if (known !== undefined) return this.#reopen(known, meta);
+    quotas.admit(meta);
+    this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
     const kernel = new LiveKernel(meta, meta.session);
     kernel.claimedUntil = Number.POSITIVE_INFINITY;
     const isCarried = !kernel.visits || meta.language === 'python';
@@ -130,7 +142,19 @@ export class Kernels implements KernelService {
     } finally {
       signal?.removeEventListener('abort', giveUp);
     }
-    kept.claim(kernel);
+    kernel.claimedUntil = performance.now() + CLAIM_MS;
+    return this.#model(kernel);
+  }
+
+  /** Finding and claiming are one step, so that of two clients only one gets the kernel. */
+  async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
+    if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
+    kernel.claimedUntil = performance.now() + CLAIM_MS;
+    kernel.lastActivityMs = Date.now();
+    kernel.notice = BACK;
+    const { path, name, sessionType, jupyterSession, file = '' } = wanted;
+    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0 };
+    await this.#note(kernel, { kind: 'annotated', fields });
     return this.#model(kernel);
   }
 
@@ -222,86 +246,55 @@ export class Kernels implements KernelService {
   async remove(id: string, isFinal = false): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
-    if (isFinal) this.#endFormer(kernel);
-    const kept = isFinal ? undefined : this.#options.kept.keep(kernel);
-    if (kept === undefined) this.end(kernel);
-    else this.#settle(kernel, shutDown(kernel));
-    await kept;
-  }
-
-  #endFormer(kernel: LiveKernel): void {
-    for (const former of this.#options.kept.before(kernel)) this.end(former);
-  }
-
-  /** Nothing of the kernel is kept. */
-  end(kernel: LiveKernel): void {
-    const { table, cells, delivery, loop, visits } = this.#options;
-    cells.close(kernel);
-    kernel.isDeleted = true;
-    delivery.status(kernel, 'dead');
+    if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
     this.#settle(kernel, shutDown(kernel));
-    this.#options.onRemoved(kernel);
-    loop.post({ kind: 'session-closed', session: kernel.session });
-    visits?.closed(kernel);
-    delivery.forget(kernel);
-    table.delete(kernel);
+    await this.#note(kernel, { kind: 'shut-down', isFinal });
+  }
+
+  #delete(kernels: readonly LiveKernel[]): void {
+    for (const kernel of kernels)
+      this.#options.lifecycle.step(kernel, { kind: 'shut-down', isFinal: true });
+  }
+
+  /** A shutdown or reopening holds in this gateway, even if the next one cannot be told. */
+  async #note(kernel: LiveKernel, event: LifeEvent): Promise<void> {
+    try {
+      await this.#annotated(kernel, event, NOTE_MS);
+    } catch (error) {
+      this.#options.log.error({ err: error, kernel: kernel.id }, 'a kernel was not annotated');
+    }
+  }
+
+  /** Waits until the next gateway would know the names too, but not for a majority that is away. */
+  #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<void> {
+    const { lifecycle, onNamed, isUp } = this.#options;
+    lifecycle.step(kernel, event);
+    if (!kernel.isDeleted) onNamed(kernel);
+    // Without a log, the names go into the one that begins next.
+    const hasNoLog = kernel.restoring || (kernel.visits && !kernel.hasLog(isUp));
+    return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
 
   async interrupt(id: string): Promise<void> {
     this.#options.cells.interrupt(this.#known(id));
   }
 
+  /** Answers with the state `restarting` when the log has not taken the restart in time. */
   async restart(id: string): Promise<KernelModel> {
     const kernel = this.#known(id);
-    const { proposals, delivery } = this.#options;
-    this.#endFormer(kernel);
-    if (kernel.visits) {
-      await restartVisiting(this.#options, kernel);
-      return this.#model(kernel);
-    }
-    if (kernel.restoring) {
-      // There is no log to say it in, and nothing of it is to come back any more.
-      Object.assign(kernel, { beginsEmpty: true, lastFailure: '', restarting: false }).emptied();
-      const reason = 'kernel-restarted';
-      const message = 'the kernel was restarted';
-      this.#options.cells.withdraw(kernel, { first: reason, behind: reason, message });
-      this.#options.kept.noteStored(kernel);
-      return this.#model(kernel);
-    }
-    kernel.restarting = true;
-    kernel.resetDue = true;
-    delivery.status(kernel, 'restarting');
-    const ready = this.#whenReady(kernel);
-    this.#options.onNeeded(kernel);
-    const entry = { v: 1, type: 'reset', epoch: ++kernel.epoch } as const;
-    const committed = proposals.commit(kernel, entry);
-    try {
-      // The first of two: a refusal, or a replica that is ready after it.
-      await Promise.race([committed.then(() => ready), ready]);
-    } catch (error) {
-      // The entry cannot be taken back, so the answer says that the kernel is still restarting.
-      if (kernel.resetDue && kernel.state === 'restarting') {
-        const ended = committed.then(() => this.#whenReady(kernel));
-        ended.catch(() => Object.assign(kernel, { restarting: false, resetDue: false }));
-        return this.#model(kernel);
-      }
-      kernel.restarting = false;
-      throw error;
-    } finally {
-      ready.catch(() => undefined);
-    }
+    const { table, lifecycle, startMs } = this.#options;
+    this.#delete(formerKernels(table, kernel));
+    lifecycle.step(kernel, { kind: 'restart-asked' });
+    await lifecycle.until(kernel, () => !kernel.restarting, startMs);
+    if (kernel.isHandedOver) throw gatewayEnded();
+    if (kernel.state === 'dead') throw shutDown(kernel);
+    if (kernel.life.restart?.isApplied) throw late(kernel, startMs);
     return this.#model(kernel);
   }
 
-  async annotate(id: string, fields: SessionFields): Promise<void> {
-    const kernel = this.#known(id);
-    const { path, name, type: sessionType, id: jupyterSession } = fields;
-    const named = { path, name, sessionType, jupyterSession };
-    const said = this.#options.kept.annotate(kernel, named);
-    // Its log is told with its next cell, and whoever begins that has the new names.
-    if (kernel.visits && !kernel.hasLog(this.#options.isUp)) said.catch(() => undefined);
-    // A log without a majority takes the names later. They hold in this gateway already.
-    else await isOverWithin(said, this.#options.proposeMs);
+  async annotate(id: string, { path, name, type, id: session }: SessionFields): Promise<void> {
+    const fields = { path, name, sessionType: type, jupyterSession: session };
+    await this.#annotated(this.#known(id), { kind: 'annotated', fields }, this.#options.proposeMs);
   }
 
   sessionOf(id: string): SessionFields {
@@ -314,6 +307,7 @@ export class Kernels implements KernelService {
     const { delivery, router } = this.#options;
     const link = delivery.attach(kernel, client);
     kernel.claimedUntil = 0;
+    kernel.lastOpenMs = Date.now();
     return {
       receive: (channel, message) => {
         if (link.open && !kernel.isOver) router.receive(kernel, link, channel, message);
@@ -333,18 +327,16 @@ export class Kernels implements KernelService {
   /** A replica can be used. */
   ready(kernel: LiveKernel): void {
     const first = !kernel.everReady;
+    if (first && !kernel.visits && !kernel.isFounded) return;
     kernel.everReady = true;
-    if (kernel.restarting && kernel.resetDue) return;
-    const restarted = kernel.restarting;
-    kernel.restarting = false;
-    if (first || restarted) this.#options.delivery.status(kernel, kernel.state);
+    if (first && !kernel.restarting) this.#options.delivery.status(kernel, kernel.state);
+    this.#options.lifecycle.step(kernel, { kind: 'process-ready' });
     this.#settle(kernel);
   }
 
   /** Nobody waits for a kernel any more: the gateway ends. */
   close(): void {
-    for (const { reject } of this.#waiters.takeAll())
-      reject(new NbosError('request-refused', 'the gateway was shut down'));
+    for (const { reject } of this.#waiters.takeAll()) reject(gatewayEnded());
   }
 
   /** A replica did not start: as many failures as replicas, and none that runs, are the end. */

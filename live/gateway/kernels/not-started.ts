@@ -21,6 +21,10 @@ export function unwanted({ id }: LiveKernel): NbosError {
   return new NbosError('request-refused', `nobody waits for kernel ${id} any more`);
 }
 
+export function gatewayEnded(): NbosError {
+  return new NbosError('request-refused', 'the gateway was shut down');
+}
+
 export function shutDown({ id }: LiveKernel): NbosError {
   return new NbosError('kernel-failed', `kernel ${id} was shut down`);
 }

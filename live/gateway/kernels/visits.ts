@@ -8,6 +8,7 @@ import type { Proposals } from '../cells/proposals.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import { noteLog } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
 import type { Restorer } from '../recovery/restore-kernel.ts';
 import type { Pools } from '../replicas/pools.ts';
@@ -198,7 +199,7 @@ export class Visits {
     savedFirst.lost(member, error);
     const begin = this.#begins.get(kernel);
     if (begin?.host === host) begin.lost(error);
-    kernel.restoring = !kernel.hasLog((id) => hosts.isUp(id));
+    noteLog(kernel, kernel.hasLog((id) => hosts.isUp(id)) ? 'found' : 'lost');
     for (const container of this.#places.keys())
       if (!loop.core.state.containers.has(container)) this.#places.delete(container);
   }
@@ -253,10 +254,10 @@ export class Visits {
     const host = hosts.byNumber(effect.host)?.id ?? '';
     const current = [...kernel.members.values()].find((each) => each.joined && each.host === host);
     if (!kernel.created || (kernel.appliedIndex === 0 && restorer.isGone(kernel))) {
-      kernel.beginsEmpty = false;
+      noteLog(kernel, 'founded');
       if (kernel.created) cells.logBegun(kernel);
       replicas.start(kernel, [effect]);
-    } else if (current === undefined || kernel.beginsEmpty)
+    } else if (current === undefined || kernel.life.beginsEmpty)
       await this.#bringFromStore(kernel, host, effect, isLost);
     else await this.#wake(kernel, current, effect);
   }
@@ -310,7 +311,7 @@ export class Visits {
     } catch (error) {
       const { code, message } = error as NbosError;
       kernel.moving = false;
-      kernel.restoring = !kernel.hasLog(isUp);
+      noteLog(kernel, kernel.hasLog(isUp) ? 'found' : 'lost');
       if (!this.#isWanted(kernel, effect.container)) member.container = -1;
       replicas.failed(kernel, member, `${code}: ${message}`);
     }
@@ -327,7 +328,7 @@ export class Visits {
     for (const member of members) {
       const isUp = (): boolean =>
         !kernel.isOver && kernel.reachable((id) => hosts.isUp(id)).includes(member);
-      if (isUp() && !kernel.beginsEmpty)
+      if (isUp() && !kernel.life.beginsEmpty)
         try {
           await savedFirst.save(kernel, member);
           isSaved = true;

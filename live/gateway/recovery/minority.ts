@@ -1,6 +1,7 @@
 import type { KernelReport } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
-import { BEFORE, type LiveKernel, type Member, WARM } from '../kernels/kernel.ts';
+import { BEFORE, type LiveKernel, type Member } from '../kernels/kernel.ts';
+import { newRest } from '../lifecycle/life.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import { hasMajority, latestOf, type Report, reportsOf, unreportedOf } from './reports.ts';
 
@@ -57,7 +58,7 @@ function takeNumbers(kernel: LiveKernel, best: KernelReport): void {
 function memberOf(member: number, host: string): Member {
   return {
     ...{ member, host, container: -1, ready: false, joined: true },
-    ...{ leaving: false, givenUp: false, readyFrom: 0, ...WARM },
+    ...{ leaving: false, givenUp: false, readyFrom: 0, rest: newRest() },
     position: undefined,
     startedAt: BEFORE,
   };

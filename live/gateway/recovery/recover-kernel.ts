@@ -3,8 +3,10 @@ import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { within } from '../../within.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
-import { type LiveKernel, type Member, WARM } from '../kernels/kernel.ts';
+import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
+import { noteLog } from '../lifecycle/facts.ts';
+import { newLife, newRest } from '../lifecycle/life.ts';
 import type { Agents } from '../links.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { Reconciler } from './reconcile.ts';
@@ -86,7 +88,7 @@ export class RecoverKernel {
     const place = others.find(({ container, host }) => container !== -1 && hosts.isUp(host));
     if (place === undefined) {
       await this.#storedOf(kernel.id);
-      kernel.restoring = true;
+      noteLog(kernel, 'lost');
       for (const other of others) replicas.leave(kernel, other);
       const isPlaced = loop.core.state.sessions[kernel.session]?.kernel === 'placed';
       return isPlaced ? this.#next(kernel) : undefined;
@@ -97,7 +99,7 @@ export class RecoverKernel {
     try {
       await restorer.begin(kernel, member, '');
     } catch (error) {
-      kernel.restoring = false;
+      noteLog(kernel, 'found');
       kernel.members.delete(member.member);
       others.forEach((other, at) => {
         other.container = containers[at]!;
@@ -131,8 +133,7 @@ export class RecoverKernel {
     const { visits: _, ...meta } = stored.meta;
     const own = this.#options.isVisiting ? { replicas: 1, visits: true as const } : {};
     const session = table.newSession();
-    const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session);
-    kernel.restoring = true;
+    const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session, newLife('lost'));
     table.add(kernel);
     onNamed(kernel);
     const { need, gpuType, replicas } = kernel.meta;
@@ -207,7 +208,7 @@ export class RecoverKernel {
       leaving: false,
       givenUp: false,
       readyFrom: 0,
-      ...WARM,
+      rest: newRest(),
     };
     const fresh: Member = { ...member, member: as, ...anew };
     fresh.position = { ...report };

@@ -9,8 +9,10 @@ import type { Driver } from '../driver.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { Forgotten } from '../kernels/forgotten.ts';
 import { BEFORE, cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LifecycleRunner } from '../kernels/lifecycle-runner.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { Visits } from '../kernels/visits.ts';
+import { newRest } from '../lifecycle/life.ts';
 import type { Pools } from '../replicas/pools.ts';
 import { type AbsentExecutorOptions, awaitExecutor } from './absent-executor.ts';
 import { type Adopted, Adoption } from './adoption.ts';
@@ -36,6 +38,7 @@ export interface RecoveryOptions extends AbsentExecutorOptions {
   delivery: Delivery;
   driver: Driver;
   forgotten: Forgotten;
+  lifecycle: LifecycleRunner;
   log: Logger;
   /** ids of the hosts that are expected to report */
   expected: readonly string[];
@@ -230,8 +233,9 @@ export class Recovery {
         if (!isSure && !kernel.members.has(report.member)) continue;
         // The notice of a restart's entry was lost with a link.
         if ((report.resetAt ?? 0) > kernel.resetAt) {
-          Object.assign(kernel, { resetDue: false, count: report.count });
+          kernel.count = report.count;
           replicas.resetAt(kernel, report.resetAt!);
+          this.#options.lifecycle.step(kernel, { kind: 'reset-applied', epoch: report.epoch });
         }
         replicas.reported(kernel, host, report);
         reconciler.take(kernel, report);
@@ -312,8 +316,7 @@ export class Recovery {
         joined: true,
         leaving: false,
         givenUp: false,
-        isCold: !kernel.visits && own?.report.process === 'resting',
-        wokenAt: BEFORE,
+        rest: newRest(!kernel.visits && own?.report.process === 'resting'),
         readyFrom: 0,
         position: own === undefined ? undefined : { ...own.report },
         startedAt: BEFORE,
@@ -322,7 +325,7 @@ export class Recovery {
     for (const { host, report } of reports)
       if (kernel.minority === undefined && !kernel.members.has(report.member))
         this.#options.replicas.discard(host, kernel.id, report.member);
-    kernel.everReady = [...kernel.members.values()].some(({ ready, isCold }) => ready || isCold);
+    kernel.everReady = [...kernel.members.values()].some(({ ready, rest }) => ready || rest.isCold);
   }
 
   /** What the clients of the gateway before this one may have missed is asked for again. */

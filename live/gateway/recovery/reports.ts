@@ -1,6 +1,7 @@
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { isFailure } from '../cells/request.ts';
 import { LiveKernel, type Member } from '../kernels/kernel.ts';
+import type { Life } from '../lifecycle/life.ts';
 
 /** What can be told from the reports of one kernel's hosts. */
 
@@ -77,8 +78,8 @@ export function repliedIn(reports: readonly Report[]): number | undefined {
 }
 
 /** As its log told of it last: nothing else is known of it. */
-export function kernelOf(best: StoredKernel, session: number): LiveKernel {
-  const kernel = new LiveKernel(best.meta, session);
+export function kernelOf(best: StoredKernel, session: number, life?: Life): LiveKernel {
+  const kernel = new LiveKernel(best.meta, session, life);
   kernel.created = true;
   const highest = Math.max(0, ...(best.members ?? []).map(({ member }) => member));
   // Numbers of members that were removed are not known: time alone says which were never used.

@@ -1,6 +1,5 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { annotationOf } from '../../log/entries.ts';
 import type { OpenCell, RestoreAnswer } from '../../wire/messages.ts';
 import type { Cell } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -9,6 +8,7 @@ import { isCounted } from '../cells/request.ts';
 import { abortOf } from '../cells/step.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import { noteLog } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
 import type { Reconciler } from './reconcile.ts';
 
@@ -87,26 +87,22 @@ export class Restorer {
     preparation: Preparation = NOTHING,
   ): Promise<void> {
     this.#busy.add(kernel);
-    const { isForgotten, meta } = kernel;
-    kernel.restoring = true;
+    const { isForgotten, life } = kernel;
+    noteLog(kernel, 'restore-began');
     try {
       const isSaved = await preparation.before();
       if (kernel.isOver)
         throw new NbosError('kernel-unknown', `kernel ${kernel.id} is not this gateway's any more`);
-      kernel.isForgotten = false;
-      const { beginsEmpty } = kernel;
+      const { beginsEmpty } = life;
       const answer = await this.#ask(kernel, member, pooled, isForgotten || isSaved);
-      if (kernel.beginsEmpty && !beginsEmpty)
+      if (life.beginsEmpty && !beginsEmpty)
         throw new NbosError('change-refused', 'the kernel was restarted while the store was read');
       // Its host may have been given up meanwhile, and the kernel begun on another.
       const isWanted = !kernel.isOver && kernel.members.get(member.member) === member;
       if (isWanted) {
         this.#options.onBegun(kernel);
         preparation.begun();
-        this.#settle(kernel, member, answer);
-        // The kernel was renamed, shut down or reopened while the store was read.
-        if (kernel.meta !== meta)
-          this.#options.proposals.propose(kernel, annotationOf(kernel.meta));
+        this.#settle(kernel, member, answer, beginsEmpty);
       }
       this.#tell(kernel, (waiter) => waiter.resolve(member));
     } catch (error) {
@@ -118,7 +114,7 @@ export class Restorer {
       throw error;
     } finally {
       this.#busy.delete(kernel);
-      if (kernel.restoring) kernel.isForgotten = isForgotten;
+      noteLog(kernel, 'restore-failed');
     }
   }
 
@@ -129,22 +125,27 @@ export class Restorer {
     isStored: boolean,
   ): Promise<RestoreAnswer> {
     const { links, restoreMs } = this.#options;
-    const { meta, appliedIndex, heardIndex, resetAt, beginsEmpty } = kernel;
+    const { meta, appliedIndex, heardIndex, resetAt, life } = kernel;
     const beyond = Math.max(appliedIndex, heardIndex);
     const waiting = kernel.waiting().map(({ cell }) => cell);
-    const beginning = { meta, member, beyond, after: resetAt, empty: beginsEmpty, waiting };
+    const beginning = { meta, member, beyond, after: resetAt, empty: life.beginsEmpty, waiting };
     const request = { t: 'restore-replica' as const, pooled, isStored, ...beginning };
     return (await links.request(host, request, restoreMs)) as RestoreAnswer;
   }
 
-  #settle(kernel: LiveKernel, member: Member, { index, store, report }: RestoreAnswer): void {
+  #settle(
+    kernel: LiveKernel,
+    member: Member,
+    { index, store, report }: RestoreAnswer,
+    isEmpty: boolean,
+  ): void {
     const { loop, cells, proposals, reconciler, log } = this.#options;
     const lost = lostCells(kernel, index);
-    const notice = kernel.beginsEmpty ? '' : noticeOf(kernel, index, store, lost);
+    const notice = isEmpty ? '' : noticeOf(kernel, index, store, lost);
     log.info({ kernel: kernel.id, index, store, lost: lost.length }, 'a kernel began anew');
     if (notice !== '') kernel.notice = notice;
     const { session } = kernel;
-    Object.assign(kernel, { restoring: false, beginsEmpty: false, stall: undefined });
+    kernel.stall = undefined;
     if (kernel.pinned.length > 0) loop.post({ kind: 'session-pinned', session, pinned: false });
     kernel.pinned = [];
     member.position = { ...report };
@@ -162,6 +163,11 @@ export class Restorer {
       if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
     }
     cells.logBegun(kernel);
+    // The store's table has these cells already, so a restart that is still on its way ends them.
+    for (const { submit } of report.open) {
+      const cell = kernel.cells.get(submit.cell);
+      if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
+    }
     const message = 'its host was lost while it ran, and what it did with it';
     for (const cell of [...kernel.cells.values()])
       if (cell.state === 'running')

@@ -37,6 +37,17 @@ export class Pools {
     return this.nameOf(container);
   }
 
+  /** Takes a prewarmed process of the host for a replica that wakes; '' when there is none. */
+  takeOn(host: string): string {
+    const { loop, hosts } = this.#options;
+    const number = hosts.get(host)?.number ?? -1;
+    const container = loop.core.state.hosts[number]?.pool.find((each) => this.has(each));
+    if (container === undefined) return '';
+    const name = this.take(container);
+    loop.post({ kind: 'prewarmed-taken', container });
+    return name;
+  }
+
   has(container: number): boolean {
     return this.#there.has(container);
   }

@@ -7,6 +7,7 @@ import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/mes
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import { noteLog, noteProcess } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
 import type { Restorer } from '../recovery/restore-kernel.ts';
 import { MemberChanges } from './member-changes.ts';
@@ -107,6 +108,9 @@ export class Replicas {
       () => {
         member.founders = undefined;
         this.recovering(kernel, member);
+        // A process may have been ready before the log had a majority.
+        const front = kernel.front();
+        if (front !== undefined && !kernel.everReady) this.#options.onReady(kernel, front);
       },
       (error) => {
         // The start failed, so assume that no host has a log for this kernel.
@@ -245,7 +249,9 @@ export class Replicas {
   /** Its process is usable. */
   ready(kernel: LiveKernel, member: Member): void {
     if (member.ready || kernel.isOver || (kernel.visits && member.container === -1)) return;
-    Object.assign(member, { ready: true, isCold: false });
+    member.ready = true;
+    member.founders = undefined;
+    noteProcess(member, 'ready');
     this.#options.onReady(kernel, member);
     if (!member.joined) return;
     this.started(member);
@@ -297,7 +303,8 @@ export class Replicas {
     if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
     if (kernel.visits) this.#options.onVisit(kernel, member);
     // Of a process that is on its way out.
-    if (process === 'ready' && (member.isCold || member.isEnding)) return;
+    if (process === 'ready' && (member.rest.isCold || member.rest.endingSince !== undefined))
+      return;
     if (process === 'ready' && !member.ready && applied >= member.readyFrom) {
       this.ready(kernel, member);
     } else if (WITHOUT_PROCESS.has(process) && member.ready) this.died(kernel, member);
@@ -311,15 +318,15 @@ export class Replicas {
       return;
     }
     member.givenUp = false;
-    if (kernel.visits && kernel.beginsEmpty) {
+    if (kernel.visits && kernel.life.beginsEmpty) {
       this.leave(kernel, member);
       return;
     }
     // Its log is there again.
-    if (kernel.visits && member.joined && !kernel.moving) kernel.restoring = false;
+    if (kernel.visits && member.joined && !kernel.moving) noteLog(kernel, 'found');
     if (report.process !== 'ready') member.ready = false;
     // It sleeps since before this gateway began, and is woken like the others.
-    if (report.process === 'resting') member.isCold = !kernel.visits;
+    if (report.process === 'resting' && !kernel.visits) noteProcess(member, 'resting');
     this.position(kernel, member, report);
     if (!member.ready) this.recovering(kernel, member);
     this.removeSurplus(kernel);
@@ -341,7 +348,7 @@ export class Replicas {
     this.#lost(kernel, container);
     if (!kernel.visits) return;
     kernel.members.delete(member.member);
-    kernel.restoring = !kernel.moving;
+    if (!kernel.moving) noteLog(kernel, 'lost');
   }
 
   /** Core knows that the host is lost. */

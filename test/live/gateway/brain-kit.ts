@@ -5,6 +5,7 @@ import { notebookos } from '../../../core/policies/notebookos.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { Brain, type BrainOptions } from '../../../live/gateway/brain.ts';
 import { liveConfig } from '../../../live/gateway/gateway.ts';
+import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
 import type { Attachment, KernelClient } from '../../../live/gateway/kernels/service.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits.ts';
@@ -111,6 +112,19 @@ export function storedList(kernels: readonly StoredKernel[] = []) {
   };
   return list;
 }
+
+/** Archives a kernel that sleeps, as its idle time would, and waits for the outcome. */
+export async function archive({ brain }: Kit, kernel: LiveKernel): Promise<void> {
+  Object.assign(kernel, { lastActivityMs: 0, lastOpenMs: 0 });
+  brain.lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
+  await until(() => kernel.life.log.is !== 'archiving', 'the store has answered');
+}
+
+/** Finds every notebook without looking at a disk. */
+export const locateNowhere: BrainOptions['locate'] = async ({ path }) => ({
+  folder: { cwd: '/', notice: '' },
+  notebook: { file: path, isBlank: false },
+});
 
 export function stopKit({ agents, brain }: Kit): void {
   brain.close();

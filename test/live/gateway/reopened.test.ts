@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
+  archive,
   brainOver,
   Client,
   type Kit,
@@ -220,13 +221,11 @@ function hostsOf(id: string): string[] {
   return [...kit.brain.table.get(id)!.members.values()].map(({ host }) => host);
 }
 
-/** Archives a kernel as its idle time would. */
-async function archive(id: string): Promise<void> {
+async function store(id: string): Promise<void> {
   const kernel = kit.brain.table.get(id)!;
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
-  kit.brain.sleep.send(kernel, false);
-  await until(() => !kernel.isFallingAsleep, 'it sleeps');
-  await kit.brain.forgotten.forget(kernel);
+  await kit.brain.lifecycle.hibernate(kernel, false);
+  await archive(kit, kernel);
 }
 
 test('a kernel stays on the hosts of agents that do not read the store back', async () => {
@@ -234,7 +233,7 @@ test('a kernel stays on the hosts of agents that do not read the store back', as
   kit.agents.isOld = true;
   const id = await open();
   await use(id);
-  await archive(id);
+  await store(id);
   assert.ok(kit.agents.saved.has(id));
   assert.is(hostsOf(id).length, 3);
 });
@@ -285,7 +284,7 @@ test('the restart of an archived kernel frees its share of the quota', async () 
   const id = await open();
   await use(id);
   kit.brain.table.get(id)!.stateBytes = 2e8;
-  await archive(id);
+  await store(id);
   assert.is(await open('b.ipynb').catch(({ code }) => code), 'quota');
   await kit.brain.kernels.restart(id);
   await open('b.ipynb');
@@ -297,7 +296,7 @@ test('a shutdown holds that comes while the store is being read', async () => {
   start(PATIENT, files);
   const id = await open();
   const { client } = await use(id);
-  await archive(id);
+  await store(id);
   kit.agents.storeSays = new NbosError('store-unreachable', 'no answer');
   client.run('print 1');
   await until(() => kit.agents.requests.some(({ t }) => t === 'restore-replica'), 'it is read');

@@ -6,7 +6,14 @@ import { reservation } from '../../../../core/policies/reservation.ts';
 import type { Brain } from '../../../../live/gateway/brain.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
-import { brainOver, type KitOptions, pause, storedList, USER } from '../brain-kit.ts';
+import {
+  brainOver,
+  type KitOptions,
+  locateNowhere,
+  pause,
+  storedList,
+  USER,
+} from '../brain-kit.ts';
 import { FakeAgents } from '../fake-agents.ts';
 import { disagreements } from './agreement.ts';
 import { Notebook } from './notebook.ts';
@@ -26,6 +33,7 @@ const LIMITS = {
   hostsMs: 2_000,
   saveMs: 1_000,
   sleepAgainMs: 1_000,
+  archiveAgainMs: 1_000,
   unsteadyWaitMs: 0,
 };
 const IDLE_LIMITS = {
@@ -96,10 +104,7 @@ export class Swarm {
       ...kind,
       limits,
       files: { forgotten: storedList() },
-      locate: async ({ path }) => ({
-        folder: { cwd: '/', notice: '' },
-        notebook: { file: path, isBlank: false },
-      }),
+      locate: locateNowhere,
       witness: ({ drains, table }) => {
         drains.recall(this.#drained ? [this.#drained] : []);
         for (const id of this.#deleted) table.markRemoved(id);
@@ -191,12 +196,11 @@ export class Swarm {
   /** The kernels as the gateway has them now. */
   describe(): string[] {
     return [...this.#brain.table].map((kernel) => {
-      const { id, state, isKept, isForgotten, restoring, lastFailure, cells, members } = kernel;
+      const { id, state, life, lastFailure, cells, members } = kernel;
       const open = [...cells.values()].map((cell) => cell.state);
       const replicas = [...members.values()].map(({ position, ...member }) => member);
       const booked = this.#brain.loop.core.state.sessions[kernel.session]?.replicas;
-      const flags = { isKept, isForgotten, restoring };
-      return JSON.stringify({ id, state, flags, lastFailure, open, replicas, booked });
+      return JSON.stringify({ id, state, life, lastFailure, open, replicas, booked });
     });
   }
 
@@ -261,7 +265,7 @@ export class Swarm {
   async #hibernate(notebook: Notebook): Promise<void> {
     if (notebook.state !== 'open') return;
     try {
-      this.#brain.sleep.send(this.#kernelOf(notebook), false);
+      void this.#brain.lifecycle.hibernate(this.#kernelOf(notebook), false);
     } catch (error) {
       assert.is((error as NbosError).code, 'change-refused');
       return;
@@ -428,7 +432,9 @@ export class Swarm {
     else await this.#hostsSettle();
     for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
     const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
-    const mayLose = falls || (this.#isSingle && hasRestarted);
+    // A gateway may repeat a reply from before a restore, whose outputs no host has any more.
+    const hasRestored = this.agents.requests.some(({ t }) => t === 'restore-replica');
+    const mayLose = falls || (hasRestarted && (this.#isSingle || hasRestored));
     for (const notebook of this.#notebooks)
       notebook.checkCells({ mayRepeat: hasRestarted, mayLose });
   }

@@ -1,0 +1,564 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
+import { inVirtualTime } from '../../virtual-time.ts';
+import {
+  archive,
+  brainOver,
+  Client,
+  create,
+  type Kit,
+  type KitOptions,
+  locateNowhere,
+  newBrain,
+  pause,
+  startKit as startAnyKit,
+  stopKit,
+  storedList,
+  until,
+} from './brain-kit.ts';
+import { reportOf } from './fake-group.ts';
+
+let kit: Kit;
+
+function startKit(options: KitOptions = {}): Kit {
+  return startAnyKit({ ...options, locate: locateNowhere });
+}
+
+function scenario(name: string, body: () => Promise<void>): void {
+  test(name, () =>
+    inVirtualTime(async () => {
+      await body();
+      kit.brain.loop.core.check();
+      stopKit(kit);
+    }),
+  );
+}
+
+const SOON = { hibernateAfterMin: 0.005, standbyWarmMin: 0 };
+
+function processes({ agents }: Kit, id: string): string[] {
+  return [...agents.groups.get(id)!.members.values()].map(({ process }) => process);
+}
+
+async function asleep(id: string): Promise<void> {
+  await until(() => kit.brain.table.get(id)!.isAsleep, 'it sleeps');
+  await until(() => processes(kit, id).every((each) => each === 'resting'), 'no process is left');
+}
+
+scenario('a kernel that nobody uses has no process, and its next cell brings it back', async () => {
+  kit = startKit({ limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  const cell = client.run('print 1', { cellId: 'x' });
+  assert.is((await client.reply(cell))['execution_count'], 2);
+  const said = client.of(cell, 'display_data').map(({ data }) => JSON.stringify(data));
+  assert.match(said.join(), /the kernel had slept/);
+  assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
+});
+
+scenario(
+  'messages wait for a kernel that wakes up to a limit, beyond which senders are told',
+  async () => {
+    kit = startKit({ limits: { ...SOON, maxQueuedBytes: 10_000 } });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await asleep(id);
+    const [, second, third] = [1, 2, 3].map(() =>
+      client.ask('comm_msg', { data: 'x'.repeat(6_000) }),
+    );
+    const request = client.ask('complete_request', { code: 'x', cursor_pos: 1 });
+    assert.is(kit.brain.table.get(id)!.held.length, 2);
+    assert.is(client.text(second!), '');
+    assert.match(client.text(third!), /not delivered/);
+    assert.is((await client.reply(request, 'complete_reply'))['ename'], 'KernelBusy');
+  },
+);
+
+scenario('kernels that fall asleep together end a few processes of a host at a time', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 60, standbyWarmMin: 0, sleepsAtOnce: 1 } });
+  const ids = [await create(kit), await create(kit), await create(kit)];
+  const members = () => [...kit.brain.table].flatMap((kernel) => [...kernel.members.values()]);
+  await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
+  for (const kernel of kit.brain.table) kernel.lastActivityMs = 0;
+  void kit.brain.lifecycle.hibernate(kit.brain.table.get(ids[2]!)!, false);
+  kit.brain.lifecycle.tick();
+  // Any two kernels share a host. The user of the third has asked, and the others wait whole.
+  const ending = members().map(({ rest }) => Number(rest.endingSince !== undefined));
+  assert.is(ending.join(''), '000000111');
+  for (const id of ids) await asleep(id);
+});
+
+scenario(
+  'a user puts a kernel to sleep, not under a cell, and what would be lost is said',
+  async () => {
+    kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    const kernel = kit.brain.table.get(id)!;
+    const send = (force: boolean) => () => kit.brain.lifecycle.hibernate(kernel, force);
+    client.run('hang');
+    await until(() => kernel.running !== undefined, 'it runs');
+    assert.throws(send(true), /A cell runs/);
+    await kit.brain.kernels.interrupt(id);
+    await until(() => kernel.cells.size === 0, 'it is idle');
+    kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
+    assert.throws(send(false), /f: an open file/);
+    assert.not.ok(kernel.isAsleep);
+    send(true)();
+    await asleep(id);
+    assert.throws(send(true), /sleeps already/);
+    // The others must not be woken, as they are for a notebook that was used a moment ago.
+    await pause(1_500);
+    assert.ok(processes(kit, id).every((each) => each === 'resting'));
+    const cell = client.run('print 1', { cellId: 'x' });
+    assert.is((await client.reply(cell))['status'], 'ok');
+    assert.match(JSON.stringify(client.received), /Sleep ended .*f: an open file/);
+    assert.is(kernel.life.sleep, 'when-idle');
+  },
+);
+
+scenario('a question wakes it, what a page asks when it is opened does not', async () => {
+  kit = startKit({ limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
+  await client.reply(client.ask('comm_info_request', {}), 'comm_info_reply');
+  await pause(50);
+  assert.ok(kit.brain.table.get(id)!.isAsleep);
+  await client.reply(
+    client.ask('complete_request', { code: 'pri', cursor_pos: 3 }),
+    'complete_reply',
+  );
+  assert.not.ok(kit.brain.table.get(id)!.isAsleep);
+});
+
+scenario(
+  'what cannot be brought back keeps a kernel awake, and its status names that',
+  async () => {
+    kit = startKit({ limits: SOON });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await client.reply(client.run('print 1'));
+    const kernel = kit.brain.table.get(id)!;
+    kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
+    await pause(1_500);
+    assert.not.ok(kernel.isAsleep);
+    assert.is(kernel.holds, 'f: an open file');
+    kernel.unreplicated = [];
+    await asleep(id);
+  },
+);
+
+scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0, hibernatePinnedAfterMin: 0.005 } });
+  const id = await create(kit);
+  kit.brain.table.get(id)!.pinned = ['a thread'];
+  await asleep(id);
+  assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
+});
+
+scenario('autograd graphs keep a kernel awake only until hibernateGraphAfterMin', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0.005, hibernateGraphAfterMin: 0.01 } });
+  const reason = 'graph of a tensor: backward() works only here';
+  const graph = { unreplicated: [{ name: 'pred', reason }], pinned: [`pred: ${reason}`] };
+  const busy = kit.brain.table.get(await create(kit))!;
+  Object.assign(busy, graph, { pinned: [...graph.pinned, 'a thread'] });
+  const id = await create(kit);
+  Object.assign(kit.brain.table.get(id)!, graph);
+  await asleep(id);
+  assert.not.ok(busy.isAsleep, 'the thread still keeps the older kernel awake');
+});
+
+scenario(
+  'the next gateway cannot know when a widget was used, and waits the whole time',
+  async () => {
+    const limits = { hibernateAfterMin: 0, hibernatePinnedAfterMin: 60 };
+    kit = startKit({ limits });
+    const pinned = kit.brain.table.get(await create(kit));
+    await until(() => [...pinned!.members.values()].every(({ ready }) => ready), 'all run');
+    // As in a report: the last cell began long before this gateway.
+    Object.assign(pinned!, { pinned: ['a widget'], lastActivityMs: 0 });
+    kit.brain.lifecycle.tick();
+    assert.not.ok(pinned!.isAsleep);
+  },
+);
+
+scenario('standbys are warm only while the notebook is in use', async () => {
+  kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0.025 } });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  const warm = (): number => processes(kit, id).filter((each) => each === 'ready').length;
+  await until(() => warm() === 3, 'all are warm');
+  await until(() => warm() === 1, 'the executor alone has a process');
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+  await until(() => warm() === 3, 'and the others again');
+  await until(() => warm() === 1, 'for a while');
+  const kernel = kit.brain.table.get(id)!;
+  kit.agents.kill(kernel.members.get(kernel.executor)!.host);
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok', 'a cold one takes over');
+});
+
+scenario('a kernel sleeps on under the next gateway, and wakes under it', async () => {
+  kit = startKit({ limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  kit.brain.close();
+  kit.brain = newBrain(kit.agents, {}, SOON);
+  kit.agents.connect(kit.brain);
+  await kit.brain.recovery.done;
+  await pause(1_200);
+  assert.ok(kit.brain.table.get(id)!.isAsleep);
+  const again = new Client('t').attach(kit.brain, id);
+  assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
+});
+
+scenario(
+  'a host that the next gateway hears late has its replica asleep too, and woken',
+  async () => {
+    const limits = { hibernateAfterMin: 0, standbyWarmMin: 0 };
+    kit = startKit({ limits });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await client.reply(client.run('print 1'));
+    void kit.brain.lifecycle.hibernate(kit.brain.table.get(id)!, true);
+    await asleep(id);
+    kit.brain.close();
+    kit.agents.cut('h3', true);
+    kit.brain = newBrain(kit.agents, {}, limits);
+    kit.agents.connect(kit.brain, ['h1', 'h2']);
+    await kit.brain.recovery.done;
+    kit.agents.cut('h3', false);
+    kit.agents.hello('h3');
+    await until(() => kit.brain.table.get(id)!.isAsleep, 'it sleeps on all hosts');
+    const again = new Client('t').attach(kit.brain, id);
+    await again.reply(again.run('print 1'));
+    await until(() => processes(kit, id).every((each) => each === 'ready'), 'all have a process');
+  },
+);
+
+scenario('a restart wakes a kernel that sleeps', async () => {
+  kit = startKit({ limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  await kit.brain.kernels.restart(id);
+  assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
+});
+
+scenario('a host with kernels that sleep can be emptied', async () => {
+  kit = startKit({ hosts: 4, limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  const kernel = kit.brain.table.get(id)!;
+  const host = [...kernel.members.values()][0]!.host;
+  kit.brain.drains.begin(kit.brain.hosts.get(host)!);
+  await until(() => [...kernel.members.values()].every((each) => each.host !== host), 'moved');
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+});
+
+const FORGET = { ...SOON, forgetAfterDays: 0.02 / 86_400 };
+
+function logsOf({ agents }: Kit, id: string): number {
+  return agents.groups.get(id)?.members.size ?? 0;
+}
+
+scenario(
+  'a kernel that sleeps for long is in the store only, and its next cell brings it back',
+  async () => {
+    kit = startKit({ limits: SOON });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await client.reply(client.run('print 1'));
+    kit.brain.close();
+    const forgotten = storedList();
+    kit.brain = brainOver(kit.agents, { limits: FORGET, files: { forgotten } });
+    kit.agents.connect(kit.brain);
+    await until(() => kit.brain.table.get(id)?.isForgotten === true, 'it is in the store');
+    await until(() => logsOf(kit, id) === 0, 'no host has a log');
+    assert.equal(
+      forgotten.kernels.map(({ meta }) => meta.kernel),
+      [id],
+    );
+
+    kit.brain.close();
+    kit.brain = brainOver(kit.agents, { limits: SOON, files: { forgotten } });
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    const kernel = kit.brain.table.get(id)!;
+    assert.ok(kernel.isAsleep && kernel.isForgotten, 'the next gateway knows it');
+    assert.is(logsOf(kit, id), 0);
+    const again = new Client('t').attach(kit.brain, id);
+    assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
+    assert.equal(forgotten.kernels, []);
+  },
+);
+
+scenario(
+  'a list from a backup is older than what hosts have of a kernel: it goes on from them',
+  async () => {
+    kit = startKit();
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    const { meta, epoch, executor, nextCell, nextAttempt, count } = kit.brain.table.get(id)!;
+    const numbers = { applied: 0, epoch, executor, nextCell, nextAttempt, count };
+    const ids = [client.run('print 1'), client.run('print 1')];
+    for (const each of ids) await client.reply(each);
+    kit.brain.close();
+    const forgotten = storedList([{ meta, ...numbers }]);
+    kit.brain = brainOver(kit.agents, { files: { forgotten } });
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    assert.not.ok(kit.brain.table.get(id)!.isForgotten);
+    assert.equal([logsOf(kit, id), forgotten.kernels], [3, []]);
+    const again = new Client('t').attach(kit.brain, id);
+    assert.is((await again.reply(again.run('print 1')))['execution_count'], 3);
+  },
+);
+
+scenario('a kernel whose list cannot be written stays on its hosts', async () => {
+  let asked = 0;
+  const write = (): void => {
+    asked++;
+    throw new Error('no space');
+  };
+  kit = startKit({ limits: FORGET, files: { forgotten: { ...storedList(), write } } });
+  const id = await create(kit);
+  await until(() => asked > 0, 'the list was to be written');
+  assert.not.ok(kit.brain.table.get(id)!.isForgotten);
+  assert.is(logsOf(kit, id), 3);
+});
+
+/** A kernel that has run a cell, under a gateway whose list of stored kernels outlives it. */
+async function used(options: KitOptions = {}) {
+  const files = { forgotten: storedList() };
+  kit = startKit({ ...options, files });
+  const id = await create(kit);
+  const kernel = kit.brain.table.get(id)!;
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all are warm');
+  const sleep = (): Promise<void> => {
+    void kit.brain.lifecycle.hibernate(kernel, false);
+    return asleep(id);
+  };
+  const store = async (): Promise<void> => {
+    await sleep();
+    await until(() => !kernel.isFallingAsleep, 'its last changes are in the log');
+    await archive(kit, kernel);
+    await until(() => logsOf(kit, id) === 0, 'no host has a log');
+  };
+  const countUnderNextGateway = async (): Promise<unknown> => {
+    kit.brain.close();
+    kit.brain = brainOver(kit.agents, { limits: PATIENT, files });
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    const again = new Client('t').attach(kit.brain, id);
+    return (await again.reply(again.run('print 1')))['execution_count'];
+  };
+  return { id, kernel, client, sleep, store, countUnderNextGateway };
+}
+
+/** No host counts as silent because the machine is busy. */
+const PATIENT = { suspectMs: 30_000, patienceLeastMs: 60_000 };
+
+scenario(
+  'a kernel is not lost when its store seems empty and the gateway ends while it wakes',
+  async () => {
+    const { id, kernel, client, store, countUnderNextGateway } = await used({ limits: PATIENT });
+    await store();
+    const saved = kit.agents.saved.get(id)!;
+    kit.agents.saved.clear();
+    client.run('print 1');
+    await until(() => kernel.lastFailure !== '' || !kernel.restoring, 'the store was asked');
+    assert.match(kit.brain.waiting.reasonOf(kernel), /does not have it/);
+    kit.agents.saved.set(id, saved);
+    assert.is(await countUnderNextGateway(), 2);
+  },
+);
+
+scenario('the restart of a kernel in the store holds under the next gateway', async () => {
+  const { id, store, countUnderNextGateway } = await used({ limits: PATIENT });
+  await store();
+  await kit.brain.kernels.restart(id);
+  assert.is(await countUnderNextGateway(), 1);
+});
+
+scenario('standbys get warm while the first cell after a sleep still runs', async () => {
+  const { id, client, sleep } = await used({ limits: PATIENT });
+  await sleep();
+  client.run('hang');
+  await until(() => processes(kit, id).every((each) => each === 'ready'), 'all have a process');
+});
+
+scenario(
+  'a cell that comes while its kernel falls asleep does not get the process that ends',
+  async () => {
+    const { kernel, client } = await used({ limits: PATIENT });
+    const { host, member } = kernel.front()!;
+    void kit.brain.lifecycle.hibernate(kernel, false);
+    const cell = client.run('print 1');
+    const old = reportOf(kernel.id, kit.agents.groups.get(kernel.id)!, member);
+    kit.brain.notice(host, { t: 'agent-beat', at: Date.now(), positions: [old] }, []);
+    assert.is(kernel.front(), undefined);
+    assert.is((await client.reply(cell))['status'], 'ok');
+  },
+);
+
+scenario(
+  'a question that wakes a kernel goes to a replica with its variables, which stays in front',
+  async () => {
+    const { kernel, client, sleep } = await used({ limits: PATIENT });
+    await sleep();
+    kernel.executor = 0;
+    const [first, joining, last] = [...kernel.members.values()];
+    joining!.joined = false;
+    client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
+    for (const { host, member } of [joining!, last!, first!])
+      kit.brain.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
+    assert.is(kernel.front(), last);
+  },
+);
+
+scenario('a kernel sleeps while one of its hosts is lost', async () => {
+  const { kernel } = await used({ hosts: 3 });
+  kit.agents.kill('h3');
+  await until(() => !kit.brain.hosts.isUp('h3'), 'the host is lost');
+  void kit.brain.lifecycle.hibernate(kernel, false);
+  await until(() => kernel.isAsleep, 'it sleeps');
+});
+
+scenario(
+  'a notebook that was opened lately stays on its hosts, though it ran no cell',
+  async () => {
+    const { kernel, client, sleep } = await used({ limits: PATIENT });
+    await sleep();
+    client.attachment!.detach();
+    const other = kit.brain.table.get(await create(kit))!;
+    for (const each of [kernel, other]) each.lastActivityMs = 0;
+    await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
+    assert.not.ok(kernel.isForgotten);
+  },
+);
+
+let ended: Promise<unknown>;
+
+/** A kernel on its way to sleep. The host of its executor answers as the test says. */
+async function fallingAsleep(answer: (rest: () => Promise<unknown>) => Promise<unknown>) {
+  kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  await client.reply(client.run('print 1'));
+  const kernel = kit.brain.table.get(id)!;
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
+  const request = kit.agents.request.bind(kit.agents);
+  kit.agents.request = (host, asked) =>
+    asked.t === 'rest-replica' && asked.member === kernel.executor
+      ? answer(() => request(host, asked))
+      : request(host, asked);
+  ended = kit.brain.lifecycle.hibernate(kernel, false);
+  return kernel;
+}
+
+scenario(
+  'until the last changes are in the log, no standby wakes and the store waits',
+  async () => {
+    const kernel = await fallingAsleep(() => new Promise(() => {}));
+    await archive(kit, kernel);
+    assert.not.ok(kernel.isForgotten);
+    // No host has room for the cell, so all replicas would be woken.
+    kernel.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
+    new Client('t').attach(kit.brain, kernel.id).run('print 1', { nbos: { gpus: 1 } });
+    const woken = [...kernel.members.values()].filter(({ rest }) => !rest.isCold);
+    assert.equal(
+      woken.map(({ member }) => member),
+      [kernel.executor],
+    );
+  },
+);
+
+scenario('a process that ends after the gateway has stopped waiting counts as asleep', async () => {
+  const kernel = await fallingAsleep((rest) => {
+    void rest();
+    return Promise.reject(new NbosError('link-timeout', 'no answer'));
+  });
+  await until(() => !kernel.isFallingAsleep, 'the gateway has stopped waiting');
+  await asleep(kernel.id);
+});
+
+scenario('a kernel whose last changes cannot be saved stays awake', async () => {
+  const full = new NbosError('disk-full', 'full');
+  const kernel = await fallingAsleep(() => pause(1).then(() => Promise.reject(full)));
+  assert.is(await ended.catch((error) => error), full);
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run again');
+  assert.is(kernel.life.sleep, 'when-idle');
+});
+
+/** A kernel that sleeps, with a save for its archiving that takes a second. */
+async function beingArchived() {
+  const kept = await used({ limits: PATIENT });
+  await kept.sleep();
+  await until(() => !kept.kernel.isFallingAsleep, 'its last changes are in the log');
+  const request = kit.agents.request.bind(kit.agents);
+  kit.agents.request = async (host, asked) => {
+    const answer = await request(host, asked);
+    if (asked.t === 'save-replica') await pause(1_000);
+    return answer;
+  };
+  void archive(kit, kept.kernel);
+  await until(() => kit.agents.saved.has(kept.id), 'the store has it');
+  return kept;
+}
+
+scenario('a kernel that works and sleeps again during a slow save stays on its hosts', async () => {
+  const { id, client, sleep } = await beingArchived();
+  await client.reply(client.run('set x'));
+  await sleep();
+  await pause(2_000);
+  assert.is(logsOf(kit, id), 3);
+});
+
+scenario('a gateway that exits during the save leaves the kernel on its hosts', async () => {
+  const { id } = await beingArchived();
+  kit.brain.close();
+  await pause(2_000);
+  assert.is(logsOf(kit, id), 3);
+});
+
+scenario('renames without a majority wait as one entry, and the last name holds', async () => {
+  const { id, kernel } = await used({ limits: PATIENT });
+  const away = [...kernel.members.values()].slice(1).map(({ host }) => host);
+  for (const host of away) kit.agents.kill(host);
+  const rename = (name: number) =>
+    kit.brain.kernels.annotate(id, { path: 'a.ipynb', name: `n${name}`, type: '', id: 's' });
+  await Promise.all(Array.from({ length: 100 }, (_, name) => rename(name)));
+  const group = kit.agents.groups.get(id)!;
+  const before = group.index;
+  for (const host of away) kit.agents.hello(host);
+  await until(() => group.log.meta!.name === 'n99', 'the log has the name');
+  assert.is(group.index, before + 2);
+});
+
+scenario('a restart while the store is read leaves no variables', async () => {
+  const { id, kernel, client, store } = await used({ limits: PATIENT });
+  await client.reply(client.run('set x'));
+  await store();
+  kit.agents.startMs = 500;
+  client.run('print 1');
+  await until(() => kernel.life.log.is === 'restoring', 'the store is being read');
+  await kit.brain.kernels.restart(id);
+  assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
+  assert.is(kit.agents.groups.get(id)!.log.units.size, 0);
+});
+
+test.run();
