@@ -1,7 +1,9 @@
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { KernelStatus } from '../../live/admin-types.ts';
 import type { System } from '../live/e2e/system.ts';
-import { pick } from './notebook.ts';
+import { ASLEEP_AFTER_MS, pick } from './notebook.ts';
 
 export const HOSTS = 4;
 /** As under systemd, each part has a session of its own, which root may put before the kernels. */
@@ -37,6 +39,25 @@ export const DAMAGES = {
   },
   'full disk': (system: System) => fault(system, 'disk-full', 4_000),
   'cut link': (system: System) => fault(system, 'disconnect-host', pick([500, 5_000])),
+  'hibernated kernel': async (system: System) => {
+    const idle = (await system.status()).kernels.filter(({ noSleep }) => noSleep === undefined);
+    if (idle.length === 0) return false;
+    // A cell may have come since.
+    return system.json(`/nbos/kernels/${pick(idle).id}/sleep`, { method: 'POST', body: '{}' }).then(
+      () => true,
+      () => false,
+    );
+  },
+  /** Only kernels in use: one that is archived, or about to be, has no other copy. */
+  'forgetful store': async (system: System) => {
+    const used = (await system.status()).kernels.filter(
+      ({ state, idleMs = 0, replicas }) =>
+        state !== 'asleep' && idleMs < ASLEEP_AFTER_MS / 2 && replicas.length === REPLICAS,
+    );
+    const gone = { recursive: true, force: true, maxRetries: 5 };
+    for (const { id } of used) await rm(join(system.data, 'store', 'kernels', id), gone);
+    return used.length > 0;
+  },
 };
 
 /** Waits until all hosts and replicas are there: more damage before that could take a majority. */
@@ -47,10 +68,15 @@ export async function recovered(system: System): Promise<void> {
     const { hosts, kernels } = await system.status();
     // Some kernel is waking at any moment, so each has to be whole only once.
     const open = kernels.filter(({ id }) => lacking?.some((each) => each.id === id) ?? true);
-    lacking = open.filter(
-      ({ replicas }) =>
-        replicas.length !== REPLICAS || replicas.some(({ process }) => UNUSABLE.includes(process)),
-    );
+    const isArchived = ({ state, replicas }: KernelStatus): boolean =>
+      state === 'asleep' && replicas.length === 0;
+    lacking = open
+      .filter((kernel) => !isArchived(kernel))
+      .filter(
+        ({ replicas }) =>
+          replicas.length !== REPLICAS ||
+          replicas.some(({ process }) => UNUSABLE.includes(process)),
+      );
     return hosts.filter(({ up }) => up).length === HOSTS && lacking.length === 0;
   };
   await system.until('all hosts and kernels are whole', isWhole, RECOVERY_MS).catch((error) => {

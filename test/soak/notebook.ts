@@ -8,6 +8,8 @@ import { Witness } from '../live/e2e/witness.ts';
 const LIMIT_MS = 600_000;
 /** Notebooks of the soak fall asleep after so long without a cell. */
 export const ASLEEP_AFTER_MS = 60_000;
+/** Those that nobody has open are archived a little later. */
+export const ARCHIVED_AFTER_MS = 70_000;
 /** After one cell in so many the user is away, for up to twice `ASLEEP_AFTER_MS`. */
 const AWAY_EVERY = 60;
 
@@ -32,6 +34,8 @@ export class Notebook {
   readonly replyMs: number[] = [];
   /** how often a cell found the kernel asleep */
   wakes = 0;
+  /** how many of those times it was in the store only */
+  restores = 0;
   readonly #system: System;
   readonly #token: string;
   readonly #id: string;
@@ -105,9 +109,14 @@ export class Notebook {
   }
 
   async #stayAway(until: number): Promise<void> {
+    // A notebook that is open is never archived.
+    if (Math.random() < 0.5) this.#client.close();
     await sleep(Math.max(0, Math.min(Math.random() * 2 * ASLEEP_AFTER_MS, until - Date.now())));
-    const { state } = await this.#system.until('a gateway', () => this.#system.kernel(this.#id));
+    const { state, replicas } = await this.#system.until('a gateway', () =>
+      this.#system.kernel(this.#id),
+    );
     if (state === 'asleep') this.wakes++;
+    if (state === 'asleep' && replicas.length === 0) this.restores++;
   }
 
   /** When the gateway is killed meanwhile, the next gateway tells what became of the cell. */

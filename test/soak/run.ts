@@ -12,7 +12,7 @@ import { percentile } from '../bench/live-peers.ts';
 import { System } from '../live/e2e/system.ts';
 import { AS_SERVICE, DAMAGES, HOSTS, recovered } from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
-import { ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
+import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
 
 const USERS = ['ann', 'ben', 'cem', 'dia', 'eva'];
 /** Longer than an unused HTTP connection stays open. */
@@ -26,6 +26,8 @@ async function start(workspace: string): Promise<System> {
     'maxSubscriptionRatio=1000',
     `hibernateAfterMin=${ASLEEP_AFTER_MS / 60_000}`,
     `standbyWarmMin=${ASLEEP_AFTER_MS / 2 / 60_000}`,
+    `forgetAfterDays=${ARCHIVED_AFTER_MS / 86_400_000}`,
+    'storeCheckMs=60000',
   ].flatMap((option) => ['--set', option]);
   const users = ['--trust-users', '--workspace', workspace];
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
@@ -103,6 +105,7 @@ function reportCells(notebooks: readonly Notebook[]): void {
   console.log(`${outcomes.length} cells: ${tally(outcomes)}`);
   console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${most} ms`);
   console.log(`woken from sleep: ${notebooks.reduce((sum, { wakes }) => sum + wakes, 0)} times`);
+  console.log(`from the store: ${notebooks.reduce((sum, each) => sum + each.restores, 0)} times`);
 }
 
 function reportHeld(before: Held, after: Held): void {
