@@ -1,24 +1,8 @@
-import type { GatewayRequest, MemberAddress } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 
 const LOOK_MS = 200;
-
-/** Of those that take part in the kernel's log. */
-export function addresses(kernel: LiveKernel): MemberAddress[] {
-  return joinedOf(kernel).map(({ member, host }) => ({ member, host }));
-}
-
-/** Has a member that is on its host go on, with a process. */
-export function wakeRequest(
-  kernel: LiveKernel,
-  { member }: Member,
-  pooled: string,
-): GatewayRequest {
-  const how = { joins: false, niced: false, pooled };
-  return { t: 'start-replica', meta: kernel.meta, member, members: addresses(kernel), ...how };
-}
 
 function joinedOf(kernel: LiveKernel): Member[] {
   return [...kernel.members.values()].filter(({ joined }) => joined);

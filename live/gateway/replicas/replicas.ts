@@ -7,11 +7,12 @@ import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/mes
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import { addresses, wakeRequest } from '../kernels/wake-request.ts';
 import { noteLog, noteProcess } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
 import type { Restorer } from '../recovery/restore-kernel.ts';
 import { MemberChanges } from './member-changes.ts';
-import { addresses, isAwaited, isMove, isUnwanted, surplusOf, wakeRequest } from './members.ts';
+import { isAwaited, isMove, isUnwanted, surplusOf } from './members.ts';
 
 export interface ReplicasOptions {
   loop: CoreLoop;
