@@ -1,13 +1,13 @@
 import type { Effect, StartContainer, StopContainer } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
+import type { Visits } from './control/visits.ts';
 import type { CoreLoop } from './core-loop.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
 import { lossOf } from './hosts/unfit-gpus.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { KernelTable } from './kernels/table.ts';
-import type { Visits } from './kernels/visits.ts';
 import type { Pools } from './replicas/pools.ts';
 import type { Replicas } from './replicas/replicas.ts';
 

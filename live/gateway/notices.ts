@@ -5,17 +5,17 @@ import { jupyterOf } from '../wire/codec.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { CellLimits } from './cells/cell-limits.ts';
 import type { Cells } from './cells/cells.ts';
+import type { LifecycleRunner } from './control/lifecycle-runner.ts';
+import type { Router } from './control/router.ts';
 import type { CoreLoop } from './core-loop.ts';
 import type { Delivery } from './delivery/delivery.ts';
-import type { Router } from './delivery/router.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import { UnfitGpus } from './hosts/unfit-gpus.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import type { LifecycleRunner } from './kernels/lifecycle-runner.ts';
 import type { KernelTable } from './kernels/table.ts';
-import type { Reconciler } from './recovery/reconcile.ts';
 import type { Recovery } from './recovery/recovery.ts';
 import type { Pools } from './replicas/pools.ts';
+import type { Reconciler } from './replicas/reconcile.ts';
 import type { Replicas } from './replicas/replicas.ts';
 
 export interface NoticesOptions {

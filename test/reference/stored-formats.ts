@@ -33,7 +33,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/wire/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
     'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next three'],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
-    'live/gateway/kernels/forgotten.ts': ['`gateway/stored-kernels.json`', 'archived kernels'],
+    'live/gateway/control/forgotten.ts': ['`gateway/stored-kernels.json`', 'archived kernels'],
     'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],

@@ -2,10 +2,10 @@ import { formatDuration } from '../../../core/config/duration.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { GatewayLimits } from '../limits.ts';
-import { type Cell, headerOf } from './cell.ts';
 import type { Cells } from './cells.ts';
 import { isInteractive } from './request.ts';
 

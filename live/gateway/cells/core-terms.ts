@@ -1,7 +1,7 @@
 import type { CellTimings } from '../../log/entries.ts';
 import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
-import type { Cell } from './cell.ts';
+import type { Cell } from '../kernels/cell.ts';
 
 /** Ids in a bit set of devices. */
 export function devicesOf(bits: number): number[] {

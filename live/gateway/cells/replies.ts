@@ -1,8 +1,8 @@
 import type { SubmitEntry } from '../../log/entries.ts';
 import { abortAnswer, answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
 import { cellKey, DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
-import { type Cell, type DecidedEntry, headerOf } from './cell.ts';
 import { requestBytes } from './request.ts';
 
 /** Reply, then idle. */

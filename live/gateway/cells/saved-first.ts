@@ -4,10 +4,10 @@ import type { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import { wakeRequest } from '../kernels/wake-request.ts';
 import type { Agents } from '../links.ts';
-import { type Cell, headerOf } from './cell.ts';
 
 export interface SavedFirstOptions {
   links: Agents;

@@ -7,7 +7,7 @@ import {
   isUnstarted,
   type Line,
   type QueueEnding,
-} from './cell.ts';
+} from '../kernels/cell.ts';
 import { stepsOf } from './core-terms.ts';
 import { isCounted, isFailure, stopsOnError } from './request.ts';
 

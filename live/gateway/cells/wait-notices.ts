@@ -2,8 +2,8 @@ import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { type Cell, headerOf } from './cell.ts';
 import { isCounted, isInteractive } from './request.ts';
 
 const LOOK_MS = 500;

@@ -4,15 +4,15 @@ import { readField } from '../../jupyter/fields.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelReport } from '../../wire/messages.ts';
-import { type Cell, headerOf } from '../cells/cell.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { ClientLink, KernelClient } from '../kernels/service.ts';
 import type { Agents } from '../links.ts';
 import { type ExecutionState, statusMessage } from './answers.ts';
 import { droppedNote, missedBy } from './missed.ts';
 import { inOneSession } from './one-session.ts';
 import { ReplayBudget, type ReplayLimits } from './replay-budget.ts';
-import type { ReplayEntry } from './replay-buffer.ts';
 import { shownAgain } from './shown-again.ts';
 
 export interface DeliveryOptions extends ReplayLimits {

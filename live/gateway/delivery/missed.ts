@@ -1,7 +1,7 @@
 import { streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { ReplayEntry } from './replay-buffer.ts';
+import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 
 /** What a client that was here before has missed; for one that was not, the running cell. */
 export function missedBy(kernel: LiveKernel, session: string): ReplayEntry[] {

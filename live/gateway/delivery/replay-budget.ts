@@ -1,5 +1,5 @@
+import type { ReplayBuffer, ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { GatewayLimits } from '../limits.ts';
-import type { ReplayBuffer, ReplayEntry } from './replay-buffer.ts';
 
 export type ReplayLimits = Pick<
   GatewayLimits,

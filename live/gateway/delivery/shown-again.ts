@@ -2,7 +2,7 @@ import { parseObject } from '../../jupyter/fields.ts';
 import { FoldedOutputs, type NotebookOutput } from '../../jupyter/folded-outputs.ts';
 import { messageOf, newHeader, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Cell } from '../cells/cell.ts';
+import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Outputs of a cell so far, as a notebook shows them. */

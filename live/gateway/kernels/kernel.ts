@@ -3,10 +3,10 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { heldBy } from '../../log/delta.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
 import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/messages.ts';
-import { type Cell, isUnstarted, type Line } from '../cells/cell.ts';
-import { OutputStreams } from '../delivery/output-streams.ts';
-import { ReplayBuffer } from '../delivery/replay-buffer.ts';
 import { type Kernel, type Life, newLife, newRest, type Rest } from '../lifecycle/life.ts';
+import { type Cell, isUnstarted, type Line } from './cell.ts';
+import { OutputStreams } from './output-streams.ts';
+import { ReplayBuffer } from './replay-buffer.ts';
 import type { ClientLink } from './service.ts';
 
 /** What the gateway keeps of one kernel. Plain data; the parts beside this file change it. */

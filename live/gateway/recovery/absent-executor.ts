@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Patience, patienceMs } from '../../log/patience.ts';
-import type { Cell } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 

@@ -1,10 +1,10 @@
-import type { Cell } from '../cells/cell.ts';
 import { submittedAtOf } from '../cells/core-terms.ts';
+import type { Visits } from '../control/visits.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Driver } from '../driver.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
-import type { Visits } from '../kernels/visits.ts';
 
 export interface AdoptionOptions {
   loop: CoreLoop;

@@ -3,7 +3,13 @@ import type { CoreLoop } from '../core-loop.ts';
 import { BEFORE, type LiveKernel, type Member } from '../kernels/kernel.ts';
 import { newRest } from '../lifecycle/life.ts';
 import type { Replicas } from '../replicas/replicas.ts';
-import { hasMajority, latestOf, type Report, reportsOf, unreportedOf } from './reports.ts';
+import {
+  hasMajority,
+  latestOf,
+  type Report,
+  reportsOf,
+  unreportedOf,
+} from '../replicas/reports.ts';
 
 export interface HearingParts {
   loop: CoreLoop;

@@ -8,11 +8,11 @@ import type { KernelTable } from '../kernels/table.ts';
 import { noteLog } from '../lifecycle/facts.ts';
 import { newLife, newRest } from '../lifecycle/life.ts';
 import type { Agents } from '../links.ts';
+import type { Reconciler } from '../replicas/reconcile.ts';
 import type { Replicas } from '../replicas/replicas.ts';
-import type { Reconciler } from './reconcile.ts';
+import { kernelOf } from '../replicas/reports.ts';
+import { notBegun, type Restorer } from '../replicas/restore-kernel.ts';
 import type { Recovery } from './recovery.ts';
-import { kernelOf } from './reports.ts';
-import { notBegun, type Restorer } from './restore-kernel.ts';
 
 export interface RecoverKernelOptions {
   loop: CoreLoop;

@@ -1,23 +1,20 @@
 import type { Logger } from 'pino';
 import { inBackground } from '../../background.ts';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
-import { newCell } from '../cells/cell.ts';
 import { startedAtOf } from '../cells/core-terms.ts';
 import { rememberAs } from '../cells/replies.ts';
+import type { Forgotten } from '../control/forgotten.ts';
+import type { LifecycleRunner } from '../control/lifecycle-runner.ts';
+import type { Visits } from '../control/visits.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Driver } from '../driver.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
-import type { Forgotten } from '../kernels/forgotten.ts';
+import { newCell } from '../kernels/cell.ts';
 import { BEFORE, cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import type { LifecycleRunner } from '../kernels/lifecycle-runner.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import type { Visits } from '../kernels/visits.ts';
 import { newRest } from '../lifecycle/life.ts';
 import type { Pools } from '../replicas/pools.ts';
-import { type AbsentExecutorOptions, awaitExecutor } from './absent-executor.ts';
-import { type Adopted, Adoption } from './adoption.ts';
-import { hearOf } from './minority.ts';
-import { decidedCell, type Reconciler } from './reconcile.ts';
+import { decidedCell, type Reconciler } from '../replicas/reconcile.ts';
 import {
   failedCell,
   hasMajority,
@@ -29,7 +26,10 @@ import {
   repliedIn,
   reportsOf,
   unreportedOf,
-} from './reports.ts';
+} from '../replicas/reports.ts';
+import { type AbsentExecutorOptions, awaitExecutor } from './absent-executor.ts';
+import { type Adopted, Adoption } from './adoption.ts';
+import { hearOf } from './minority.ts';
 
 export interface RecoveryOptions extends AbsentExecutorOptions {
   table: KernelTable;

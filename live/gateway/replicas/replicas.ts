@@ -10,9 +10,9 @@ import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import { addresses, wakeRequest } from '../kernels/wake-request.ts';
 import { noteLog, noteProcess } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
-import type { Restorer } from '../recovery/restore-kernel.ts';
 import { MemberChanges } from './member-changes.ts';
 import { isAwaited, isMove, isUnwanted, surplusOf } from './members.ts';
+import type { Restorer } from './restore-kernel.ts';
 
 export interface ReplicasOptions {
   loop: CoreLoop;

@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ReplayBudget } from '../../../live/gateway/delivery/replay-budget.ts';
-import { ReplayBuffer } from '../../../live/gateway/delivery/replay-buffer.ts';
+import { ReplayBuffer } from '../../../live/gateway/kernels/replay-buffer.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 

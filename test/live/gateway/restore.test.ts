@@ -2,7 +2,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
-import { kernelOf } from '../../../live/gateway/recovery/reports.ts';
+import { kernelOf } from '../../../live/gateway/replicas/reports.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
 const test = suite('restore');

@@ -1,5 +1,5 @@
 import { vector } from '../../../../core/books/resources.ts';
-import { type Cell, isUnstarted, type Line } from '../../../../live/gateway/cells/cell.ts';
+import { type Cell, isUnstarted, type Line } from '../../../../live/gateway/kernels/cell.ts';
 import type { SubmitEntry } from '../../../../live/log/entries.ts';
 
 /** A kernel as far as its cells see it. */

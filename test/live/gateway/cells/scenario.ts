@@ -1,10 +1,10 @@
-import { type Cell, type Line, newCell } from '../../../../live/gateway/cells/cell.ts';
 import {
   abortOf,
   type CellEffect,
   type CellEvent,
   step,
 } from '../../../../live/gateway/cells/step.ts';
+import { type Cell, type Line, newCell } from '../../../../live/gateway/kernels/cell.ts';
 import type { AbortReason, LogEntry } from '../../../../live/log/entries.ts';
 import { newLine, replyOf, submitOf, TIMINGS } from './line.ts';
 

@@ -1,12 +1,12 @@
 import * as assert from 'uvu/assert';
+import { type CellEffect, type CellEvent, step } from '../../../../live/gateway/cells/step.ts';
 import {
   type Cell,
   type Ending,
   type Line,
   newCell,
   type QueueEnding,
-} from '../../../../live/gateway/cells/cell.ts';
-import { type CellEffect, type CellEvent, step } from '../../../../live/gateway/cells/step.ts';
+} from '../../../../live/gateway/kernels/cell.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/log/entries.ts';
 import { KernelLog } from '../../../../live/log/kernel-log.ts';
 import type { AppliedEntry } from '../../../../live/wire/messages.ts';

@@ -1,10 +1,10 @@
 import { parseObject } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { headerOf } from '../cells/cell.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import type { LiveKernel } from './kernel.ts';
-import type { ClientLink } from './service.ts';
+import { headerOf } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { ClientLink } from '../kernels/service.ts';
 
 type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKernel) => object>;
 

@@ -8,13 +8,13 @@ import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
+import { answerOf, statusMessage } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
-import type { WithoutProcess } from '../kernels/without-process.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
-import { answerOf, statusMessage } from './answers.ts';
-import type { Delivery } from './delivery.ts';
+import type { WithoutProcess } from './without-process.ts';
 
 type ToKernel = 'shell' | 'control' | 'stdin';
 

@@ -4,11 +4,11 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import { newLife } from '../lifecycle/life.ts';
-import { kernelOf } from '../recovery/reports.ts';
+import { kernelOf } from '../replicas/reports.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
-import type { LiveKernel } from './kernel.ts';
-import type { KernelTable } from './table.ts';
 
 export interface ForgottenOptions {
   loop: CoreLoop;

@@ -1,6 +1,6 @@
 import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
-import type { ClientLink } from '../kernels/service.ts';
+import type { ClientLink } from './service.ts';
 
 /**
  * How far a cell is. Only `step` changes that.

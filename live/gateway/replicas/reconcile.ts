@@ -1,12 +1,12 @@
 import type { Logger } from 'pino';
 import type { DecidedCell, KernelReport, OpenCell } from '../../wire/messages.ts';
-import { type Cell, isUnstarted, newCell } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf } from '../cells/core-terms.ts';
 import { answerAgain, rememberAs, sendReply } from '../cells/replies.ts';
 import { abortOf } from '../cells/step.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, isUnstarted, newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { Agents } from '../links.ts';
 

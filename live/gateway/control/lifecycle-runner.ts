@@ -7,6 +7,8 @@ import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import type { LifeEffect, LifeEvent } from '../lifecycle/events.ts';
 import type { View } from '../lifecycle/life.ts';
 import { whyAwake } from '../lifecycle/status.ts';
@@ -16,8 +18,6 @@ import type { Agents } from '../links.ts';
 import type { Pools } from '../replicas/pools.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { Forgotten } from './forgotten.ts';
-import type { LiveKernel, Member } from './kernel.ts';
-import type { KernelTable } from './table.ts';
 import type { Visits } from './visits.ts';
 
 export interface LifecycleRunnerOptions {

@@ -1,12 +1,12 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { OpenCell, RestoreAnswer } from '../../wire/messages.ts';
-import type { Cell } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import { isCounted } from '../cells/request.ts';
 import { abortOf } from '../cells/step.ts';
 import type { CoreLoop } from '../core-loop.ts';
+import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import { noteLog } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';

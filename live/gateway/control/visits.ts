@@ -2,19 +2,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { Execute, StartContainer, StopContainer } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { isUnstarted } from '../cells/cell.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import { isUnstarted } from '../kernels/cell.ts';
+import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import { noteLog } from '../lifecycle/facts.ts';
 import type { Agents } from '../links.ts';
-import type { Restorer } from '../recovery/restore-kernel.ts';
 import type { Pools } from '../replicas/pools.ts';
 import type { Replicas } from '../replicas/replicas.ts';
-import type { LiveKernel, Member } from './kernel.ts';
-import type { KernelTable } from './table.ts';
+import type { Restorer } from '../replicas/restore-kernel.ts';
 
 export interface VisitsOptions {
   loop: CoreLoop;

@@ -9,12 +9,23 @@ import type { Cells } from '../cells/cells.ts';
 import { needOfGpus } from '../cells/request.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import type { Router } from '../delivery/router.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
+import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
+import { LiveKernel } from '../kernels/kernel.ts';
+import type { Locate } from '../kernels/notebook.ts';
+import type {
+  Attachment,
+  CreateKernel,
+  KernelClient,
+  KernelModel,
+  KernelService,
+  KernelSpecs,
+  SessionFields,
+  User,
+} from '../kernels/service.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
 import type { Quotas } from '../quotas.ts';
-import { formerKernels, keptBeyond, kernelToReopen } from './kept.ts';
-import { LiveKernel } from './kernel.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
   gatewayEnded,
@@ -25,18 +36,7 @@ import {
   tooLarge,
   unwanted,
 } from './not-started.ts';
-import type { Locate } from './notebook.ts';
-import type {
-  Attachment,
-  CreateKernel,
-  KernelClient,
-  KernelModel,
-  KernelService,
-  KernelSpecs,
-  SessionFields,
-  User,
-} from './service.ts';
-import type { KernelTable } from './table.ts';
+import type { Router } from './router.ts';
 import type { Visits } from './visits.ts';
 
 export interface KernelsOptions {

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { CoreLoop } from '../core-loop.ts';
-import type { LiveKernel } from './kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Why a kernel could not be started, as its user is told. */
 
