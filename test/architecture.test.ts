@@ -72,6 +72,38 @@ test('no file imports itself by way of others, types included', () => {
   assert.equal(cycles, []);
 });
 
+/** Folders of live/ that still import each other. A pair may leave this list; none may join it. */
+const ENTANGLED = [
+  'agent/container doctor',
+  'agent/kernel doctor',
+  'agent/links agent/replica',
+  'gateway/contents gateway/http',
+  'gateway/http gateway/leadership',
+  'gateway/http gateway/openid',
+  'gateway/http gateway/websocket',
+  'gateway/http gateway/workloads',
+  'log wire',
+];
+
+test('no two folders of live/ import each other, unless one lies in the other', () => {
+  const folder = (path: string): string => path.split('/').slice(1, -1).join('/');
+  const edges = new Set(
+    ALL.filter(isIn('live')).flatMap((source) =>
+      importsOf(source)
+        .filter(({ ours, target }) => ours && folderOf(target) === 'live')
+        .map(({ target }) => `${folder(source.path)} ${folder(target)}`),
+    ),
+  );
+  const mutual = [...edges].filter((edge) => {
+    const [from, to] = edge.split(' ') as [string, string];
+    return from < to && from !== '' && !to.startsWith(`${from}/`) && edges.has(`${to} ${from}`);
+  });
+  assert.equal(
+    mutual.filter((pair) => !ENTANGLED.includes(pair)),
+    [],
+  );
+});
+
 /** Where `words` stand in code, outside comments and quotes. */
 function uses(source: Source, words: RegExp): string[] {
   return bareCode(source.text)

@@ -320,7 +320,7 @@ export class Visits {
 
   /**
    * What only its last host has of it goes to the store before it is begun from there, and to its
-   * clients. True when a host has saved it: a store without it must then not replace that host's log.
+   * clients. True when a host has saved it: an empty store must then not replace that host's log.
    */
   async #saveAll(kernel: LiveKernel, members: readonly Member[]): Promise<boolean> {
     const { hosts, savedFirst } = this.#options;

@@ -4,8 +4,8 @@ import { isSameNotebook, type Notebook } from './notebook.ts';
 import type { KernelTable } from './table.ts';
 
 /**
- * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts its
- * kernels down, and one that is killed leaves them behind. People expect their variables after both.
+ * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts
+ * its kernels down, and a killed one leaves them behind. People expect their variables after both.
  */
 export function kernelToReopen(
   table: KernelTable,
