@@ -40,7 +40,7 @@ export interface LifecycleRunnerOptions {
 const TICK_MS = 1_000;
 const RESTARTED = 'kernel-restarted';
 
-/** Gives the state machine in `lifecycle/` its events and carries out its effects. It decides nothing. */
+/** Gives the state machine in `lifecycle/` its events, and carries out its effects. */
 export class LifecycleRunner {
   readonly #options: LifecycleRunnerOptions;
   /** replicas whose process is still ending, with their hosts' answers */

@@ -123,7 +123,7 @@ export class LiveKernel implements Line, Kernel {
   pinned: readonly string[] = [];
   stateBytes = 0;
   savedMs = 0;
-  /** A replica said that the log commits nothing after `index`. `hasLeader`: one was heard since. */
+  /** A replica said that nothing commits after `index`. `hasLeader`: a leader was heard since. */
   stall: { readonly index: number; hasLeader: boolean } | undefined;
   /** its next cell says so to whoever watches */
   hasSlept = false;

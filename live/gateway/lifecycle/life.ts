@@ -30,7 +30,7 @@ export interface Life {
   restart: Restart | undefined;
   /** Whether the log has the kernel's names and its mark of retention. */
   annotation: 'logged' | 'due' | 'proposed' | 'proposed-and-due';
-  /** The user wants the kernel to hibernate until it is needed; `forced`: even if it loses values. */
+  /** Whether the user has asked for hibernation; `forced`: even if that loses values. */
   sleep: 'when-idle' | 'asked' | 'forced';
   /** after a failure, when hibernation and archiving are tried again */
   sleepAgainAt: number;

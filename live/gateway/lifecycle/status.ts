@@ -24,7 +24,7 @@ export function isWorthKeeping({ meta, count, visits, minority }: Kernel): boole
   return mayHaveState && meta.language === 'python' && !visits && meta.file !== undefined;
 }
 
-/** Whether the kernel is on the list of archived kernels. It stays there until a host has its log. */
+/** An archived kernel stays on the list of such kernels until a host has its log again. */
 export function isListed({ life: { log } }: Pick<Kernel, 'life'>): boolean {
   return log.is === 'archived' || (log.is === 'restoring' && log.before === 'archived');
 }

@@ -140,7 +140,7 @@ function annotated(kernel: Kernel, fields: Annotation): LifeEffect[] {
   return isListed(kernel) ? [{ kind: 'update-list' }] : annotate(kernel);
 }
 
-/** One entry at a time carries the newest names, so renames never pile up behind a lost majority. */
+/** One entry at a time carries the newest names, so renames never pile up in an outage. */
 function annotate({ life, restoring }: Kernel): LifeEffect[] {
   if (life.annotation !== 'due' || restoring) return [];
   life.annotation = 'proposed';

@@ -8,7 +8,7 @@ const DAY_MINUTES = 24 * 60;
 /** What a kernel should have on hosts. `front`: a process for the replica that clients talk to. */
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
-/** Cold standbys, hibernation, archiving and the end of retention are all answers of this function. */
+/** Cold standbys, hibernation, archiving and the end of retention all follow from this function. */
 export function wanted(kernel: Kernel, view: View): Wanted {
   const { dateMs, limits } = view;
   const isOver = (minutes: number, since: number): boolean =>

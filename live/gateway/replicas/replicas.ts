@@ -103,7 +103,7 @@ export class Replicas {
     });
   }
 
-  /** Starts one of the first members of a log. Its host makes it once, however often it is asked. */
+  /** Starts one of the first members of a log. Asking its host again does no harm. */
   #found(kernel: LiveKernel, member: Member, pooled: string, niced: boolean): void {
     this.#request(kernel, member, pooled, member.founders!, { joins: false, niced }).then(
       () => {

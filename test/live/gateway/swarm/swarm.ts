@@ -340,8 +340,8 @@ export class Swarm {
     this.#down.clear();
   }
 
-  /** Nothing can save a kernel that has left its hosts, or whose read-back has just been answered. */
-  async #storeForgets(): Promise<void> {
+  /** Nothing can save a kernel that has left its hosts. */
+  #storeForgets(): void {
     this.agents.saved.clear();
     for (const notebook of this.#notebooks) {
       const kernel = this.#brain.table.get(notebook.kernel);
@@ -392,7 +392,7 @@ export class Swarm {
     }
   }
 
-  /** A kernel on one host goes on from the store when that host is lost, with what the store has. */
+  /** A kernel on one host goes on with what the store has when that host is lost. */
   get #mayLoseVariables(): boolean {
     const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
     return this.#isSingle && falls;
@@ -416,7 +416,7 @@ export class Swarm {
     }
   }
 
-  /** All failures end. Every notebook gets its answers and has its variables; nothing is left over. */
+  /** All failures end. Every notebook gets its answers and variables, and nothing is left over. */
   async #finish(): Promise<void> {
     this.history.push(`${performance.now()} finish`);
     this.#heal();
