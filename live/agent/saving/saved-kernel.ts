@@ -183,9 +183,10 @@ export class SavedKernel {
   async #check(expected: Expected, depth: CheckDepth): Promise<'whole' | 'lost'> {
     const { store, log } = this.#of;
     const { kernel } = this;
-    await this.#fence.check(expected.generation);
     const lost = await lossIn(store, kernel, expected, depth);
     if (lost === '') return 'whole';
+    // Nothing is lost if the kernel has begun anew elsewhere.
+    await this.#fence.check(expected.generation);
     this.#checkWanted();
     log.warn({ kernel, store: store.name, lost }, 'the store has lost state; it is saved again');
     this.#since = Date.now();

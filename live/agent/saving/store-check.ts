@@ -26,7 +26,7 @@ export async function lossIn(
   const { blobs, tables, claims } = await store.objects(kernel);
   const begun = await store.claims.begun(kernel, claims);
   // Without the claim, a restore would ignore every table that this generation writes.
-  if ((begun?.generation ?? 0) < generation) return `the claim of generation ${generation}`;
+  if ((begun?.generation ?? 0) !== generation) return `the claim of generation ${generation}`;
   const table = depth === 'listed' ? counting(tables, begun).at(-1) : await readable(store, kernel);
   if (table === undefined || table.index < changedAt) return 'the newest table of variables';
   const listed = new Map(blobs.map((blob) => [blob.hash, blob]));

@@ -347,4 +347,13 @@ test('a host whose kernel began anew elsewhere does not repair the store', async
   assert.equal(world.raw.keys(), keys);
 });
 
+test('the unfinished claim of a lost host does not make a saved kernel wait', async () => {
+  const world = new SaverWorld();
+  const kernel = new Kernel(world, 'claimed');
+  await kernel.change('x', 70_000);
+  await world.run(1_000);
+  await world.store.claims.claim('claimed');
+  assert.is(await world.saver.isWhole('claimed', kernel, 'listed'), true);
+});
+
 test.run();
