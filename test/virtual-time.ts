@@ -4,6 +4,9 @@ import timers from 'node:timers/promises';
 /** Noon of a day in 2030, so that no run depends on the day it is made. */
 const EPOCH_MS = 1_900_000_000_000 - (1_900_000_000_000 % 86_400_000) + 43_200_000;
 
+/** Heartbeats would keep a test that waits in vain running for ever. */
+const MOST_TIMERS = 100_000;
+
 class Timer {
   at = 0;
   isCleared = false;
@@ -98,11 +101,13 @@ export async function inVirtualTime<T>(body: () => Promise<T>): Promise<T> {
       isOver = true;
     });
     result.catch(() => undefined);
-    for (;;) {
+    for (let fired = 0; ; fired++) {
       // A tick that a microtask asks for comes after all microtasks.
       await Promise.resolve();
       await new Promise((resolve) => process.nextTick(resolve));
       if (isOver) return await result;
+      if (fired > MOST_TIMERS)
+        throw new Error(`the test has not ended after ${fired} timers and ${clock.now} virtual ms`);
       if (!clock.advance()) throw new Error('the test waits, and no timer is left to wake it');
     }
   } finally {

@@ -101,7 +101,8 @@ export class Provisioning {
         closing,
       );
     const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
-    while (hosts.isWanted(number)) {
+    // A gateway that exits gives no host a number, so this loop would spin.
+    while (hosts.isWanted(number) && !closing.signal.aborted) {
       await provisioner.enable(signal);
       // Another number that is wanted may have got it.
       hosts.match();

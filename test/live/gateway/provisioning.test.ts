@@ -230,4 +230,17 @@ test('a host that keeps replicas in spite of being given back is not ended', asy
   live.members.delete(99);
 });
 
+test('a gateway that exits while a host is on its way asks for no further one', async () => {
+  let asked = 0;
+  const enable = async (): Promise<{ host: string }> => {
+    kit.brain.close();
+    if (++asked > 100) throw new Error('asked without end');
+    return { host: 'h1' };
+  };
+  const provisioner = () => ({ enable, disable: () => Promise.resolve() });
+  kit = startKit({ config: { ...CONFIG, minHosts: 1 }, provisioner, connected: [] });
+  await until(() => asked > 0, 'a host is asked for');
+  assert.is(asked, 1);
+});
+
 test.run();
