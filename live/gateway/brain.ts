@@ -244,6 +244,7 @@ export class Brain {
       onLeft: (kernel, { member }) => {
         // The log of a visiting kernel goes with its only member, and begins anew.
         if (!kernel.visits) cells.lost(kernel, member);
+        else if (kernel.members.size === 0) cells.logGone(kernel);
       },
       onVisitLost: (kernel, container) => this.#visits?.lost(kernel, container),
       onVisit: (kernel, member) => this.#visits?.heard(kernel, member),

@@ -313,6 +313,13 @@ export class Cells {
     });
   }
 
+  /** No log is left that could end the cells which were taken back, so they end here. */
+  logGone(kernel: LiveKernel): void {
+    for (const cell of kernel.waiting())
+      if (cell.ending !== undefined)
+        this.step(kernel, cell, { kind: 'withdrawn', ...cell.ending, hasLog: false });
+  }
+
   /** The log that had accepted what waits is no more, and another begins. */
   logBegun(kernel: LiveKernel): void {
     this.#options.proposals.dropRequests(kernel);
