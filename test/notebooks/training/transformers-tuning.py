@@ -36,6 +36,6 @@ model.eval()
 print(model.generate(texts[:1, :4], max_new_tokens=4, do_sample=True).tolist())
 with torch.no_grad():
     print(len(model(texts[:1], output_hidden_states=True).hidden_states))
-print(torch.are_deterministic_algorithms_enabled())
+print(torch.are_deterministic_algorithms_enabled(), transformers.logging.is_progress_bar_enabled())
 handler = logging.getLogger('transformers').handlers[0]
 print(handler.flush == handler.stream.flush)

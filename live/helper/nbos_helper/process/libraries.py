@@ -19,7 +19,9 @@ from .attached import FUNCTIONS, place
 SCALARS = (type(None), bool, int, float, str, bytes)
 # Flags by which a library remembers what it has done in this process.
 PROCESS_NAME = re.compile(
-    r'^_|init|loaded|started|regist|patched|installed|import|done|ready|available|pid$', re.I)
+    r'init|loaded|started|regist|patched|installed|import|done|ready|available|pid$', re.I)
+# Private names behind functions such as `disable_progress_bar()`.
+SWITCH_NAME = re.compile('active|abled?|verbos|level|default|validate|debug|allow|strict', re.I)
 
 
 class Changes:
@@ -27,14 +29,15 @@ class Changes:
 
     settings: dict = {}
     code: dict = {}
-    # False after a cell that cannot have reached a library.
     is_due = True
+    # A cell without calls or attributes has run: the look waits until the kernel is idle.
+    is_put_off = False
 
     @staticmethod
     def look() -> None:
         if not Changes.is_due:
             return
-        Changes.is_due = False
+        Changes.is_due = Changes.is_put_off = False
         for table in LIBRARIES.changed():
             settings, code = changes_of(table)
             for found, entries in ((Changes.settings, settings), (Changes.code, code)):
@@ -71,7 +74,8 @@ def changes_of(table: Table) -> tuple:
         for key, value in changed.items())
     if has_built or table.address[0] in START['modules']:
         return {}, code
-    return {key: value for key, value in plain.items() if not PROCESS_NAME.search(key)}, code
+    return {key: value for key, value in plain.items()
+            if (key[0] != '_' or SWITCH_NAME.search(key)) and not PROCESS_NAME.search(key)}, code
 
 
 def is_setting(value: Any) -> bool:

@@ -197,8 +197,8 @@ def wrap_do_execute(original):
                 Loaded.count, Loaded.coming = len(sys.modules), []
                 tell_imports(code)
         reply = await finished(original(*args, **kwargs))
+        Changes.is_put_off = True
         if is_recorded:
-            # Other cells are looked into when the kernel is idle.
             Changes.is_due |= any(mark in code for mark in '(.@')
             with contextlib.suppress(Exception), no_interrupts():
                 note_set_up(code, reply['status'] == 'error')

@@ -15,6 +15,8 @@ class Jobs:
     mark = b''
     # What the ended children had used at the last search. A job is left by a child that ends.
     usage: tuple = ()
+    # Processes that ran before the first cell.
+    older: set = set()
     found: list = []
 
 
@@ -22,6 +24,8 @@ def mark_descendants() -> None:
     os.environ[MARK] = os.urandom(8).hex()
     Jobs.mark = f'{MARK}={os.environ[MARK]}\0'.encode()
     Jobs.usage = tuple(resource.getrusage(resource.RUSAGE_CHILDREN))
+    with contextlib.suppress(OSError):
+        Jobs.older = set(process_ids())
 
 
 def background_jobs(has_children: bool) -> list:
@@ -29,9 +33,10 @@ def background_jobs(has_children: bool) -> list:
     usage = tuple(resource.getrusage(resource.RUSAGE_CHILDREN))
     if Jobs.mark and (Jobs.found or has_children or usage != Jobs.usage):
         Jobs.usage = usage
-        parents = {pid: parent_of(pid) for pid in process_ids()}
-        marked = {pid for pid in parents if pid != os.getpid() and has_mark(pid)}
-        Jobs.found = sorted(pid for pid in marked if parents[pid] not in marked | {os.getpid()})
+        now = set(process_ids())
+        Jobs.older &= now
+        marked = set(filter(has_mark, now - Jobs.older))
+        Jobs.found = sorted(pid for pid in marked if parent_of(pid) not in marked | {os.getpid()})
     return Jobs.found
 
 

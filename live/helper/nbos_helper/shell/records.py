@@ -34,6 +34,7 @@ def capture_delta(reached):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
     before = activity(REGISTRY.idle_workers)
+    Changes.is_due |= bool(before) or HELPER.foreign or reached is ALL_NAMES and Changes.is_put_off
     if before or not HELPER.verified:
         # Threads and callbacks reach anything, whatever the cell names.
         reached = ALL_NAMES if before or HELPER.foreign else reached
@@ -41,7 +42,6 @@ def capture_delta(reached):
     HELPER.verified = reached is ALL_NAMES and not before
     HELPER.foreign = bool(before)
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded}
-    Changes.is_due |= reached is ALL_NAMES
     idle_workers = len(REGISTRY.idle_workers)
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)

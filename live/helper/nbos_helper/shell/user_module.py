@@ -7,6 +7,7 @@ import types
 
 from ..process.ambient import adapter
 from ..kernel import HELPER, on_main_thread
+from ..process.libraries import Changes
 from .reach import ALL_NAMES
 from .records import write_record
 
@@ -29,6 +30,7 @@ def user_save():
     if not on_main_thread():
         raise NbosUnavailable('nbos.save() works in the main thread: others are still writing')
     name = 'save-%x' % time.time_ns()
+    Changes.is_due = True
     record = write_record(name, ALL_NAMES)
     if record['delta'] is None:
         raise NbosUnavailable('nbos.save() could not save: %s' % record['error'])
