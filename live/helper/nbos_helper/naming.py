@@ -86,6 +86,15 @@ def can_be_found(name, module):
     return is_listed and importlib._bootstrap._find_spec(name, None) is not None
 
 
+def is_listed_module(module: types.ModuleType) -> bool:
+    """Whether an import gives this module, or its successor: transformers replaces itself."""
+    listed = sys.modules.get(module.__name__)
+    files = [getattr(each, '__dict__', {}).get('__file__') for each in (module, listed)]
+    return listed is module or (
+        type(listed) is type(module) and type(module) is not types.ModuleType
+        and isinstance(files[0], str) and files[0] == files[1])
+
+
 def is_installed(file):
     return file.startswith(INSTALLED) or any(folder in file for folder in PACKAGE_FOLDERS)
 

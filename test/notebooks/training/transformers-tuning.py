@@ -32,6 +32,7 @@ print(loss, bits(model))
 # %%
 print(train(3), bits(model), model.lm_head.weight is model.transformer.wte.weight)
 # %%
+print(transformers.BertConfig().model_type)
 model.eval()
 print(model.generate(texts[:1, :4], max_new_tokens=4, do_sample=True).tolist())
 with torch.no_grad():

@@ -8,7 +8,9 @@ import types
 
 from .idle_parts import made_again
 from ..library_tables import namespace_of
-from ..naming import is_importable, is_made_by_hand, is_of_notebook, is_replaced, share_freely
+from ..naming import (
+    is_importable, is_listed_module, is_made_by_hand, is_of_notebook, is_replaced, share_freely,
+)
 from .refused import OWN, refusal_of, stream_name
 from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
@@ -183,7 +185,7 @@ def reduce_module(pickler, module):
         pickler.findings.near_namespace = True
     if getattr(module, '__dict__', None) is pickler.run.user_ns:
         return user_module, ()
-    is_listed = sys.modules.get(name) is module
+    is_listed = is_listed_module(module)
     if is_listed and not is_made_by_hand(module):
         return import_named, (name, submodules_of(pickler.run, module))
     pickler.run.frozen.discard(id(module))

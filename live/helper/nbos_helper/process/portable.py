@@ -1,11 +1,10 @@
 """Expressions of a cell as text that gives the same in another process."""
 
 import ast
-import sys
 import types
 
 from ..kernel import HELPER
-from ..naming import is_importable, is_plain, place_in_library
+from ..naming import is_importable, is_listed_module, is_plain, place_in_library
 
 IMPORT = '__import__("importlib").import_module(%r)'
 # Longer text than this is data rather than a setting.
@@ -38,7 +37,7 @@ def portable(expression):
 def text_of(value):
     """Text that gives a value in any process, None when there is none."""
     if isinstance(value, types.ModuleType):
-        is_known = sys.modules.get(value.__name__) is value and value.__name__ != '__main__'
+        is_known = is_listed_module(value) and value.__name__ != '__main__'
         return IMPORT % value.__name__ if is_known else None
     if value is HELPER.shell:
         return 'get_ipython()'
