@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 # A larger graph is not searched to its end, and counts as live.
 MOST_NODES = 100_000
-# `backward()` frees the saved tensors of all nodes, so the first few tell.
+# `backward()` frees the saved tensors of all nodes, so a few that are still there tell.
 MOST_READS = 32
 
 
@@ -23,8 +23,13 @@ class HookInTheWay(BaseException):
 
 
 def search_graph(node: Any) -> 'tuple[Fate | None, list]':
-    """(what `backward()` raises, None if it works; the leaves that it would reach)."""
-    waiting, seen, leaves, fate, reads = [node], set(), [], None, 0
+    """(what `backward()` raises, None while the graph is of use; the leaves that it would reach).
+
+    A `backward()` that fails halfway has given some leaves their gradients. So a graph is used up
+    only when a node that raises stands before every leaf.
+    """
+    waiting, seen, leaves, reads = [node], set(), [], 0
+    refusal = left_behind = None
     while waiting and len(seen) < MOST_NODES:
         node = waiting.pop()
         if node is None or node in seen:
@@ -33,15 +38,14 @@ def search_graph(node: Any) -> 'tuple[Fate | None, list]':
         if type(node).__name__ == 'AccumulateGrad' and '_nbos_anchor' not in vars(node.variable):
             leaves.append(node.variable)
         known = getattr(type(node), '_nbos_fate', None)
-        if known is not None:
-            fate = Fate(*known)
-        elif reads < MOST_READS:
-            reads += len(saved_names(type(node)))
-            fate = refusal_of_node(node) or fate
+        fate = Fate(*known) if known else refusal_of_node(node) if reads < MOST_READS else None
         if fate is not None and not fate.is_not_carried:
-            return fate, []
+            refusal = refusal or fate
+            continue
+        left_behind = left_behind or fate
+        reads += len(saved_names(type(node)))
         waiting += [each for each, _ in node.next_functions]
-    return fate, leaves
+    return left_behind or (None if leaves or waiting else refusal), leaves
 
 
 @functools.lru_cache(maxsize=1024)
