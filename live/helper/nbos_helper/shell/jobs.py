@@ -8,7 +8,8 @@ import contextlib
 import os
 import resource
 
-MARK = 'NBOS_PROCESS'
+# Not NBOS_…: those are settings and secrets of the agent, and no kernel may have one.
+MARK = 'NOTEBOOKOS_PROCESS'
 
 
 class Jobs:
