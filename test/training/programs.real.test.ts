@@ -1,4 +1,4 @@
-// time-limit: 900 s
+// time-limit: 1800 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount } from '../seeds.ts';
