@@ -56,7 +56,7 @@ const MOST_THREADS = Math.min(4, availableParallelism());
 const threads = new Set<Thread>();
 let made = 0;
 
-/** SHA-256 of a file while it is being written, off the loop. */
+/** Hashes a file with SHA-256 as it is written. A worker thread keeps the event loop free. */
 export class FileHash {
   readonly #id = ++made;
   readonly #path: string;

@@ -10,7 +10,7 @@ export type LogPlace =
   | { readonly is: 'archived' }
   /** No host that is up has it. The kernel goes on with what the store has. */
   | { readonly is: 'lost' }
-  /** A host reads the store. If that fails, the log is where it was `before`. */
+  /** A host is restoring the log from the store. If it fails, the state returns to `before`. */
   | { readonly is: 'restoring'; readonly before: 'archived' | 'lost' };
 
 /** A restart lasts from the user's request until a process without variables is ready. */

@@ -2,10 +2,10 @@ import type { LifeEffect } from './events.ts';
 import type { Kernel, Replica, View } from './life.ts';
 import { wanted } from './wanted.ts';
 
-/** Other processes do not wait longer for a process that starts or ends. */
+/** How long a process that is starting or ending may hold up others, in case it hangs. */
 const GRACE_MS = 5_000;
 
-/** The next effects that bring a kernel nearer to what is wanted of it. */
+/** Returns the next effects that move a kernel towards its desired state. */
 export function reconcile(kernel: Kernel, view: View): LifeEffect[] {
   for (const replica of kernel.members.values())
     replica.rest.isCold ||= !kernel.visits && hasEndedLate(replica, view);
