@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { useEffect, useLayoutEffect, useMemo, useRef } from 'preact/hooks';
-import { textOf } from '../live/gateway/http/output-text.ts';
+import { textOf } from '../live/gateway/api/output-text.ts';
 import { ask } from './ask.ts';
 
 const AGAIN_MS = 1_000;

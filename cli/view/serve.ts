@@ -3,11 +3,11 @@ import type { AddressInfo } from 'node:net';
 import { type HttpBindings, serve } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
+import { pageRoutes } from '../../live/gateway/api/page.ts';
+import { Streams } from '../../live/gateway/api/stream.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
-import { pageRoutes } from '../../live/gateway/http/page.ts';
 import type { ApiContext, ApiEnvironment } from '../../live/gateway/http/responses.ts';
 import { hostAllowed } from '../../live/gateway/http/secret-path.ts';
-import { Streams } from '../../live/gateway/http/stream.ts';
 import { Parts } from '../../live/gateway/record/parts.ts';
 
 export interface ViewServer {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { lastLines } from '../agent/container/container-exit.ts';
 import { type Engine, statusOf } from '../agent/container/engine.ts';
-import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from './exit-diagnosis.ts';
+import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
 import { type Finding, ok, problem, problemOf, type Told } from './finding.ts';
 
 /** A kernel that dies again and again tells the same each time. */

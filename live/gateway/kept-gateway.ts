@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import type { AdminService } from './admin-service.ts';
+import { refuseInsecure } from './api/serve.ts';
 import {
   type Changeable,
   type Gateway,
@@ -8,7 +9,6 @@ import {
   refuseUnfit,
   startGateway,
 } from './gateway.ts';
-import { refuseInsecure } from './http/serve.ts';
 import { GATEWAY_LIMITS } from './limits.ts';
 
 const PORT_MS = 10_000;

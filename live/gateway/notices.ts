@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import { LAST_WORDS } from '../doctor/exit-diagnosis.ts';
+import { LAST_WORDS } from '../exit-diagnosis.ts';
 import { sizeOf } from '../jupyter/message.ts';
 import { jupyterOf } from '../wire/codec.ts';
 import type { AgentNotice } from '../wire/messages.ts';

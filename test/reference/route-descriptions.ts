@@ -1,10 +1,10 @@
 import { z } from 'zod';
+import * as admin from '../../live/gateway/api/admin-routes.ts';
+import * as kernels from '../../live/gateway/api/kernel-routes.ts';
+import * as sessions from '../../live/gateway/api/sessions.ts';
+import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
-import * as admin from '../../live/gateway/http/admin-routes.ts';
-import * as kernels from '../../live/gateway/http/kernel-routes.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
-import * as sessions from '../../live/gateway/http/sessions.ts';
-import * as usage from '../../live/gateway/http/usage-routes.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
 
 export interface RouteDescription {

@@ -1,6 +1,6 @@
-import { type AppParts, guardedRoutes, httpApp } from '../../live/gateway/http/app.ts';
+import { type AppParts, guardedRoutes, httpApp } from '../../live/gateway/api/app.ts';
+import { Streams } from '../../live/gateway/api/stream.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
-import { Streams } from '../../live/gateway/http/stream.ts';
 import { SignIn } from '../../live/gateway/openid/sign-in.ts';
 import { assertAllDescribed } from './markdown.ts';
 import { ROUTE_SECTIONS, type RouteDescription } from './route-descriptions.ts';

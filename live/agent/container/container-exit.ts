@@ -1,5 +1,5 @@
 import type Docker from 'dockerode';
-import { diagnoseExit, LAST_WORDS } from '../../doctor/exit-diagnosis.ts';
+import { diagnoseExit, LAST_WORDS } from '../../exit-diagnosis.ts';
 import { type Engine, statusOf } from './engine.ts';
 
 export const REMOVED = 'its container was removed from outside';

@@ -1,5 +1,5 @@
 import type Docker from 'dockerode';
-import { describeExit } from '../../doctor/exit-diagnosis.ts';
+import { describeExit } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { startTime } from '../kernel/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';

@@ -3,7 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { describeExit, LAST_WORDS } from '../../doctor/exit-diagnosis.ts';
+import { describeExit, LAST_WORDS } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { writeWhole } from '../../write-whole.ts';
 import { CpuShare, SHARES } from './cpu-share.ts';

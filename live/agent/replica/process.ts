@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { DEATH_LOGGED } from '../../doctor/exit-diagnosis.ts';
+import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';

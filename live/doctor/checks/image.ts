@@ -1,5 +1,5 @@
+import { diagnoseExit } from '../../exit-diagnosis.ts';
 import { runProbe } from '../container-probe.ts';
-import { diagnoseExit } from '../exit-diagnosis.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 import { lackIn, type Probed, probedIn, probeTold } from '../python-probe.ts';
 import { hasSeccomp, infoOf } from './engine.ts';

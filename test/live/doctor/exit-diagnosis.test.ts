@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describeExit, diagnoseExit } from '../../../live/doctor/exit-diagnosis.ts';
+import { describeExit, diagnoseExit } from '../../../live/exit-diagnosis.ts';
 
 test('how a process ended is told with what it means', () => {
   assert.match(describeExit(null, 'SIGKILL'), /SIGKILL.*memory/);

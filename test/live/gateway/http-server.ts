@@ -7,7 +7,7 @@ import { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostStatus, QuotaChange, UserUsage } from '../../../live/admin-types.ts';
 import type { AdminService, Health } from '../../../live/gateway/admin-service.ts';
-import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/http/serve.ts';
+import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/api/serve.ts';
 import type {
   Attachment,
   CreateKernel,

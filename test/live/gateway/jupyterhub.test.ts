@@ -3,7 +3,7 @@ import { request } from 'node:http';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import type { HttpOptions } from '../../../live/gateway/http/serve.ts';
+import type { HttpOptions } from '../../../live/gateway/api/serve.ts';
 import { fakeHub, ownerOf } from './fake-hub.ts';
 import { fetched, type Served, served } from './http-server.ts';
 

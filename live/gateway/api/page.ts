@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import { isPageOpened } from './admission.ts';
+import { isPageOpened } from '../http/admission.ts';
+import { Refusal, type Route } from '../http/responses.ts';
 import { frontPage } from './front-page.ts';
-import { Refusal, type Route } from './responses.ts';
 
 /** `npm run build` puts the page there. */
 const FOLDER = new URL('../../../web/bundle/', import.meta.url);

@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { readJson } from '../http/bodies.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import type { KernelModel, KernelService, SessionFields, User } from '../kernels/service.ts';
-import { readJson } from './bodies.ts';
 import { clientGone, kernelFor } from './client-gone.ts';
 import type { KernelParts } from './kernel-routes.ts';
-import { type ApiContext, Refusal, type Route } from './responses.ts';
 
 const TEXT = z.string().max(4096);
 const KERNEL = z.object({ id: TEXT.nullish(), name: TEXT.nullish() });

@@ -1,4 +1,4 @@
-import type { ApiContext } from './responses.ts';
+import type { ApiContext } from '../http/responses.ts';
 
 const TEXT = `This is the gateway of NotebookOS. It runs the kernels of notebooks, which people
 open in JupyterLab, VS Code and other clients of Jupyter.

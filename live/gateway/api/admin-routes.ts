@@ -4,15 +4,15 @@ import { z } from 'zod';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import { within } from '../../within.ts';
 import type { AdminService } from '../admin-service.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { foldersOf, makeFolders, type WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
-import { readJson } from './bodies.ts';
 import { tooLate } from './client-gone.ts';
 import { ownKernel } from './kernel-routes.ts';
-import type { HttpLimits } from './limits.ts';
 import { textOf } from './output-text.ts';
-import { type ApiContext, Refusal, type Route } from './responses.ts';
 import { usageRoutes } from './usage-routes.ts';
 
 const NAME = z.string().min(1).max(256);

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { POLICIES } from '../../../core/policies/index.ts';
 import type { JournalStart } from '../../../core/record/journal.ts';
+import { Refusal, type Route } from '../http/responses.ts';
 import type { Parts } from '../record/parts.ts';
-import { Refusal, type Route } from './responses.ts';
 
 /**
  * The scheduler's policy as code for browsers, where it is a file of the operator's own: the page

@@ -3,21 +3,9 @@ import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../admin-service.ts';
 import { contentsRoutes } from '../contents/routes.ts';
-import type { KernelService } from '../kernels/service.ts';
-import type { Leadership } from '../leadership/leadership.ts';
-import type { SignIn } from '../openid/sign-in.ts';
-import type { WorkspaceSettings } from '../user-folders.ts';
-import type { Users } from '../users.ts';
-import { workloadRoutes } from '../workloads/routes.ts';
-import type { Workloads } from '../workloads/workloads.ts';
-import { adminRoutes } from './admin-routes.ts';
-import { type Admission, type Admitted, cleanAddress, isPageOpened } from './admission.ts';
-import { frontPage, isFrontDoor } from './front-page.ts';
-import { kernelRoutes } from './kernel-routes.ts';
-import { kernelspecRoutes } from './kernelspec-routes.ts';
-import type { HttpLimits } from './limits.ts';
-import type { HttpMetrics } from './metrics.ts';
-import { pageRoutes } from './page.ts';
+import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import type { HttpMetrics } from '../http/metrics.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
@@ -27,8 +15,20 @@ import {
   refuse,
   unavailable,
   wrongHost,
-} from './responses.ts';
-import { hostAllowed, redacted, routingPath } from './secret-path.ts';
+} from '../http/responses.ts';
+import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
+import type { KernelService } from '../kernels/service.ts';
+import type { Leadership } from '../leadership/leadership.ts';
+import type { SignIn } from '../openid/sign-in.ts';
+import type { WorkspaceSettings } from '../user-folders.ts';
+import type { Users } from '../users.ts';
+import { workloadRoutes } from '../workloads/routes.ts';
+import type { Workloads } from '../workloads/workloads.ts';
+import { adminRoutes } from './admin-routes.ts';
+import { frontPage, isFrontDoor } from './front-page.ts';
+import { kernelRoutes } from './kernel-routes.ts';
+import { kernelspecRoutes } from './kernelspec-routes.ts';
+import { pageRoutes } from './page.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
 import type { Streams } from './stream.ts';

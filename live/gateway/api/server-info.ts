@@ -1,7 +1,7 @@
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../admin-service.ts';
+import { Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
-import { Refusal, type Route } from './responses.ts';
 
 /** Version of jupyter_server whose API this is; clients look at it. */
 const JUPYTER_API = '2.21.0';

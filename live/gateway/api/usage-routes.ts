@@ -1,10 +1,10 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminService } from '../admin-service.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import type { Route } from '../http/responses.ts';
 import type { Users } from '../users.ts';
-import { readJson } from './bodies.ts';
-import type { HttpLimits } from './limits.ts';
-import type { Route } from './responses.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });

@@ -1,15 +1,15 @@
 import type { Logger } from 'pino';
-import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
-import { type Head, jupyterOf } from '../../wire/codec.ts';
-import type { AgentFault, GatewayNotice, GatewayRequest } from '../../wire/messages.ts';
-import { type Answer, answerError, answerOk } from '../../wire/requests.ts';
-import type { HostsKnown } from '../agent-options.ts';
-import type { Processes } from '../pool.ts';
-import { asNbosError, type Replicas } from '../replica/replicas.ts';
-import { seesMark } from '../workspace-sight.ts';
-import type { LinkFaults } from './faults.ts';
-import type { Following } from './following.ts';
+import { NbosError } from '../../core/errors.ts';
+import { inBackground } from '../background.ts';
+import { type Head, jupyterOf } from '../wire/codec.ts';
+import type { AgentFault, GatewayNotice, GatewayRequest } from '../wire/messages.ts';
+import { type Answer, answerError, answerOk } from '../wire/requests.ts';
+import type { HostsKnown } from './agent-options.ts';
+import type { LinkFaults } from './links/faults.ts';
+import type { Following } from './links/following.ts';
+import type { Processes } from './pool.ts';
+import { asNbosError, type Replicas } from './replica/replicas.ts';
+import { seesMark } from './workspace-sight.ts';
 
 export interface DispatcherOf {
   replicas: Replicas;

@@ -1,10 +1,10 @@
 import { type SSEStreamingApi, streamSSE } from 'hono/streaming';
 import type { JournalSession } from '../../../core/record/journal.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import type { User } from '../kernels/service.ts';
 import type { Parts, Piece, Position } from '../record/parts.ts';
-import type { HttpLimits } from './limits.ts';
 import { policyRoute } from './policy.ts';
-import { type ApiContext, Refusal, type Route } from './responses.ts';
 
 const POSITION = /^(\d+(?:-\d+)?):(\d{1,15})$/;
 const PART = /^\d+(?:-\d+)?$/;

@@ -1,10 +1,10 @@
 import { readdir } from 'node:fs/promises';
 import { extname } from 'node:path';
 import { Workspace } from '../contents/workspace.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { withoutSecret } from '../http/secret-path.ts';
 import type { KernelService, KernelSpecs } from '../kernels/service.ts';
-import type { HttpLimits } from './limits.ts';
-import { type ApiContext, Refusal, type Route } from './responses.ts';
-import { withoutSecret } from './secret-path.ts';
 
 type Spec = KernelSpecs['specs'][string];
 

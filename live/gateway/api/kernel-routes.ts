@@ -1,12 +1,12 @@
 import { isAbsolute, relative } from 'node:path';
 import { z } from 'zod';
 import { within } from '../../within.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, noSuchKernel, Refusal, type Route } from '../http/responses.ts';
 import type { KernelModel, KernelService } from '../kernels/service.ts';
 import { isIn, type WorkspaceSettings } from '../user-folders.ts';
-import { readJson } from './bodies.ts';
 import { clientGone, kernelFor, tooLate } from './client-gone.ts';
-import type { HttpLimits } from './limits.ts';
-import { type ApiContext, noSuchKernel, Refusal, type Route } from './responses.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const MOST_ENV = 200;

@@ -1,6 +1,6 @@
 import { within } from '../../within.ts';
+import { type ApiContext, Refusal } from '../http/responses.ts';
 import type { KernelModel } from '../kernels/service.ts';
-import { type ApiContext, Refusal } from './responses.ts';
 
 /** Aborted when the client of this request leaves before it has its answer. */
 export function clientGone({ env }: ApiContext): AbortSignal {
