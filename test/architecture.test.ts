@@ -72,19 +72,6 @@ test('no file imports itself by way of others, types included', () => {
   assert.equal(cycles, []);
 });
 
-/** Folders of live/ that still import each other. A pair may leave this list; none may join it. */
-const ENTANGLED = [
-  'agent/container doctor',
-  'agent/kernel doctor',
-  'agent/links agent/replica',
-  'gateway/contents gateway/http',
-  'gateway/http gateway/leadership',
-  'gateway/http gateway/openid',
-  'gateway/http gateway/websocket',
-  'gateway/http gateway/workloads',
-  'log wire',
-];
-
 test('no two folders of live/ import each other, unless one lies in the other', () => {
   const folder = (path: string): string => path.split('/').slice(1, -1).join('/');
   const edges = new Set(
@@ -98,10 +85,7 @@ test('no two folders of live/ import each other, unless one lies in the other', 
     const [from, to] = edge.split(' ') as [string, string];
     return from < to && from !== '' && !to.startsWith(`${from}/`) && edges.has(`${to} ${from}`);
   });
-  assert.equal(
-    mutual.filter((pair) => !ENTANGLED.includes(pair)),
-    [],
-  );
+  assert.equal(mutual, []);
 });
 
 /** Where `words` stand in code, outside comments and quotes. */

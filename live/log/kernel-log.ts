@@ -1,4 +1,3 @@
-import type { AppliedEntry, DecidedCell, OpenCell } from '../wire/messages.ts';
 import type {
   AbortEntry,
   Delta,
@@ -15,6 +14,7 @@ import type {
 } from './entries.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
 import { RecentRequests } from './recent-requests.ts';
+import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
 
 /** How much of the past is remembered: of decided cells, and of requests against duplicates. */
 export const DECIDED_KEPT = 64;

@@ -1,8 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
 import { refuseNewer } from '../format-version.ts';
-import type { DecidedCell } from '../wire/messages.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
+import type { DecidedCell } from './summaries.ts';
 import { areAll, isCount, isObject, isText } from './value-checks.ts';
 
 /** The format of a kernel's state in snapshots that this build writes, and the newest it reads. */

@@ -1,14 +1,10 @@
 import type { Message } from '../../core/raft/index.ts';
-import type {
-  AbortEntry,
-  CellTimings,
-  KernelMeta,
-  LogEntry,
-  SubmitEntry,
-  Unreplicated,
-} from '../log/entries.ts';
+import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
+import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
 import type { LeadershipRequest } from './leadership.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
+
+export type { AppliedEntry, DecidedCell, OpenCell };
 
 /**
  * Everything said between gateway and agents and among agents. A message is a JSON head, `t` names
@@ -252,36 +248,6 @@ export type AgentNotice =
       savedMs: number;
     };
 
-/** Entries as the gateway needs them: states and bodies of requests left out. */
-export type AppliedEntry =
-  /** the first entry, or one that annotates the kernel */
-  | { type: 'create'; meta: KernelMeta }
-  | { type: 'submit'; cell: number; session: string; msgId: string; duplicate: boolean }
-  | {
-      type: 'start';
-      cell: number;
-      attempt: number;
-      epoch: number;
-      executor: number;
-      won: boolean;
-      /** the cell that runs instead, when it lost to one */
-      running?: number;
-    }
-  | {
-      type: 'end';
-      cell: number;
-      attempt: number;
-      /** false when something else had decided the cell before */
-      won: boolean;
-      executor: number;
-      reply: { content: string; metadata: string };
-      lastOutput: number;
-      timings: CellTimings;
-    }
-  | { type: 'abort'; won: boolean; entry: AbortEntry }
-  | { type: 'reset'; epoch: number }
-  | { type: 'other' };
-
 export interface AgentHello {
   t: 'hello';
   v: number;
@@ -357,31 +323,6 @@ export interface KernelReport extends KernelPosition {
   unreplicated: readonly Unreplicated[];
   pinned: readonly string[];
   stateBytes: number;
-}
-
-export interface OpenCell {
-  submit: SubmitEntry;
-  /** 0 until a START is committed */
-  attempt: number;
-  executor: number;
-  devices: readonly number[];
-  count: number;
-  /** as its START says */
-  startedAt?: number;
-}
-
-export interface DecidedCell {
-  cell: number;
-  session: string;
-  msgId: string;
-  /** header of the request as JSON text, the parent of a late reply */
-  header: string;
-  count: number;
-  /** its request said `stop_on_error: false`: cells behind it run although it failed */
-  goesOn?: boolean;
-  /** index in the log at which it was decided */
-  at?: number;
-  entry: Extract<AppliedEntry, { type: 'end' | 'abort' }>;
 }
 
 // Agent ↔ agent.
