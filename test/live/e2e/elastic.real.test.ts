@@ -6,6 +6,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostStatus } from '../../../live/admin-types.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { gateIn } from './gate.ts';
 import { missingKernel } from './parts.ts';
 import { isAlive, System } from './system.ts';
 
@@ -41,7 +42,8 @@ live('load brings hosts into use, cells run there, and quiet puts them by', asyn
   assert.is((await hostsIn('up')).length, 3, 'as many hosts as replicas');
   for (const { client } of books) await client.run('kept = [1, 2]');
   books.push(await system.notebook(GPU), await system.notebook(GPU));
-  const cells = books.map(({ client }) => client.execute('import time; time.sleep(8); mine = 7'));
+  const gate = gateIn(system.data);
+  const cells = books.map(({ client }) => client.execute(`${gate.waits}\nmine = 7`));
   // Four cells of one GPU each, on hosts that have one each.
   await system.until('the fourth is up', async () => (await hostsIn('up')).length === 4);
   const ran = await system.until('a cell runs on each host', async () => {
@@ -49,6 +51,7 @@ live('load brings hosts into use, cells run there, and quiet puts them by', asyn
     return hosts.every(({ gpusCommitted }) => gpusCommitted === 1);
   });
   assert.ok(ran);
+  gate.open();
   for (const cell of cells) assert.is((await cell.done)['status'], 'ok');
   const idle = await system.until('one is put by', async () => (await hostsIn('idle'))[0], 60_000);
   const { kernels, hosts } = await system.status();
@@ -110,16 +113,25 @@ esac
     await own.until('the first host has reported', async () => (await own.fetch('/healthz')).ok);
     const first = await own.notebook(GPU);
     assert.equal(asked(), ['up h1']);
-    const long = first.client.execute('import time; time.sleep(6)');
+    // Each cell holds the only GPU of a host, so neither host can be released before the gate opens.
+    const gate = gateIn(own.data);
+    const cells = [first.client.execute(gate.waits)];
     const second = await own.notebook(GPU);
-    await second.client.run('kept = 5');
-    assert.equal(asked(), ['up h1', 'up h2']);
-    assert.is((await long.done)['status'], 'ok');
-    await own.until('one host is ended', async () => asked().length === 3, 60_000);
-    assert.match(asked()[2]!, /^down h[12]$/);
+    cells.push(second.client.execute(`kept = 5\n${gate.waits}`));
+    await own.until('a cell runs on each host', async () => {
+      const { hosts } = await own.status();
+      return hosts.filter(({ gpusCommitted }) => gpusCommitted === 1).length === 2;
+    });
+    // An idle host may have come and gone while the second notebook opened.
+    const before = asked().length;
+    assert.equal(asked().slice(0, 2), ['up h1', 'up h2']);
+    gate.open();
+    for (const cell of cells) assert.is((await cell.done)['status'], 'ok');
+    await own.until('one host is ended', async () => asked().length > before, 60_000);
+    assert.match(asked()[before]!, /^down h[12]$/);
     assert.is((await second.client.run('print(kept)')).text, '5\n');
     assert.is((await first.client.run('print(time.time() > 0)')).text, 'True\n');
-    const ended = asked()[2]!.slice('down '.length);
+    const ended = asked()[before]!.slice('down '.length);
     await own.until('its agent is gone', async () =>
       (await own.status()).hosts.some(({ id, state }) => id === ended && state === 'down'),
     );
