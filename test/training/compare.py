@@ -8,14 +8,20 @@ the one that moves must show exactly what the plain one shows. The killed one ma
 NotCarriedError where a note had announced it.
 """
 
+import copy
 import random
 import re
 import sys
+from collections.abc import Collection
 
 from forked_kernels import Zygote
 from programs import program
 
-TORCH = ('numpy.random', 'torch', 'torch._dynamo', 'torch.utils.checkpoint')
+# All that the random programs load. One more import would make the helper list all modules again.
+TORCH = ('numpy.random', 'torch', 'torch._dynamo', 'torch.utils.checkpoint',
+         'torch._subclasses.schema_check_mode')
+# PyTorch imports these, and no random program uses them. The helper need not watch them.
+UNUSED = frozenset(('sympy', 'mpmath'))
 
 
 class Differs(Exception):
@@ -28,6 +34,13 @@ class Log:
     def __init__(self):
         self.units, self.count, self.known = {}, 0, {}
         self.is_pinned = False
+        self.notes, self.moves = '', 0
+
+    def branch(self) -> 'Log':
+        """The log as it is now, for processes that have nothing yet."""
+        other = copy.copy(self)
+        other.units, other.known = dict(self.units), {}
+        return other
 
     def run(self, kernel, code):
         self.bring_up(kernel)
@@ -49,7 +62,7 @@ class Log:
         units = [unit for key, unit in self.units.items() if known.get(key) is not unit]
         dropped = [key for key in known if key not in self.units]
         if units or dropped:
-            update = {'reset': not known, 'units': units, 'dropped': dropped, 'count': self.count}
+            update = {'reset': False, 'units': units, 'dropped': dropped, 'count': self.count}
             failed = kernel.ask('apply', update)
             if failed:
                 raise Differs(f'before cell {self.count + 1}: {failed}')
@@ -64,39 +77,43 @@ def run_plain(zygote, cells):
         kernel.stop()
 
 
-def check(zygote, cells, plain, way, kills):
-    """Returns how many cells ran in another process than the one before, and all notes."""
-    zygote.empty()
-    log, moves, notes, has_lost = Log(), 0, '', False
+def check(zygote: Zygote, cells: list[str], plain: list[dict], way: str,
+          kills: Collection[int] = (), log: Log | None = None) -> list[Log]:
+    """Runs the cells that `log` lacks; returns the log before each of them, and after the last."""
+    if log is None:
+        zygote.empty()
+        log = Log()
+    logs, has_lost = [], False
     kernels = [zygote.kernel() for _ in range(2 if way == 'moves' else 1)]
     try:
-        for at, code in enumerate(cells):
+        for at, code in list(enumerate(cells))[log.count:]:
+            logs.append(log.branch())
             if way == 'moves' and at > 0 and not log.is_pinned:
                 kernels.reverse()
-                moves += 1
-            elif way == 'is killed' and at in kills:
-                kernels.pop().stop()
-                kernels.append(zygote.kernel())
+                log.moves += 1
+            elif at in kills:
+                if kernels[0] in log.known:
+                    kernels.pop().stop()
+                    kernels.append(zygote.kernel())
                 has_lost |= log.is_pinned
-                moves += 1
             result = log.run(kernels[0], code)
             if result['text'] != plain[at]['text']:
-                if has_lost and notes and result['text'].endswith('raised NotCarriedError\n'):
+                if has_lost and log.notes and result['text'].endswith('raised NotCarriedError\n'):
                     break
                 raise Differs(
                     f'cell {at + 1} on a kernel that {way}:\n{code}\n'
                     f'-- plain:\n{plain[at]["text"]}{plain[at]["error"]}\n'
-                    f'-- here:\n{result["text"]}{result["error"]}\n-- notes:\n{notes}')
-            notes += result['notes']
-        return moves, notes
+                    f'-- here:\n{result["text"]}{result["error"]}\n-- notes:\n{log.notes}')
+            log.notes += result['notes']
+        return [*logs, log]
     finally:
         for kernel in kernels:
             kernel.stop()
 
 
-def compare(programs, libraries):
+def compare(programs, libraries, unwatched=frozenset()):
     """`programs`: (name, cells, cells before which the kernel is killed, whether it is a file)."""
-    plain_zygote, zygote = Zygote(libraries, True), Zygote(libraries, False)
+    plain_zygote, zygote = Zygote(libraries, True), Zygote(libraries, False, unwatched)
     failures = 0
     try:
         for name, cells, kills, is_file in programs:
@@ -105,12 +122,14 @@ def compare(programs, libraries):
                 errors = [each['error'] for each in plain if each['error'] != 'None']
                 if errors and is_file:
                     raise Differs(f'on the plain kernel: {errors}')
-                check(zygote, cells, plain, 'stays', ())
-                moves, notes = check(zygote, cells, plain, 'moves', ())
-                check(zygote, cells, plain, 'is killed', kills)
-                named = ' '.join(re.findall(r'^NotebookOS: .*?`(.+?)`', notes, re.M)) or 'none'
-                print(f'{name}: {len(cells)} cells, {len(errors)} raise, {moves} moves, '
-                      f'notes on {named}', flush=True)
+                stayed = check(zygote, cells, plain, 'stays')
+                # Until it is killed, a kernel stays. Only a notebook's files cannot be rewound.
+                until_killed = None if is_file else stayed[kills[0]]
+                check(zygote, cells, plain, 'is killed', kills, until_killed)
+                moved = check(zygote, cells, plain, 'moves')[-1]
+                named = re.findall(r'^NotebookOS: .*?`(.+?)`', moved.notes, re.M)
+                print(f'{name}: {len(cells)} cells, {len(errors)} raise, {moved.moves} moves, '
+                      f'notes on {" ".join(named) or "none"}', flush=True)
             except Differs as difference:
                 failures += 1
                 print(f'{name} DIFFERS: {difference}', flush=True)
@@ -141,5 +160,5 @@ def compare_files(paths):
 
 if __name__ == '__main__':
     if sys.argv[1] == 'random':
-        sys.exit(compare(generated(int(sys.argv[2]), int(sys.argv[3])), TORCH) > 0)
+        sys.exit(compare(generated(int(sys.argv[2]), int(sys.argv[3])), TORCH, UNUSED) > 0)
     sys.exit(compare_files(sys.argv[1:]) > 0)

@@ -4,6 +4,7 @@ A `Zygote` holds IPython, the libraries and, unless it is plain, the helper. Its
 through the helper's own handlers, without sockets.
 """
 
+import ast
 import asyncio
 import contextlib
 import ctypes
@@ -54,10 +55,10 @@ def receive(connection):
 
 
 class Zygote:
-    def __init__(self, libraries, is_plain):
+    def __init__(self, libraries, is_plain, unwatched=frozenset()):
         self.folder = tempfile.mkdtemp(prefix='nbos-training-')
         self.pid, self.connection = fork(
-            lambda connection: serve_forks(connection, self.folder, libraries, is_plain))
+            lambda connection: serve_forks(connection, self.folder, libraries, is_plain, unwatched))
 
     def kernel(self):
         self.connection.send(None)
@@ -91,16 +92,20 @@ class Kernel:
         self.connection.close()
 
 
-def serve_forks(connection, folder, libraries, is_plain):
+def serve_forks(connection, folder, libraries, is_plain, unwatched):
     os.environ.update(IPYTHONDIR=os.path.join(folder, 'ipython'), OMP_NUM_THREADS='1')
     from IPython.core.interactiveshell import InteractiveShell
     from traitlets.config import Config
 
     shell = InteractiveShell.instance(config=Config(HistoryManager={'enabled': False}))
     shell.showtraceback = lambda *args, **kwargs: None
-    inside = Plain(shell) if is_plain else WithHelper(shell, folder)
+    # Colouring a traceback that nobody reads takes as long as a whole program.
+    shell._format_exception_for_storage = lambda error: {}
+    inside = Plain(shell) if is_plain else WithHelper(shell, folder, unwatched)
     for name in libraries:
         importlib.import_module(name)
+    # Both import a module when they are first used.
+    shell.logger, ast.unparse(ast.Constant(0))  # noqa: B018
     inside.warm_up()
     gc.freeze()
     while True:
@@ -146,7 +151,7 @@ class Plain:
 
 
 class WithHelper(Plain):
-    def __init__(self, shell, folder):
+    def __init__(self, shell, folder, unwatched):
         super().__init__(shell)
         self.folder, self.notes = folder, []
         shell.kernel = types.SimpleNamespace(
@@ -155,15 +160,19 @@ class WithHelper(Plain):
             shell_handlers={'nbos_ping_request': None})
         sys.path.insert(0, HELPER)
         import nbos_helper.install  # noqa: F401 Registers the adapters.
-        from nbos_helper.library_tables import LIBRARIES
+        from nbos_helper.library_tables import LIBRARIES, fingerprint
+        from nbos_helper.namespace.capture import Pass
+        from nbos_helper.process.ambient import Imports
         from nbos_helper.shell import handlers, records
         del sys.path[0]
         for name in [name for name in sys.modules if name.startswith('nbos_helper')]:
             del sys.modules[name]
         self.handlers, self.records, self.libraries = handlers, records, LIBRARIES
+        self.imports, self.fingerprint, self.capture_pass = Imports, fingerprint, Pass
         handlers.add_user_module()
         handlers.handle_setup(
             {'key': '07' * 32, 'directory': folder, 'blobs': os.path.join(folder, 'blobs')})
+        LIBRARIES.ignored |= unwatched
 
     def hear(self, socket, kind, content, parent, ident):
         if kind == 'stream':
@@ -178,7 +187,12 @@ class WithHelper(Plain):
         Each look counts references to all that libraries hold, so each fork would copy 65 MB.
         Python 3.14 does not count those of immortal objects.
         """
-        self.records.attached_values()
+        with self.capture_pass({}, self.records.REGISTRY):
+            self.records.attached_values()
+        self.records.LOADED_PACKAGES.look()
+        self.imports.take()
+        for table in self.libraries.tables.values():
+            table.seen = self.fingerprint((table.entries,))
         for group in self.libraries.groups if sys.version_info[:2] == (3, 14) else ():
             for each in (*group.dicts, *gc.get_referents(*group.dicts)):
                 ctypes.c_uint32.from_address(id(each)).value = IMMORTAL

@@ -7,12 +7,19 @@ import { compare, missingTraining } from './run-compare.ts';
 
 const COUNT = seedCount(200);
 
+async function programs(firstSeed: number, count: number): Promise<string[]> {
+  return count === 0 ? [] : compare(['random', String(firstSeed), String(count)]);
+}
+
 testWithPart(
   test,
   missingTraining,
   `${COUNT} random training programs; NBOS_SEED repeats one`,
   async () => {
-    const lines = await compare(['random', String(FIRST_SEED), String(COUNT)]);
+    // Each half keeps one core busy.
+    const half = Math.ceil(COUNT / 2);
+    const halves = [programs(FIRST_SEED, half), programs(FIRST_SEED + half, COUNT - half)];
+    const lines = (await Promise.all(halves)).flat();
     assert.is(lines.length, COUNT);
     const mean = (what: string) =>
       lines.reduce((sum, line) => sum + Number(new RegExp(`(\\d+) ${what}`).exec(line)![1]), 0) /
