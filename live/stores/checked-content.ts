@@ -14,10 +14,14 @@ export function contentOf(bytes: Uint8Array): Content {
     bytes: bytes.byteLength,
     sha256,
     async *open() {
-      for (let at = 0; at < bytes.byteLength; at += PIECE_BYTES)
-        yield bytes.subarray(at, at + PIECE_BYTES);
+      yield* inPieces(bytes);
     },
   };
+}
+
+export function* inPieces(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let at = 0; at < bytes.byteLength; at += PIECE_BYTES)
+    yield bytes.subarray(at, at + PIECE_BYTES);
 }
 
 /** A file that nobody writes to any more. */

@@ -41,7 +41,7 @@ export class CheckedStore {
   /** False when `create` was asked for and it is there already. */
   put(key: string, content: Content, mode: PutMode = 'replace'): Promise<boolean> {
     return this.#tried(key, (signal, moved) =>
-      this.#store.put(key, guarded(this.name, key, content, moved), mode, signal),
+      this.#store.put(key, guarded(this.name, key, content, moved), mode, signal, moved),
     );
   }
 

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { FileStore } from './file-store.ts';
 import { RedisStore } from './redis-store.ts';
-import { S3Store } from './s3-store.ts';
+import { type S3Place, S3Store } from './s3-store.ts';
 import { isKey, type ObjectStore } from './store.ts';
 import { WebHdfsStore } from './webhdfs-store.ts';
 
@@ -72,25 +72,51 @@ function folderOf(text: string): string {
   }
 }
 
+/**
+ * The URL with which another machine finds the same store: with what the environment adds, and
+ * without anything that could be a secret. `text` has passed `openStore`.
+ */
+export function sharedUrl(text: string, env: Environment = process.env): string {
+  const { name } = openStore(text, env);
+  if (name.startsWith('file:')) return absoluteStore(text);
+  const url = new URL(text);
+  const query: string[] = [];
+  if (url.protocol === 's3:') {
+    const { endpoint, region } = s3PlaceOf(url, env);
+    if (endpoint !== '') query.push(`endpoint=${endpoint.replace(/[?#].*/, '')}`);
+    if (region !== '') query.push(`region=${region}`);
+  } else if (url.protocol.endsWith('hdfs:'))
+    for (const node of url.searchParams.getAll('namenode')) query.push(`namenode=${node}`);
+  return query.length === 0 ? name : `${name}?${query.join('&')}`;
+}
+
 function s3Of(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
+  const config = waits && { requestHandler: { connectionTimeout: waits.storeConnectMs } };
+  return new S3Store(s3PlaceOf(url, env), config);
+}
+
+function s3PlaceOf(url: URL, env: Environment): S3Place {
   if (url.hostname === '') throw wrong(url.href, 'it names no bucket', 'Write s3://BUCKET/PREFIX.');
-  const { endpoint = '', region, ...others } = Object.fromEntries(url.searchParams);
+  const { endpoint: given = '', region, ...others } = Object.fromEntries(url.searchParams);
   const [other] = Object.keys(others);
   if (other !== undefined)
     throw wrong(url.href, `"${other}" means nothing there`, 'There are endpoint= and region=.');
+  const isIgnored = env['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] === 'true';
+  const configured = isIgnored ? '' : env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL'] || '';
+  const endpoint = given || configured;
   if (endpoint !== '' && !/^https?:\/\/[^@]+$/.test(endpoint))
-    throw wrong(url.href, 'endpoint= is no http or https URL', 'Write endpoint=http://HOST:PORT.');
-  const standard = endpoint === '' ? '' : 'us-east-1';
-  const place = {
+    throw wrong(
+      url.href,
+      `${given === '' ? 'AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL' : 'endpoint='} is no http or https URL`,
+      'Write endpoint=http://HOST:PORT.',
+    );
+  const standard = given === '' ? '' : 'us-east-1';
+  return {
     bucket: url.hostname,
     prefix: prefixOf(url, url.pathname.slice(1)),
     endpoint,
-    region: region ?? (env['AWS_REGION'] ? '' : standard),
+    region: region ?? (env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || standard),
   };
-  return new S3Store(
-    place,
-    waits && { requestHandler: { connectionTimeout: waits.storeConnectMs } },
-  );
 }
 
 function redisOf(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
@@ -123,9 +149,11 @@ function webHdfsOf(url: URL, env: Environment): ObjectStore {
   if (folder === '')
     throw wrong(url.href, 'it names no folder', 'Write webhdfs://HOST:9870/FOLDER.');
   const tls = url.protocol === 'swebhdfs:';
+  const others = url.searchParams.getAll('namenode');
+  if (!others.every((node) => /^([\w.-]+|\[[\da-f:]+\]):\d{1,5}$/i.test(node)))
+    throw wrong(url.href, 'namenode= is no address', 'Write namenode=HOST:PORT.');
   return new WebHdfsStore({
-    host: url.hostname,
-    port: Number(url.port || (tls ? 9871 : 9870)),
+    nodes: [`${url.hostname}:${url.port || (tls ? 9871 : 9870)}`, ...others],
     tls,
     folder: `/${folder}`,
     user: decodeURIComponent(url.username) || env['HADOOP_USER_NAME'] || userInfo().username,

@@ -18,15 +18,19 @@ export interface RedisPlace {
   password: string;
 }
 
-/** Redis holds at most 512 MB under one key; also, one command blocks all others. */
-const CHUNK_BYTES = 4 * 2 ** 20;
+/**
+ * All chunks under way must pass within the timeout of one command, also on a slow network. With
+ * the header that Redis adds, a chunk still fits an allocation of 1 MiB.
+ */
+const CHUNK_BYTES = 2 ** 20 - 64;
 const CHUNKS_AT_ONCE = 4;
 /** Chunks of an upload whose process died go away by themselves. */
 const UPLOAD_S = 6 * 3_600;
 const CONNECT_MS = 5_000;
 const COMMAND_MS = 20_000;
 const RECONNECT_MS = 1_000;
-const SCANNED_AT_ONCE = 500;
+/** A listing scans the whole database. A step of this size blocks Redis for some milliseconds. */
+const SCANNED_AT_ONCE = 10_000;
 
 /**
  * In one step: the chunks stay, the object's own key names them, those of an object that was there
@@ -107,18 +111,17 @@ export class RedisStore implements ObjectStore {
           modifiedAt: Date.now(),
         };
         const text = JSON.stringify(manifest);
-        const last = [text, mode, this.#chunks(key)];
+        const words = [own, ...chunks, text, mode, this.#chunks(key)];
         isCommitSent = true;
-        const done = await redis.eval(COMMIT, 1 + chunks.length, own, ...chunks, ...last);
+        const done = await redis.call('EVAL', [COMMIT, 1 + chunks.length, ...words]);
         if (done === 1) return true;
-        if (chunks.length > 0) await redis.unlink(...chunks);
+        if (chunks.length > 0) await redis.unlink(chunks);
         if (done === 0) return false;
         throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
       } catch (error) {
         // Redis takes the commands of a connection in order, so this follows the last chunk.
         // A commit without an answer may have succeeded; if it has not, its chunks expire.
-        if (chunks.length > 0 && !isCommitSent)
-          await redis.unlink(...chunks).catch(() => undefined);
+        if (chunks.length > 0 && !isCommitSent) await redis.unlink(chunks).catch(() => undefined);
         throw error;
       }
     });
@@ -151,13 +154,12 @@ export class RedisStore implements ObjectStore {
         (await this.#open()).scan(cursor, 'MATCH', pattern, 'COUNT', SCANNED_AT_ONCE),
       );
       cursor = next;
-      for (const name of names) {
-        const key = name.slice(start.length - prefix.length);
-        if (seen.has(key)) continue;
-        seen.add(key);
-        const info = await this.head(key);
+      const keys = [...new Set(names)]
+        .map((name) => name.slice(start.length - prefix.length))
+        .filter((key) => !seen.has(key));
+      for (const key of keys) seen.add(key);
+      for (const info of await Promise.all(keys.map((key) => this.head(key))))
         if (info !== undefined) yield info;
-      }
     } while (cursor !== '0');
   }
 
@@ -279,7 +281,11 @@ export class RedisStore implements ObjectStore {
     const gaveUp = (error as Error).name === 'MaxRetriesPerRequestError';
     const reason = reasonIn(gaveUp ? (this.#lastError ?? error) : error);
     if (/^OOM |MISCONF|No space left/i.test(reason)) return storeFull(this.name, reason);
-    if (/NOAUTH|WRONGPASS|NOPERM|invalid password|invalid username/i.test(reason))
+    if (
+      /NOAUTH|WRONGPASS|NOPERM|ACL failure|can't run this command|invalid password|invalid username/i.test(
+        reason,
+      )
+    )
       return denied(this.name, reason);
     if (/DB index is out of range/.test(reason))
       return new NbosError(

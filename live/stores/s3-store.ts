@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { PutObjectCommand, S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
 import { NbosError } from '../../core/errors.ts';
+import { inPieces } from './checked-content.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
@@ -9,9 +10,9 @@ export interface S3Place {
   bucket: string;
   /** '' or a key followed by '/' */
   prefix: string;
-  /** '' for Amazon's, or what AWS_ENDPOINT_URL_S3 says */
+  /** '' for Amazon's, or the one of the profile */
   endpoint: string;
-  /** '' for the one of the environment or the profile */
+  /** '' for the one of the profile */
   region: string;
 }
 
@@ -40,7 +41,13 @@ export class S3Store implements ObjectStore {
     this.name = `s3://${place.bucket}/${place.prefix}`.replace(/\/$/, '');
   }
 
-  put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  put(
+    key: string,
+    content: Content,
+    mode: PutMode,
+    signal: AbortSignal,
+    onSent = (): void => undefined,
+  ): Promise<boolean> {
     return this.#told(async () => {
       const { sdk, client } = await this.#open();
       this.#sweep();
@@ -49,7 +56,7 @@ export class S3Store implements ObjectStore {
       const onlyNew = mode === 'create' ? { IfNoneMatch: '*' } : {};
       const body = { Body: Readable.from(content.open()), ContentLength: content.bytes };
       const upload = new Upload({
-        client: uploadingClient(sdk, client, signal),
+        client: uploadingClient(sdk, client, signal, onSent),
         params: { ...this.#at(key), ...body, ...onlyNew },
         partSize: Math.max(PART_BYTES, Math.ceil(content.bytes / MOST_PARTS)),
         queueSize: PARTS_AT_ONCE,
@@ -228,6 +235,17 @@ export class S3Store implements ObjectStore {
     const reason = `${name}: ${reasonIn(error)}`;
     if (/StorageFull|InsufficientStorage|QuotaExceeded/i.test(name) || status === 507)
       return storeFull(this.name, reason);
+    const region = regionOf(error);
+    if (
+      status === 301 ||
+      name === 'AuthorizationHeaderMalformed' ||
+      /Region is missing/.test(reason)
+    )
+      return new NbosError(
+        'store-denied',
+        `${this.name}: ${status === 0 ? 'no region is set' : 'the bucket is in another region'}`,
+        `Add region=${region ?? 'NAME'} to the query of the store's URL, or set AWS_REGION.`,
+      );
     if (status === 401 || status === 403 || DENIED.test(name) || DENIED.test(reason))
       return denied(this.name, reason);
     return unreachable(this.name, reason);
@@ -244,10 +262,21 @@ const SILENT = {
 };
 
 const DENIED =
-  /Credentials|ExpiredToken|InvalidToken|TokenRefresh|AccessDenied|InvalidAccessKey|NoSuchBucket|Region is missing/;
+  /Credentials|ExpiredToken|InvalidToken|TokenRefresh|AccessDenied|InvalidAccessKey|NoSuchBucket/;
 
 /** The client for one Upload, which by itself cannot end a request that hangs. */
-function uploadingClient(sdk: Sdk, client: S3Client, abortSignal: AbortSignal): S3Client {
+function uploadingClient(
+  sdk: Sdk,
+  client: S3Client,
+  abortSignal: AbortSignal,
+  onSent: () => void,
+): S3Client {
+  function* sending(part: Uint8Array): Generator<Uint8Array> {
+    for (const piece of inPieces(part)) {
+      yield piece;
+      onSent();
+    }
+  }
   const send = (command: PutObjectCommand): Promise<unknown> => {
     // Clean up also after the signal, and never hide the error that made the upload fail.
     if (command instanceof sdk.AbortMultipartUploadCommand)
@@ -255,7 +284,10 @@ function uploadingClient(sdk: Sdk, client: S3Client, abortSignal: AbortSignal): 
     const { Body } = command.input;
     // The SDK hashes a buffer in one turn of the loop to sign it, but not a stream.
     if (Body instanceof Uint8Array)
-      Object.assign(command.input, { Body: Readable.from([Body]), ContentLength: Body.length });
+      Object.assign(command.input, {
+        Body: Readable.from(sending(Body), { objectMode: false }),
+        ContentLength: Body.length,
+      });
     return client.send(command, { abortSignal });
   };
   return Object.create(client, { send: { value: send } });
@@ -264,6 +296,12 @@ function uploadingClient(sdk: Sdk, client: S3Client, abortSignal: AbortSignal): 
 function statusOf(error: unknown): number {
   const { $metadata } = error as { $metadata?: { httpStatusCode?: number } };
   return $metadata?.httpStatusCode ?? 0;
+}
+
+/** The bucket's region, as the server names it when it refuses a request. */
+function regionOf(error: unknown): string | undefined {
+  const { $response } = error as { $response?: { headers?: Record<string, string> } };
+  return $response?.headers?.['x-amz-bucket-region'];
 }
 
 /** An object, not the bucket. */

@@ -11,9 +11,16 @@ export interface ObjectStore {
   readonly name: string;
   /**
    * Durable when it resolves. False when `create` was asked for and the object is there already;
-   * otherwise one that is there is replaced, in one step for readers.
+   * otherwise one that is there is replaced, in one step for readers. A store that reads `content`
+   * far ahead calls `onSent` as bytes leave, so that a slow upload does not count as stalled.
    */
-  put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean>;
+  put(
+    key: string,
+    content: Content,
+    mode: PutMode,
+    signal: AbortSignal,
+    onSent?: () => void,
+  ): Promise<boolean>;
   /** From byte `from` on; undefined when there is no such object. */
   get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined>;
   head(key: string, signal: AbortSignal): Promise<ObjectInfo | undefined>;

@@ -7,8 +7,8 @@ import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
 export interface WebHdfsPlace {
-  host: string;
-  port: number;
+  /** HOST:PORT of each name node, of which one is active at a time; or of an HttpFS server */
+  nodes: readonly string[];
   tls: boolean;
   /** absolute, without '/' at its end */
   folder: string;
@@ -36,11 +36,13 @@ export class WebHdfsStore implements ObjectStore {
   readonly name: string;
   readonly #place: WebHdfsPlace;
   #swept = false;
+  /** index of the name node that is believed to be active */
+  #active = 0;
 
   constructor(place: WebHdfsPlace) {
     this.#place = place;
-    const { host, port, tls, folder } = place;
-    this.name = `${tls ? 'swebhdfs' : 'webhdfs'}://${host}:${port}${folder}`;
+    const { nodes, tls, folder } = place;
+    this.name = `${tls ? 'swebhdfs' : 'webhdfs'}://${nodes[0]}${folder}`;
   }
 
   put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
@@ -54,16 +56,15 @@ export class WebHdfsStore implements ObjectStore {
         if (written?.length !== content.bytes)
           throw unreachable(this.name, `${key} arrived with ${written?.length ?? 0} bytes`);
         await this.#step('PUT', parentOf(key), { op: 'MKDIRS', permission: '700' }, signal);
-        const destination = `${this.#place.folder}/${key}`;
+        if (await this.#rename(part, key, mode, signal)) return true;
         if (mode === 'create') {
-          const renamed = await this.#step('PUT', part, { op: 'RENAME', destination }, signal);
-          if (((await renamed.json()) as { boolean?: boolean }).boolean === true) return true;
           await this.#remove(part, signal);
           return false;
         }
-        const rename = { op: 'RENAME', destination, renameoptions: 'OVERWRITE' };
-        await this.#step('PUT', part, rename, signal);
-        return true;
+        // HttpFS ignores OVERWRITE. Without the part, an earlier try has renamed it already.
+        if ((await this.#status(part, signal)) !== undefined) await this.#remove(key, signal);
+        if (await this.#rename(part, key, mode, signal)) return true;
+        throw unreachable(this.name, `${key} could not be replaced`);
       } catch (error) {
         await this.#remove(part, AbortSignal.timeout(5_000)).catch(() => undefined);
         throw error;
@@ -79,7 +80,10 @@ export class WebHdfsStore implements ObjectStore {
       if (from >= bytes) return { bytes, stream: nothing() };
       const found = await this.#ask('GET', key, { op: 'OPEN', offset: String(from) }, signal);
       if (found.status === 404) return undefined;
-      const answer = await this.#good(await fetch(await this.#placed(found), { signal }));
+      // HttpFS sends the bytes itself, where a name node redirects.
+      const answer = found.ok
+        ? found
+        : await this.#good(await fetch(await this.#placed(found), { signal }));
       return { bytes, stream: this.#pieces(answer) };
     });
   }
@@ -122,6 +126,14 @@ export class WebHdfsStore implements ObjectStore {
 
   async close(): Promise<void> {}
 
+  /** False when the server has left the part where it is. */
+  async #rename(part: string, key: string, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+    const query = { op: 'RENAME', destination: `${this.#place.folder}/${key}` };
+    const how = mode === 'replace' ? { renameoptions: 'OVERWRITE' } : {};
+    const text = await (await this.#step('PUT', part, { ...query, ...how }, signal)).text();
+    return text === '' || JSON.parse(text).boolean === true;
+  }
+
   /** The name node says where, the data node takes the bytes. */
   async #write(path: string, content: Content, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', overwrite: 'true', permission: '600' };
@@ -163,12 +175,29 @@ export class WebHdfsStore implements ObjectStore {
     return this.#good(await this.#ask(method, path, query, signal));
   }
 
-  #ask(method: string, path: string, query: Query, signal: AbortSignal): Promise<Response> {
-    const { host, port, tls, folder, user } = this.#place;
+  /** Asks the active name node. One that stands by, fails or hangs is left for the next. */
+  async #ask(method: string, path: string, query: Query, signal: AbortSignal): Promise<Response> {
+    const { nodes, tls, folder, user } = this.#place;
     const words = new URLSearchParams({ ...query, 'user.name': user });
     const where = `${folder}/${path}`.replace(/\/+$/, '');
-    const url = `${tls ? 'https' : 'http'}://${host}:${port}/webhdfs/v1${where}?${words}`;
-    return fetch(url, { method, signal, redirect: 'manual' });
+    const first = this.#active;
+    for (let tried = 1; ; tried++) {
+      const at = (first + tried - 1) % nodes.length;
+      const url = `${tls ? 'https' : 'http'}://${nodes[at]}/webhdfs/v1${where}?${words}`;
+      try {
+        const answer = await fetch(url, { method, signal, redirect: 'manual' });
+        if (answer.status !== 403) return answer;
+        const text = await answer.text();
+        if (!text.includes('StandbyException')) return new Response(text, { status: 403 });
+        throw unreachable(
+          this.name,
+          `the name node ${nodes[at]} is a standby: list each with namenode=HOST:PORT`,
+        );
+      } catch (error) {
+        this.#active = (at + 1) % nodes.length;
+        if (tried === nodes.length || signal.aborted) throw error;
+      }
+    }
   }
 
   /** Throws what the server says is wrong. */

@@ -1,12 +1,14 @@
 import { randomBytes } from 'node:crypto';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOf, PIECE_BYTES } from '../../../live/stores/checked-content.ts';
+import { contentOf, guarded, PIECE_BYTES } from '../../../live/stores/checked-content.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { Claims } from '../../../live/stores/claims.ts';
+import { openStore } from '../../../live/stores/open-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
 import type { Content, ObjectStore } from '../../../live/stores/store.ts';
 import { testWithPart } from '../../skip.ts';
+import type { Line } from './line.ts';
 
 export interface ContractOf {
   name: string;
@@ -14,6 +16,18 @@ export interface ContractOf {
   missing: string;
   /** One with nothing in it. */
   open(): Promise<ObjectStore>;
+  /** The same behind a network that fails; a file store has none. */
+  troubled?(): Promise<Troubled>;
+}
+
+export interface Troubled {
+  url: string;
+  line: Line;
+  /** From now on the server refuses every removal. */
+  refuseRemovals(): Promise<void> | void;
+  /** The server in use becomes a standby, and another takes over. S3 only breaks connections. */
+  changeRole?(): Promise<void> | void;
+  close(): Promise<void> | void;
 }
 
 /** Content made piece by piece from a byte, so that a large one needs no memory. */
@@ -40,7 +54,7 @@ type WithStore = (
 ) => void;
 
 /** What every store of state must do, whatever is behind it. */
-export function storeContract(test: Test, { name, missing, open }: ContractOf): void {
+export function storeContract(test: Test, { name, missing, open, troubled }: ContractOf): void {
   const withStore: WithStore = (what, body) =>
     testWithPart(test, missing, `${name}: ${what}`, async () => {
       const raw = await open();
@@ -57,6 +71,99 @@ export function storeContract(test: Test, { name, missing, open }: ContractOf): 
   mistakes(withStore);
   readings(withStore);
   generations(withStore);
+  repeats(withStore);
+  if (troubled === undefined) return;
+  troubles((what, body) =>
+    testWithPart(test, missing, `${name}: ${what}`, async () => {
+      const trouble = await troubled();
+      const raw = openStore(trouble.url);
+      const store = new CheckedStore(raw, { retryMs: 10, stallMs: 60_000 });
+      try {
+        await body(store, trouble, raw);
+      } finally {
+        await store.close();
+        await trouble.close();
+      }
+    }),
+  );
+}
+
+type WithTrouble = (
+  what: string,
+  body: (store: CheckedStore, trouble: Troubled, raw: ObjectStore) => Promise<void>,
+) => void;
+
+const HELLO = contentOf(Buffer.from('hello'));
+
+/** Claims a kernel, saves an object twice and removes another; each must take effect once. */
+async function lifeOf(kernel: string, store: CheckedStore): Promise<void> {
+  const claims = new Claims(store, new Seal(Buffer.alloc(32)));
+  const key = `kernels/${kernel}/x`;
+  assert.is(await claims.claim(kernel), 1, kernel);
+  await store.put(key, contentOf(Buffer.from('before')));
+  await store.put(key, HELLO);
+  assert.is(String(await store.readWhole(key, HELLO.sha256)), 'hello', kernel);
+  await store.remove([key]);
+  assert.is(await claims.claimThis(kernel, 1), false, kernel);
+  assert.is((await store.list(`kernels/${kernel}/`)).length, 1, kernel);
+}
+
+function repeats(withStore: WithStore): void {
+  withStore('a write that is repeated takes effect once', async (_, raw) => {
+    const twice: ObjectStore = {
+      name: raw.name,
+      put: (...all) => raw.put(...all).then(() => raw.put(...all)),
+      remove: (...all) => raw.remove(...all).then(() => raw.remove(...all)),
+      get: (...all) => raw.get(...all),
+      head: (...all) => raw.head(...all),
+      list: (...all) => raw.list(...all),
+      close: () => raw.close(),
+    };
+    await lifeOf('k', new CheckedStore(twice));
+  });
+}
+
+function troubles(withTrouble: WithTrouble): void {
+  withTrouble('any one answer to a write may be lost', async (store, { line }) => {
+    let lost = 0;
+    do {
+      line.loseAnswerToWrite(++lost);
+      await lifeOf(`k${lost}`, store);
+    } while (line.hasLost);
+    assert.ok(lost > 4, `only ${lost - 1} writes were seen`);
+  });
+
+  // Counted in bytes, not in time: the stall timer must hear of progress while the line carries it.
+  withTrouble('a slow upload reports progress until its end', async (_, { line }, raw) => {
+    const content = contentOf(Buffer.alloc(32 * 2 ** 20));
+    let [reportedAt, longest] = [0, 0];
+    const moved = (): void => {
+      longest = Math.max(longest, line.sentBytes - reportedAt);
+      reportedAt = line.sentBytes;
+    };
+    line.slowDown();
+    await raw.put('k/slow', guarded('', '', content, moved), 'replace', never, moved);
+    moved();
+    // The rest may lie in the buffers of four sockets.
+    assert.ok(longest < content.bytes * 0.85, `${longest} bytes passed without a report`);
+  });
+
+  withTrouble('removals that always fail keep nothing else from working', async (store, server) => {
+    await store.put('k/old', HELLO);
+    await server.refuseRemovals();
+    for (const key of ['k/a', 'k/b']) {
+      await rejects(store.remove(['k/old']), 'store-denied');
+      await store.put(key, HELLO);
+      assert.is(String(await store.readWhole(key, HELLO.sha256)), 'hello');
+    }
+    assert.equal(await keysOf(store, 'k/'), ['k/a', 'k/b', 'k/old']);
+  });
+
+  withTrouble('work goes on after a failover', async (store, { line, changeRole }) => {
+    await lifeOf('k1', store);
+    await (changeRole ?? (() => line.cut()))();
+    await lifeOf('k2', store);
+  });
 }
 
 function wholeObjects(withStore: WithStore): void {
@@ -162,7 +269,7 @@ function readings(withStore: WithStore): void {
   withStore('a reading may begin anywhere', async (_, raw) => {
     const data = randomBytes(9_000_000);
     await raw.put('k/z', contentOf(data), 'replace', never);
-    for (const from of [0, 1, 4_194_304, 8_999_999, 9_000_000]) {
+    for (const from of [0, 1, 2 ** 20 - 64, 4_194_304, 8_999_999, 9_000_000]) {
       const reading = await raw.get('k/z', from, never);
       assert.is(reading?.bytes, data.length);
       const pieces: Uint8Array[] = [];

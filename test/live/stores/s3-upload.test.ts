@@ -5,8 +5,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
+import { openStore, sharedUrl } from '../../../live/stores/open-store.ts';
 import { S3Store } from '../../../live/stores/s3-store.ts';
-import { eventually } from '../wire/eventually.ts';
+import { errorOf, eventually } from '../wire/eventually.ts';
 
 type Step = 'part' | 'complete' | 'abort';
 type Answers = Partial<Record<Step, (response: ServerResponse) => void>>;
@@ -95,6 +96,29 @@ test('a removal has the Content-MD5 that older servers demand', async () => {
   await store.close();
   server.close();
   assert.is(result, 'removed');
+});
+
+test('endpoint and region come from the variables of the AWS tools; a wrong region is named', async () => {
+  let seen: IncomingMessage | undefined;
+  const server = createServer((request, response) => {
+    seen = request;
+    response.writeHead(301, { 'x-amz-bucket-region': 'eu-west-3' }).end();
+  });
+  await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
+  const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  Object.assign(process.env, { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' });
+  const env = { AWS_ENDPOINT_URL_S3: endpoint, AWS_DEFAULT_REGION: 'eu-north-1' };
+  assert.is(
+    sharedUrl('s3://bucket/p', env),
+    `s3://bucket/p?endpoint=${endpoint}&region=eu-north-1`,
+  );
+  const store = openStore('s3://bucket/p', env);
+  const error = await errorOf(store.head('x', new AbortController().signal));
+  await store.close();
+  server.close();
+  assert.is(seen?.url, '/bucket/p/x');
+  assert.match(seen!.headers.authorization!, '/eu-north-1/s3/');
+  assert.match(error.hint, 'region=eu-west-3');
 });
 
 test.run();
