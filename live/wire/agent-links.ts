@@ -59,6 +59,10 @@ export class AgentLinks {
       onHello: (connection, head) =>
         head.t === 'hello' && this.#hello(connection, head as unknown as AgentHello),
       onMessage: (connection, head, frames) => this.#message(connection, head, frames),
+      onPiece: (connection) => {
+        const host = this.#hosts.get(connection);
+        if (host !== undefined) this.#options.onHeard?.(host);
+      },
       onGone: (connection) => this.#gone(connection),
     });
     return this;

@@ -5,6 +5,14 @@ import type { KeyPair } from './keys.ts';
 import { turnBegins } from './loop-turns.ts';
 import type { Nearby, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
+import {
+  Arriving,
+  type Frames,
+  inPieces,
+  isLarge,
+  MAX_MESSAGE_BYTES,
+  TAKES_PIECES,
+} from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
 export interface LinkClientOptions {
@@ -23,11 +31,12 @@ export interface LinkClientOptions {
   /** The connection ended; what was under way may be lost. Another is being tried. */
   onDown(): void;
   onMessage(head: Head, frames: Buffer[]): void;
+  /** A part of a large message came: the other side lives. */
+  onPiece?(): void;
   /** The other side does not want this link; it is tried again all the same. */
   onRefused?: ((why: string) => void) | undefined;
 }
 
-const MAX_MESSAGE_BYTES = 2 ** 29;
 const RETRY_MS = 20;
 const REFUSED_RETRY_MS = 1000;
 /**
@@ -35,6 +44,8 @@ const REFUSED_RETRY_MS = 1000;
  * longer pauses, up to a minute; but by then its name may lead elsewhere, as to a new pod.
  */
 const CONNECT_MS = 2000;
+/** How long a large hello waits for `takes-pieces`, which a server of version 0.1 never says. */
+const OLDER_SERVER_MS = 2000;
 
 /**
  * The connecting side of a link. Each connection has its own socket, so that nothing that was meant
@@ -46,6 +57,8 @@ export class LinkClient {
   #socket: Dealer | undefined;
   #line: NearLine | undefined;
   #outbox: Outbox | undefined;
+  #takesPieces = false;
+  #arriving: Arriving | undefined;
   #up = false;
   #closed = false;
   #retry: NodeJS.Timeout | undefined;
@@ -62,10 +75,13 @@ export class LinkClient {
 
   /** False when there is no connection: then nothing is sent. */
   send(head: object, frames: readonly Uint8Array[] = []): boolean {
+    if (this.#up) this.#send([JSON.stringify(head), ...frames]);
+    return this.#up;
+  }
+
+  #send(message: Frames): void {
     const way = this.#line ?? this.#outbox;
-    if (!this.#up || way === undefined) return false;
-    way.send([JSON.stringify(head), ...frames]);
-    return true;
+    for (const each of this.#takesPieces ? inPieces(message) : [message]) way?.send(each);
   }
 
   /** Ends this connection and begins another, with the same server at this endpoint. */
@@ -103,7 +119,11 @@ export class LinkClient {
     this.#outbox = new Outbox(socket, log, () => undefined);
     const current = (): boolean => this.#socket === socket;
     socket.events.on('handshake', () => {
-      if (current() && !this.#up) this.#greet();
+      if (!current() || this.#up) return;
+      const hello = this.#hello();
+      this.#send([TAKES_PIECES]);
+      if (isLarge(hello)) this.#retry = setTimeout(() => this.#greet(), OLDER_SERVER_MS);
+      else this.#greet(hello);
     });
     socket.events.on('disconnect', () => {
       if (current()) this.#drop(RETRY_MS);
@@ -114,7 +134,7 @@ export class LinkClient {
     socket.connect(this.#endpoint);
     void receiveAll(
       socket,
-      (frames) => this.#take(frames),
+      (frames) => current() && this.#take(frames),
       log,
       () => !current(),
       LINK_SLICE_MS,
@@ -154,15 +174,22 @@ export class LinkClient {
     this.#drop(REFUSED_RETRY_MS);
   }
 
-  #greet(): void {
+  #hello(): Frames {
+    return [JSON.stringify(this.#options.hello())];
+  }
+
+  #greet(hello = this.#hello()): void {
+    clearTimeout(this.#retry);
     this.#up = true;
-    this.send(this.#options.hello());
+    this.#send(hello);
     this.#options.onUp();
   }
 
   #drop(retryMs: number): void {
     const wasUp = this.#up;
     this.#up = false;
+    this.#takesPieces = false;
+    this.#arriving = undefined;
     this.#outbox?.close();
     this.#outbox = undefined;
     this.#socket?.close();
@@ -175,10 +202,18 @@ export class LinkClient {
   }
 
   #take(frames: Buffer[]): void {
-    if (!this.#up) return;
     turnBegins();
     const head = this.#options.words.read(frames[0]);
-    if (head === undefined) return;
+    if (head?.t === 'takes-pieces') {
+      this.#takesPieces = true;
+      if (!this.#up) this.#greet();
+      return;
+    }
+    if (head === undefined || !this.#up) return;
+    if (head.t === 'pieces' || head.t === 'piece') {
+      this.#takePiece(head, frames[1]);
+      return;
+    }
     if (head.t === 'refused') {
       const { code, message } = head as unknown as { code: string; message: string };
       this.#options.log.error({ code }, `the other side refused this link: ${message}`);
@@ -191,5 +226,14 @@ export class LinkClient {
     } catch (error) {
       this.#options.log.warn({ err: error, kind: head.t }, 'a message could not be handled');
     }
+  }
+
+  #takePiece(head: Head, piece: Buffer | undefined): void {
+    if (head.t === 'pieces') this.#arriving = Arriving.announced(head);
+    this.#options.onPiece?.();
+    const whole = this.#arriving?.add(piece);
+    if (whole === undefined) return;
+    this.#arriving = undefined;
+    this.#take(whole);
   }
 }

@@ -7,6 +7,7 @@ import { turnBegins } from './loop-turns.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
+import { Arriving, inPieces, MAX_MESSAGE_BYTES, TAKES_PIECES } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 import { type Domain, type Gatekeeper, guard } from './zap.ts';
 
@@ -27,6 +28,8 @@ export interface LinkServerOptions {
    */
   onHello(connection: string, hello: Head): boolean;
   onMessage(connection: string, head: Head, frames: Buffer[]): void;
+  /** A part of a large message came: the other side lives. */
+  onPiece?(connection: string): void;
   /** Something could not be sent because the connection is no more. */
   onGone(connection: string): void;
 }
@@ -38,8 +41,9 @@ export interface LinkCounts {
   dropped: number;
 }
 
-const MAX_MESSAGE_BYTES = 2 ** 29;
 const MAX_HEARTBEATS_MS = 3000;
+/** The socket does not tell when a connection ends, so a large message may stay unfinished. */
+const ABANDONED_MS = 60_000;
 
 /** The listening side of links: a ROUTER under CURVE that lets in keys of a list only. */
 export class LinkServer {
@@ -48,6 +52,8 @@ export class LinkServer {
   readonly #domain: Domain;
   readonly #outbox: Outbox;
   readonly #greeted = new Set<string>();
+  readonly #takePieces = new Set<string>();
+  readonly #arriving = new Map<string, Arriving>();
   /** connections without a socket */
   readonly #near = new Map<string, NearLine>();
   readonly #unlist: () => void;
@@ -126,7 +132,9 @@ export class LinkServer {
     const line = this.#near.get(connection);
     const message = [JSON.stringify(head), ...frames];
     if (line !== undefined) line.send(message);
-    else this.#outbox.send([Buffer.from(connection, 'latin1'), ...message]);
+    else
+      for (const each of this.#takePieces.has(connection) ? inPieces(message) : [message])
+        this.#outbox.send([Buffer.from(connection, 'latin1'), ...each]);
   }
 
   /** Tells a connection that it is not wanted, and counts it. */
@@ -134,11 +142,14 @@ export class LinkServer {
     this.#options.log.warn({ code }, `refused a link: ${message}`);
     this.send(connection, { t: 'refused', code, message });
     this.#refusedHellos++;
+    this.#takePieces.delete(connection);
   }
 
   /** Takes nothing from this connection any more, until it says hello again. */
   forget(connection: string): void {
     this.#greeted.delete(connection);
+    this.#takePieces.delete(connection);
+    this.#arriving.delete(connection);
   }
 
   close(): void {
@@ -180,6 +191,9 @@ export class LinkServer {
     }
     try {
       if (isHello(head)) this.#greet(connection, head);
+      else if (head.t === 'takes-pieces') this.#agreeOnPieces(connection);
+      else if (head.t === 'pieces' || head.t === 'piece')
+        this.#takePiece(connection, head, frames[1]);
       else if (!this.#greeted.has(connection)) this.#dropped++;
       else this.#options.onMessage(connection, head, frames.slice(1));
     } catch (error) {
@@ -189,12 +203,34 @@ export class LinkServer {
     }
   }
 
+  #agreeOnPieces(connection: string): void {
+    this.#takePieces.add(connection);
+    this.#outbox.send([Buffer.from(connection, 'latin1'), TAKES_PIECES]);
+  }
+
+  #takePiece(connection: string, head: Head, piece: Buffer | undefined): void {
+    if (head.t === 'pieces') {
+      for (const [other, { heardAt }] of this.#arriving)
+        if (other === connection || performance.now() - heardAt > ABANDONED_MS)
+          this.#arriving.delete(other);
+      const arriving = Arriving.announced(head);
+      if (arriving === undefined) this.#dropped++;
+      else this.#arriving.set(connection, arriving);
+    }
+    this.#options.onPiece?.(connection);
+    const whole = this.#arriving.get(connection)?.add(piece);
+    if (whole === undefined) return;
+    this.#arriving.delete(connection);
+    this.#take(connection, whole);
+  }
+
   #greet(connection: string, hello: Head & { v: number }): void {
     if (hello.v > WIRE_FORMAT || hello.v < 1) {
       const message = `wire format ${hello.v} is not spoken here, up to ${WIRE_FORMAT} is`;
       this.#options.log.warn({ v: hello.v }, message);
       this.send(connection, { t: 'refused', code: 'format-version', message });
       this.#dropped++;
+      this.forget(connection);
       return;
     }
     if (this.#options.onHello(connection, hello)) this.#greeted.add(connection);
@@ -202,8 +238,9 @@ export class LinkServer {
   }
 
   #lost(connection: string): void {
-    if (!this.#greeted.delete(connection)) return;
-    this.#options.onGone(connection);
+    const wasGreeted = this.#greeted.has(connection);
+    this.forget(connection);
+    if (wasGreeted) this.#options.onGone(connection);
   }
 }
 

@@ -261,6 +261,8 @@ export interface AgentHello {
   hasOtherGateways?: boolean;
   /** folder that its kernels work in, where that must be looked at */
   workspace?: string;
+  /** the URL of its store as `sharedUrl` gives it, or 'none'; agents of 0.1 leave it out */
+  store?: string;
   gpus: number;
   cpuMillis: number;
   memoryMb: number;

@@ -70,7 +70,14 @@ const AMONG_PEERS = {
 } satisfies Record<PeerMessage['t'], string>;
 
 /** Said by the link itself, in either direction. */
-const LINK: Shapes = { answer: 'rq:n ok:b', refused: 'code:s message:s', 'output-mark': 'bytes:n' };
+const LINK: Shapes = {
+  answer: 'rq:n ok:b',
+  refused: 'code:s message:s',
+  'output-mark': 'bytes:n',
+  'takes-pieces': '',
+  pieces: 'sizes:a',
+  piece: '',
+};
 
 export const gatewayWords = new Vocabulary({ ...FROM_GATEWAY, ...LINK });
 export const agentWords = new Vocabulary({ ...FROM_AGENT, ...LINK });

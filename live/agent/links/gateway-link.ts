@@ -76,6 +76,10 @@ export class GatewayLink {
         this.window.confirm(undefined);
       },
       onRefused: options.onRefused,
+      onPiece: () =>
+        options.faults.pass(() => {
+          this.heardAt = performance.now();
+        }),
       onMessage: (head, frames) => this.#hear(head, frames),
     });
   }

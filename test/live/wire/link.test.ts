@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -152,6 +153,62 @@ bothWays('a message with frames goes both ways, after hello', async () => {
   assert.is(notices[0]!.frames[0]!.toString(), 'x');
   client.close();
   links.close();
+});
+
+test('large messages, a hello too, travel in pieces, and each piece is a sign of life', async () => {
+  const [hellos, outputs] = [[] as AgentHello[], [] as (readonly Buffer[])[]];
+  let heard = 0;
+  const links = await new AgentLinks({
+    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder), log },
+    onHello: (_, said) => hellos.push(said),
+    onLost: () => undefined,
+    onHeard: () => heard++,
+    onNotice: (_host, _notice, frames) => outputs.push(frames),
+  }).open();
+  const frames = [Buffer.from('ä'), Buffer.alloc(0), randomBytes(3_000_000)];
+  const large = { ...hello('h1'), pooled: ['ä'.repeat(2e6)] };
+  let [pieces, got] = [0, [] as Buffer[]];
+  const client = new LinkClient({
+    ...{ endpoint: links.endpoint, serverKey: gatewayKeys.publicKey, keys: agentKeys, log },
+    ...{ words: gatewayWords, hello: () => large, onUp: () => undefined, onDown: () => undefined },
+    onPiece: () => pieces++,
+    onMessage: (_, came) => {
+      got = came;
+    },
+  });
+  try {
+    await eventually(() => hellos.length === 1);
+    assert.ok(hellos[0]!.pooled[0] === large.pooled[0]);
+    links.tell('h1', { t: 'to-kernel', kernel: 'k', member: 1, channel: 'shell' }, frames);
+    await eventually(() => got.length > 0);
+    client.send({ t: 'from-kernel', kernel: 'k', member: 1, channel: 'shell' }, got);
+    await eventually(() => outputs.length === 1);
+    assert.ok(
+      outputs[0]!.length === 3 && frames.every((each, at) => each.equals(outputs[0]![at]!)),
+    );
+    assert.ok(heard > 10 && pieces > 10, `${heard} and ${pieces} signs of life`);
+  } finally {
+    client.close();
+    links.close();
+  }
+});
+
+test('an agent of version 0.1 gets a large message whole', async () => {
+  const { links, hellos } = await gateway();
+  const older = new Dealer({
+    linger: 0,
+    curvePublicKey: agentKeys.publicKey,
+    curveSecretKey: agentKeys.secretKey,
+    curveServerKey: gatewayKeys.publicKey,
+  });
+  older.connect(links.endpoint);
+  await older.send(JSON.stringify(hello('h1')));
+  await eventually(() => hellos.length === 1);
+  links.tell('h1', { t: 'gateway-beat', at: 1 }, [Buffer.alloc(3e6)]);
+  const [, frame] = await older.receive();
+  older.close();
+  links.close();
+  assert.is(frame?.length, 3e6);
 });
 
 bothWays('ten thousand messages arrive in order, none lost', async () => {

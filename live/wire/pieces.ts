@@ -1,0 +1,66 @@
+import type { Head } from './codec.ts';
+
+/**
+ * Heartbeats wait behind a message, so a link on which one message takes seconds would be cut. A
+ * large message therefore travels as `pieces`, which has the sizes of its frames, and then one
+ * `piece` after another. Version 0.1 knows neither, so each side first says `takes-pieces`.
+ */
+export const TAKES_PIECES = JSON.stringify({ t: 'takes-pieces' });
+export const MAX_MESSAGE_BYTES = 2 ** 29;
+
+const PIECE_BYTES = 2 ** 18;
+/** A chunk of a blob with its head still goes whole. */
+const WHOLE_BYTES = 2 ** 20 + 2 ** 16;
+const PIECE = JSON.stringify({ t: 'piece' });
+
+export type Frames = (string | Uint8Array)[];
+
+export function isLarge(message: Frames): boolean {
+  return message.reduce((sum, { length }) => sum + length, 0) > WHOLE_BYTES;
+}
+
+/** The messages to send in its place, with no other between them. */
+export function inPieces(message: Frames): Frames[] {
+  if (!isLarge(message)) return [message];
+  const frames = message.map((frame) => (typeof frame === 'string' ? Buffer.from(frame) : frame));
+  const all = Buffer.concat(frames);
+  const sizes = frames.map(({ length }) => length);
+  const messages: Frames[] = [[JSON.stringify({ t: 'pieces', sizes })]];
+  for (let at = 0; at < all.length; at += PIECE_BYTES)
+    messages.push([PIECE, all.subarray(at, at + PIECE_BYTES)]);
+  return messages;
+}
+
+/** A large message that is arriving. */
+export class Arriving {
+  /** performance.now() of the last piece */
+  heardAt = performance.now();
+  readonly #sizes: readonly number[];
+  readonly #all: Buffer;
+  #filled = 0;
+
+  private constructor(sizes: readonly number[], bytes: number) {
+    this.#sizes = sizes;
+    this.#all = Buffer.allocUnsafe(bytes);
+  }
+
+  /** Undefined when the head of `pieces` announces no message that a link takes. */
+  static announced(head: Head): Arriving | undefined {
+    const { sizes } = head as Head & { sizes: number[] };
+    if (!sizes.every((size) => Number.isSafeInteger(size) && size >= 0)) return undefined;
+    const bytes = sizes.reduce((sum, size) => sum + size, 0);
+    return bytes <= MAX_MESSAGE_BYTES ? new Arriving(sizes, bytes) : undefined;
+  }
+
+  /** Returns the message's frames once this was its last piece. */
+  add(piece: Buffer | undefined): Buffer[] | undefined {
+    this.heardAt = performance.now();
+    this.#filled += piece?.copy(this.#all, this.#filled) ?? 0;
+    if (this.#filled < this.#all.length) return undefined;
+    let end = 0;
+    return this.#sizes.map((size) => {
+      end += size;
+      return this.#all.subarray(end - size, end);
+    });
+  }
+}
