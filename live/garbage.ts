@@ -1,5 +1,6 @@
 import { readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { NbosError } from '../core/errors.ts';
 import type { KernelStore } from './stores/kernel-store.ts';
 
 /** Something that nobody needs any more. */
@@ -13,22 +14,30 @@ export interface Garbage {
 /**
  * Kernels in a store that belong to no notebook: they were shut down while the store could not be
  * reached. Those that have changed within `keepMs` are left out, since they may be new.
+ * `foreign` are those whose tables this system cannot open: a host's URL may lead to the store of
+ * another system when it is used on the gateway's machine.
  */
 export async function strayKernels(
-  store: Pick<KernelStore, 'name' | 'usage' | 'remove'>,
+  store: Pick<KernelStore, 'name' | 'usage' | 'remove' | 'latestTable'>,
   known: ReadonlySet<string>,
   keepMs: number,
-): Promise<Garbage[]> {
+): Promise<{ strays: Garbage[]; foreign: string[] }> {
   const before = Date.now() - keepMs;
-  const stored = await store.usage();
-  return stored
-    .filter(({ kernel, changedAt }) => !known.has(kernel) && changedAt < before)
-    .map(({ kernel, bytes }) => ({
-      what: `${store.name}: kernel ${kernel}`,
-      why: 'no notebook has it',
-      bytes,
-      remove: () => store.remove(kernel),
-    }));
+  const strays: Garbage[] = [];
+  const foreign: string[] = [];
+  for (const { kernel, bytes, changedAt } of await store.usage()) {
+    if (known.has(kernel) || changedAt >= before) continue;
+    try {
+      await store.latestTable(kernel);
+    } catch (error) {
+      if (!(error instanceof NbosError) || error.code !== 'store-corrupt') throw error;
+      foreign.push(kernel);
+      continue;
+    }
+    const what = `${store.name}: kernel ${kernel}`;
+    strays.push({ what, why: 'no notebook has it', bytes, remove: () => store.remove(kernel) });
+  }
+  return { strays, foreign };
 }
 
 /** Logs of processes that are no more, and what restored backups have moved aside. */

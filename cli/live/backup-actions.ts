@@ -1,17 +1,33 @@
 import { readdir } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { backupOf, readBackup, restoreBackup, writeBackup } from '../../live/gateway/backup.ts';
-import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
+import {
+  type Backup,
+  backupOf,
+  readBackup,
+  restoreBackup,
+  writeBackup,
+} from '../../live/gateway/backup.ts';
+import {
+  type Arguments,
+  demandedText,
+  isSet,
+  printNote,
+  printResult,
+  textOf,
+} from '../arguments.ts';
+import { assumedStores, usedStores } from './options/used-stores.ts';
 import { dataFolder, knownCluster, servedFolder } from './serve/cluster-file.ts';
 import { lockData } from './serve/data-lock.ts';
 
 /** `nbos backup FILE`: what a lost gateway machine would take with it. */
 export async function backUp(given: Arguments): Promise<void> {
   const data = servedFolder(textOf(given, 'data'));
-  const { hosts, store } = knownCluster(data);
+  const cluster = knownCluster(data);
+  const stores = usedStores(data, cluster);
+  if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
   const path = resolve(demandedText(given, 'file'));
-  const state = { hosts: hosts.map(({ id }) => id), store: store || `file:${join(data, 'store')}` };
+  const state = { hosts: cluster.hosts.map(({ id }) => id), store: stores[0] ?? 'none', stores };
   const backup = await backupOf(data, state);
   await writeBackup(path, backup);
   const text =
@@ -46,7 +62,7 @@ export async function restore(given: Arguments): Promise<void> {
   printResult(given, lines.join('\n'), { data, before, ...backup.state });
 }
 
-function placesOf({ hosts, store }: { hosts: string[]; store: string }): string {
+function placesOf({ hosts, store, stores = [store] }: Backup['state']): string {
   const named = hosts.length === 0 ? 'on its hosts' : `on the hosts ${hosts.join(', ')}`;
-  return store === 'none' ? named : `${named}, and in ${store}`;
+  return store === 'none' ? named : `${named}, and in ${stores.join(' and ')}`;
 }

@@ -1,9 +1,11 @@
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { systemOn } from '../../live/client/running.ts';
 import { type Garbage, oldFiles, strayKernels } from '../../live/garbage.ts';
+import type { KernelStore } from '../../live/stores/kernel-store.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { kernelStoreOf } from './options/system-options.ts';
+import { assumedStores, usedStores } from './options/used-stores.ts';
 import { knownCluster, servedFolder } from './serve/cluster-file.ts';
 
 const DAY_MS = 86_400_000;
@@ -13,9 +15,15 @@ const BYTES_PER_MB = 1e6;
 export async function collectGarbage(given: Arguments): Promise<void> {
   const data = servedFolder(textOf(given, 'data'));
   const keepMs = numberOf(given, 'keep-days')! * DAY_MS;
-  const found = [...(await oldFiles(data, keepMs)), ...(await strayKernelsOf(given, data, keepMs))];
   const isDry = isSet(given, 'dry-run');
-  if (!isDry) for (const garbage of found) await garbage.remove();
+  const stores = await storesOf(given, data);
+  const found = await oldFiles(data, keepMs);
+  try {
+    found.push(...(await strayKernelsOf(given, data, stores, keepMs)));
+    if (!isDry) for (const garbage of found) await garbage.remove();
+  } finally {
+    for (const store of stores) await store.close();
+  }
   const mb = found.reduce((sum, { bytes }) => sum + bytes, 0) / BYTES_PER_MB;
   const total = `${shortNumber(mb)} MB ${isDry ? 'would be' : 'were'} freed`;
   const text = found.length === 0 ? 'nothing to remove' : `${tableOf(found)}${total}`;
@@ -23,29 +31,45 @@ export async function collectGarbage(given: Arguments): Promise<void> {
   printResult(given, text, { removed: !isDry, items });
 }
 
+/** Credentials come from the environment of this command. */
+async function storesOf(given: Arguments, data: string): Promise<KernelStore[]> {
+  const cluster = knownCluster(data);
+  if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
+  const urls = usedStores(data, cluster);
+  const stores = await Promise.all(urls.map((store) => kernelStoreOf(data, { ...cluster, store })));
+  return stores.filter((store) => store !== undefined);
+}
+
 /**
- * Kernels in the store that no host reports. Finds none while a host is away, because that host may
- * come back with its kernels.
+ * Kernels in the stores that no host reports. Finds none while a host is away, because that host
+ * may come back with its kernels.
  */
 async function strayKernelsOf(
   given: Arguments,
   data: string,
+  stores: readonly KernelStore[],
   keepMs: number,
 ): Promise<readonly Garbage[]> {
-  const store = await kernelStoreOf(data, knownCluster(data));
-  if (store === undefined) return [];
-  try {
-    const client = new AdminClient(systemOn(data));
-    const { hosts } = await client.status();
-    const away = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
-    if (away.length > 0) {
-      printNote(given, `the store is left as it is while hosts are away: ${away.join(', ')}`);
-      return [];
-    }
-    return await strayKernels(store, new Set(await client.knownKernels()), keepMs);
-  } finally {
-    await store.close();
+  if (stores.length === 0) return [];
+  const client = new AdminClient(systemOn(data));
+  const { hosts } = await client.status();
+  const away = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
+  if (away.length > 0) {
+    printNote(given, `the store is left as it is while hosts are away: ${away.join(', ')}`);
+    return [];
   }
+  const known = new Set(await client.knownKernels());
+  const found: Garbage[] = [];
+  for (const store of stores) {
+    const { strays, foreign } = await strayKernels(store, known, keepMs);
+    found.push(...strays);
+    if (foreign.length > 0)
+      printNote(
+        given,
+        `${store.name}: left alone, since this system's key does not open them: ${foreign.join(', ')}`,
+      );
+  }
+  return found;
 }
 
 function tableOf(found: readonly Garbage[]): string {

@@ -116,6 +116,8 @@ export interface AgentOptions {
   openReplica: OpenReplica;
   /** where state outlives the hosts that have it; undefined for nowhere */
   store?: KernelStore | undefined;
+  /** what the gateway is told of that store, where the gateway has not chosen it */
+  storeUrl?: string;
   log: Logger;
   limits?: Partial<AgentLimits>;
 }

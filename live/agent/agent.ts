@@ -20,6 +20,7 @@ import { LinkFaults } from './links/faults.ts';
 import { Following } from './links/following.ts';
 import { GatewayLink } from './links/gateway-link.ts';
 import { PeerLinks, type PeerOptions } from './links/peers.ts';
+import { withinSize } from './links/report-size.ts';
 import { Processes } from './pool.ts';
 import type { ForwardAnswer } from './ports.ts';
 import { LevelStore } from './raft/log-store.ts';
@@ -44,6 +45,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   try {
     const ended = await runtimes.endLeftovers(root);
     if (ended.length > 0) log.warn({ pids: ended }, 'ended processes that were left over');
+    await removeTree(join(folder, 'spool'));
     await running.start(root);
     return running;
   } catch (error) {
@@ -233,6 +235,7 @@ class RunningAgent implements Agent {
     const { heldNotices, heldBytes, outputWindowBytes } = this.#limits;
     const dispatcher = new Dispatcher({
       workspace,
+      reportBytes: this.#limits.reportBytes,
       ...{ replicas, processes, following, log },
       faults: this.#faults,
       answer: (answer, request) => this.#link?.answer(answer, request),
@@ -254,7 +257,7 @@ class RunningAgent implements Agent {
   }
 
   #hello(replicas: Replicas, processes: Processes): AgentHello {
-    const { host, keys, capacity, gateway, workspace } = this.#options;
+    const { host, keys, capacity, gateway, workspace, storeUrl } = this.#options;
     return {
       t: 'hello',
       v: WIRE_FORMAT,
@@ -267,7 +270,8 @@ class RunningAgent implements Agent {
       ...(workspace === undefined ? {} : { workspace }),
       ...capacity,
       ...this.#unguarded(),
-      kernels: replicas.reports(),
+      ...(storeUrl === undefined ? {} : { store: storeUrl }),
+      kernels: withinSize(replicas.reports(), this.#limits.reportBytes),
       pooled: processes.names(),
     };
   }

@@ -7,6 +7,7 @@ import { type Answer, answerError, answerOk } from '../wire/requests.ts';
 import type { HostsKnown } from './agent-options.ts';
 import type { LinkFaults } from './links/faults.ts';
 import type { Following } from './links/following.ts';
+import { withinSize } from './links/report-size.ts';
 import type { Processes } from './pool.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
 import { seesMark } from './workspace-sight.ts';
@@ -21,6 +22,7 @@ export interface DispatcherOf {
   setHosts(known: HostsKnown): void;
   /** folder that kernels work in; undefined where it is not known */
   workspace: string | undefined;
+  reportBytes: number;
   /** The disk takes no more writes; or it does again. */
   setFull(full: boolean): void;
 }
@@ -61,7 +63,7 @@ export class Dispatcher {
     'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
     'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
     'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
-    report: () => this.#of.replicas.reports(),
+    report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),
     follow: (request) => this.#of.following.follow(request),
     'claim-term': ({ term }) => this.#of.following.claim(term),
     'keep-state': (state) => this.#of.following.keep(state),

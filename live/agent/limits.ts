@@ -10,6 +10,10 @@ const HOST = {
   orphanMs: [15_000, 'time without its agent after which a kernel process exits'],
   heldNotices: [10_000, 'most messages buffered while the gateway is unreachable'],
   heldBytes: [64 * 2 ** 20, 'largest size of messages buffered while the gateway is unreachable'],
+  reportBytes: [
+    16 * 2 ** 20,
+    "old replies and variable names in a host's report; the largest are shortened",
+  ],
   outputWindowBytes: [2 ** 20, 'flow-control window for outputs from a host to the gateway'],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   handOverQuietMs: [10_000, 'a handover ends after this time without a running cell or a move'],

@@ -24,7 +24,11 @@ const HEAD = z.object({ kind: z.literal(KIND), v: z.int(), bytes: z.int(), sha25
 const BODY = z.object({
   createdAt: z.string(),
   /** where the variables of notebooks are, which no backup holds */
-  state: z.object({ hosts: z.array(z.string()), store: z.string() }),
+  state: z.object({
+    hosts: z.array(z.string()),
+    store: z.string(),
+    stores: z.array(z.string()).optional(),
+  }),
   files: z.record(z.string().regex(FILE_NAME), z.string()),
 });
 

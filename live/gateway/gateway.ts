@@ -59,8 +59,8 @@ export interface GatewayOptions {
   hosts: readonly string[];
   /** so many may be there when others join; those of `hosts` only when left out */
   mostHosts?: number;
-  /** A host that was not among them has joined. */
-  onJoined?: (host: string) => void;
+  /** A host has connected; `store` as its hello says. */
+  onJoined?: (host: string, store: string | undefined) => void;
   /** whether this gateway leads, where there are two; undefined: there is only this one */
   leadership?: Leadership | undefined;
   /** hosts come and go, at least `config.minHosts` and as many as there are; else all are used */
@@ -153,7 +153,6 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { users, adminToken } = await usersOf(options, keysFolder);
   const keys = await keyPair(keysFolder, 'gateway');
   const allowed = new AllowList(keysFolder);
-  const known = new Set(options.hosts);
   const links: AgentLinks = new AgentLinks({
     endpoint: `tcp://${options.linkHost ?? '127.0.0.1'}:${options.linkPort}`,
     ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
@@ -162,8 +161,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       brain.hosts.rivalOf(hello) ||
       foreign(hello, options),
     onHello: (host, hello) => {
-      if (!known.has(host)) options.onJoined?.(host);
-      known.add(host);
+      options.onJoined?.(host, hello.store);
       brain.hello(hello);
     },
     onNotice: (host, notice, frames) => brain.notice(host, notice, frames),

@@ -76,6 +76,8 @@ const GATEWAY = {
   waitNoticeMs: [2_000, 'wait after which the user is told why a cell waits', OR_ZERO],
   kernelQueue: [1_000, 'most waiting cells per kernel'],
   kernelQueueBytes: [8 * MIB, 'most waiting code per kernel'],
+  userQueueBytes: [32 * MIB, 'most waiting code per user, in all kernels'],
+  userMessageBytes: [256 * MIB, "most of a user's other messages on their way to kernels"],
   cellHeaderBytes: [2_048, 'largest Jupyter header of a request', { min: 512 }],
   kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', OR_ZERO],
   gpusPerUser: [

@@ -23,8 +23,8 @@ export function isFull(
 }
 
 const WHY =
-  'too many messages wait for this kernel (maxQueued, maxQueuedBytes), so this message was not ' +
-  'delivered. Try again when the kernel is idle.';
+  'too many messages wait for this kernel (maxQueued, maxQueuedBytes, userMessageBytes), so this ' +
+  'message was not delivered. Try again when the kernel is idle.';
 
 /** What the sender of a message gets when there is no room: an error reply, or else a note. */
 export function refusalOf(

@@ -31,6 +31,7 @@ const COMMAND_MS = 20_000;
 const RECONNECT_MS = 1_000;
 /** A listing scans the whole database. A step of this size blocks Redis for some milliseconds. */
 const SCANNED_AT_ONCE = 10_000;
+const DENIED = /NOAUTH|WRONGPASS|NOPERM|ACL failure|can't run this|invalid (password|username)/i;
 
 /**
  * In one step: the chunks stay, the object's own key names them, those of an object that was there
@@ -281,12 +282,7 @@ export class RedisStore implements ObjectStore {
     const gaveUp = (error as Error).name === 'MaxRetriesPerRequestError';
     const reason = reasonIn(gaveUp ? (this.#lastError ?? error) : error);
     if (/^OOM |MISCONF|No space left/i.test(reason)) return storeFull(this.name, reason);
-    if (
-      /NOAUTH|WRONGPASS|NOPERM|ACL failure|can't run this command|invalid password|invalid username/i.test(
-        reason,
-      )
-    )
-      return denied(this.name, reason);
+    if (DENIED.test(reason)) return denied(this.name, reason);
     if (/DB index is out of range/.test(reason))
       return new NbosError(
         'store-denied',

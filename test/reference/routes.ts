@@ -24,6 +24,7 @@ export function registeredRoutes(): Map<string, Access> {
     admin: unused,
     users: unused,
     admission: unused,
+    receiving: unused,
     signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),
     limits: HTTP_LIMITS,
     registry: unused,

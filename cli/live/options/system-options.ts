@@ -69,6 +69,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
     kernelSpec: textOf(given, 'kernel-spec') ?? before?.kernelSpec ?? '',
     workspace: resolve(workspace),
     store: describedStore(textOf(given, 'store')) ?? before?.store ?? '',
+    ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
     enableFaults: switchOf(given, 'enable-faults') ?? before?.enableFaults ?? false,
     moveEveryCell: switchOf(given, 'move-every-cell') ?? before?.moveEveryCell ?? false,
     sharedWorkspace: switchOf(given, 'shared-workspace') ?? before?.sharedWorkspace ?? false,

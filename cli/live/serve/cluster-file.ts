@@ -58,6 +58,8 @@ export interface ClusterFile {
   workspace: string;
   /** URL of the store of state; '' for a folder of the data directory, 'none' for none */
   store: string;
+  /** by host that joined: the store that its agent reported last, without credentials */
+  hostStores?: Record<string, string>;
   enableFaults: boolean;
   /** a new executor before each cell, as in tests of what moves */
   moveEveryCell: boolean;
@@ -96,6 +98,7 @@ const CLUSTER = z.object({
   kernelSpec: z.string(),
   workspace: z.string(),
   store: z.string().default(''),
+  hostStores: z.record(z.string(), z.string()).optional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
   // The versions that left this out gave every user the whole workspace, so their files lie there.

@@ -12,6 +12,7 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import { consistentLimits } from '../../../live/options.ts';
+import { sharedUrl } from '../../../live/stores/open-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
 import { type HostKeys, readHostKeys } from '../../../live/wire/host-keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
@@ -112,6 +113,7 @@ function startJoined(
     limits,
     openReplica: replicaOpener(limits),
     store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
+    storeUrl: store === 'none' ? store : sharedUrl(store),
   });
 }
 

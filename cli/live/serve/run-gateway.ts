@@ -81,10 +81,10 @@ export async function runGateway(
       linkPort: described.linkPort,
       ...(joins === undefined ? {} : { linkHost: joins.host, mostHosts: joins.most }),
       // Those that joined are waited for after a restart.
-      onJoined: (id) => {
-        const host = { id, gpus: joins?.gpusPerHost ?? 0 };
-        cluster = { ...cluster, hosts: [...cluster.hosts, host] };
-        if (isWritten) rewrite(() => write(cluster), log);
+      onJoined: (id, store) => {
+        const before = cluster;
+        cluster = withHost(cluster, id, store, log);
+        if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
       elastic: described.elastic,
       leadership: leadershipOf(described, reached.data, given, log),
@@ -122,6 +122,22 @@ export async function runGateway(
     await unlock();
     throw error;
   }
+}
+
+/** The system with this host and the store that it reports; the same object if neither is new. */
+function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger): ClusterFile {
+  const { hosts, hostStores = {}, joins } = cluster;
+  const known = hosts.some((host) => host.id === id)
+    ? cluster
+    : { ...cluster, hosts: [...hosts, { id, gpus: joins?.gpusPerHost ?? 0 }] };
+  if (typeof store !== 'string' || hostStores[id] === store) return known;
+  const [other, its] =
+    Object.entries(hostStores).find(([host, url]) => host !== id && url !== store) ?? [];
+  if (other !== undefined)
+    log.warn(
+      `host ${id} has the store ${store}, and ${other} has ${its}: give all the same --store`,
+    );
+  return { ...known, hostStores: { ...hostStores, [id]: store } };
 }
 
 /**

@@ -111,6 +111,7 @@ interface PlaceParts {
 
 class ContainerPlace implements KernelPlace {
   readonly pausesPooled = true;
+  readonly isolates = true;
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor looks.';
   readonly #parts: PlaceParts;

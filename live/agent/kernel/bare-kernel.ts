@@ -15,6 +15,7 @@ import type { KernelLimits } from './limits.ts';
 import { withinLimits } from './oversized.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
+import { type Guarded, guardSockets } from './socket-guard.ts';
 import { StartedFrom } from './started-from.ts';
 
 /** `argv` has {connection_file} in it. */
@@ -74,6 +75,7 @@ export class BareKernel {
   readonly #waiting = new OpenQuestions<string, JupyterMessage>();
   #process: StartedProcess | undefined;
   #client: KernelClient | undefined;
+  #guard: Guarded | undefined;
   #iopubSeen = false;
   #iopubCount = 0;
   #lastParentBytes: Uint8Array = Buffer.alloc(0);
@@ -131,8 +133,9 @@ export class BareKernel {
       if (this.#ending) throw died('it was stopped while it started');
       const until = performance.now() + limits.processStartMs;
       await this.#listens(until);
+      if (place.isolates) this.#guard = await guardSockets(connection, limits);
       this.#client = new KernelClient(
-        connection,
+        this.#guard?.connection ?? connection,
         limits.frameBytes,
         this.#options.log,
         (channel, message) => this.#message(channel, message),
@@ -341,6 +344,7 @@ export class BareKernel {
     }
     this.#dead = exit;
     this.#client?.close();
+    this.#guard?.close();
     for (const { reject } of this.#waiting.takeAll()) reject(died(exit));
     this.#wake();
     this.#owner.exit(exit);
@@ -366,6 +370,7 @@ export class BareKernel {
 
   async #away(): Promise<void> {
     this.#client?.close();
+    this.#guard?.close();
     // Stopped while it starts, it may be making its sockets at this moment.
     await removeTree(this.directory);
   }

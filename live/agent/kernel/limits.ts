@@ -26,7 +26,7 @@ const PROCESS = {
   outputBuffers: [10_000, 'most binary buffers in an output'],
   frameBytes: [
     2 ** 30,
-    'largest ZeroMQ frame from a kernel; a larger one closes the connection',
+    'largest ZeroMQ frame from a kernel, or message from a container; more closes the connection',
     { min: 2 ** 20, max: 2 ** 31 - 1 },
   ],
   processLogBytes: [16 * 2 ** 20, "size at which a process's kernel.log is emptied"],

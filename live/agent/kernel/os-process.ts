@@ -152,7 +152,7 @@ export class KernelProcess implements StartedProcess {
   }
 
   folders(blobs: string): Promise<StateFolders> {
-    return ownFolders(this.#options.directory, blobs);
+    return ownFolders(blobs);
   }
 
   async #describe(code: number | null, signal: NodeJS.Signals | null): Promise<string> {

@@ -240,7 +240,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
   async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
-    const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}).\n`;
+    const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
     this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
     await kernel.subscribeAgain();
   }

@@ -52,7 +52,7 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
-  /** 0700 directory for connection file, sockets, helper and spool; short enough for sockets */
+  /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
   /** the host's blob directory for this kernel; spooled blobs are moved here */
   blobs: string;

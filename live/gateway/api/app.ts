@@ -6,6 +6,7 @@ import { contentsRoutes } from '../contents/routes.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
+import type { Receiving } from '../http/receiving.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
@@ -40,6 +41,7 @@ export interface AppParts {
   admin: AdminService;
   users: Users;
   admission: Admission;
+  receiving: Receiving;
   signIn?: SignIn | undefined;
   limits: HttpLimits;
   registry: Registry;
@@ -138,7 +140,10 @@ function guard(app: App, parts: AppParts): void {
     }
     context.set('user', admitted.user);
     context.set('label', admitted.label);
-    if (!admitted.isInAddress || !isPageOpened(incoming)) return next();
+    const share = parts.receiving.shareOf(admitted.user.id);
+    context.set('share', share);
+    if (!admitted.isInAddress || !isPageOpened(incoming))
+      return next().finally(() => share.release());
     // Browsers keep addresses, show them, and send them to others.
     context.header('set-cookie', admission.cookie(incoming, admitted));
     return context.redirect(cleanAddress(url), 303);

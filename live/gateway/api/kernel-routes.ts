@@ -10,6 +10,8 @@ import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const MOST_ENV = 200;
+/** Every report of a host repeats the variables of all its kernels. */
+const ENV_CHARS = 131_072;
 
 /** The notebook's path, as Jupyter's own server tells it to kernels. */
 const NOTEBOOK = 'JPY_SESSION_NAME';
@@ -31,7 +33,11 @@ const ENV = z
           .max(ENV_VALUE_CHARS)
           .refine((value) => !value.includes('\0'), 'has a NUL'),
       )
-      .refine((env) => Object.keys(env).length <= MOST_ENV, `has more than ${MOST_ENV} variables`),
+      .refine((env) => Object.keys(env).length <= MOST_ENV, `has more than ${MOST_ENV} variables`)
+      .refine(
+        (env) => JSON.stringify(env).length <= ENV_CHARS,
+        `has more than ${ENV_CHARS} characters`,
+      ),
   );
 
 export const CREATE = z.object({

@@ -11,6 +11,7 @@ import { Admission } from '../http/admission.ts';
 import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { type HttpMetrics, httpMetrics } from '../http/metrics.ts';
+import { Receiving } from '../http/receiving.ts';
 import { unavailable } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
@@ -79,6 +80,10 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const shared = {
     service,
     admission,
+    // One file or message of the largest size always fits.
+    receiving: new Receiving(
+      Math.max(limits.receivingBytes, limits.contentsBytes, 2 * limits.messageBytes),
+    ),
     limits,
     metrics,
     log,

@@ -7,22 +7,28 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Cells } from './cells.ts';
 import { answerAgain } from './replies.ts';
 import { needOf, requestBytes } from './request.ts';
 
 export interface IntakeOptions {
+  table: KernelTable;
   cells: Cells;
   delivery: Delivery;
   /** most waiting cells of one kernel */
   queueLimit: number;
   /** most bytes of their requests */
   queueBytes: number;
+  userQueueBytes: number;
   cellHeaderBytes: number;
   isDraining: () => boolean;
   quotas: Quotas;
 }
+
+/** An idle kernel always takes a request of this size, whatever its user's other kernels hold. */
+const SMALL_BYTES = 8_192;
 
 /** Takes execute_requests in: who they are from, what they need, whether they were here before. */
 export class Intake {
@@ -51,6 +57,11 @@ export class Intake {
       this.#refuse(kernel, link, message, `the code of cells that wait has more than ${most}`);
       return;
     }
+    if (this.#overfills(kernel, requestBytes(message))) {
+      const why = 'too much code waits for your kernels (userQueueBytes): let some cells finish';
+      this.#refuse(kernel, link, message, why);
+      return;
+    }
     if ([message.metadata, message.content].some(hasTooManyValues)) {
       this.#refuse(kernel, link, message, `the request has more than ${MOST_VALUES} values`);
       return;
@@ -69,6 +80,15 @@ export class Intake {
     kernel.cells.set(cell.cell, cell);
     kernel.known.set(cellKey(session, msgId), cell);
     cells.step(kernel, cell, { kind: 'received' });
+  }
+
+  #overfills({ cells, meta }: LiveKernel, bytes: number): boolean {
+    if (cells.size === 0 && bytes <= SMALL_BYTES) return false;
+    let all = bytes;
+    for (const each of this.#options.table)
+      if (each.meta.userId === meta.userId) all += openBytes(each);
+    // A kernelQueueBytes that was raised above the user's limit still holds.
+    return all > Math.max(this.#options.userQueueBytes, this.#options.queueBytes);
   }
 
   /** Answers a request that is not accepted at all. */

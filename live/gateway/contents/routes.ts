@@ -141,7 +141,7 @@ function withContent(context: ApiContext, model: object, shown: ShownContent): R
 async function save(parts: Parts, context: ApiContext): Promise<Response> {
   const { thread, limits } = parts;
   const path = pathOf(context);
-  const body = await readBody(context.req.raw, limits.contentsBytes);
+  const body = await readBody(context, limits.contentsBytes);
   const { fields, data } = await thread.save(body).catch((error: Error) => {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
     throw new Refusal(400, 'Invalid JSON in body of request');

@@ -4,7 +4,7 @@ import { inBackground } from '../../background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
-import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
@@ -12,14 +12,17 @@ import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel, Member } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
+import { Undelivered } from './undelivered.ts';
 import type { WithoutProcess } from './without-process.ts';
 
 type ToKernel = 'shell' | 'control' | 'stdin';
 
 export interface RouterOptions {
   links: Agents;
+  table: KernelTable;
   intake: Intake;
   cells: Cells;
   delivery: Delivery;
@@ -43,9 +46,11 @@ const PASSIVE: ReadonlySet<string> = new Set([
 /** Carries messages between clients and the process that speaks for a kernel. */
 export class Router {
   readonly #options: RouterOptions;
+  readonly #undelivered: Undelivered;
 
   constructor(options: RouterOptions) {
     this.#options = options;
+    this.#undelivered = new Undelivered(options.links);
   }
 
   /** A client's message. @throws NbosError message-invalid */
@@ -138,20 +143,23 @@ export class Router {
 
   #forward(kernel: LiveKernel, link: ClientLink, channel: ToKernel, message: JupyterMessage): void {
     const member = kernel.front();
-    if (member !== undefined) {
-      this.#send(kernel, member, channel, message);
-      return;
-    }
-    if (isFull(kernel.held, this.#options.limits))
+    const { table, limits } = this.#options;
+    const { userId } = kernel.meta;
+    let waiting = this.#undelivered.of(userId);
+    for (const { meta, held } of member === undefined ? table : [])
+      if (meta.userId === userId) for (const each of held) waiting += sizeOf(each.message);
+    if (waiting >= limits.userMessageBytes || (member === undefined && isFull(kernel.held, limits)))
       link.client.send(...refusalOf(channel, message, kernel.id));
-    else kernel.held.push({ channel, message });
-    this.#options.onNeeded(kernel);
+    else if (member === undefined) kernel.held.push({ channel, message });
+    else this.#send(kernel, member, channel, message);
+    if (member === undefined) this.#options.onNeeded(kernel);
   }
 
   #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
     kernel.addressed = member.member;
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
     this.#options.links.tell(member.host, head, framesOf(message));
+    this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
   }
 
   /** A replica can be spoken to: what waited for that is sent. */

@@ -10,7 +10,7 @@ export async function readJson<Shape extends z.ZodType>(
   shape: Shape,
   limit: number,
 ): Promise<z.output<Shape>> {
-  const body = await readBody(context.req.raw, limit);
+  const body = await readBody(context, limit);
   return shaped(jsonOf(body), shape);
 }
 
@@ -41,8 +41,9 @@ function jsonOf(body: Buffer): unknown {
   }
 }
 
-/** @throws Refusal 413 */
-export async function readBody(request: Request, limit: number): Promise<Buffer> {
+/** @throws Refusal 413, 429 */
+export async function readBody(context: ApiContext, limit: number): Promise<Buffer> {
+  const request = context.req.raw;
   const tooLarge = (): Refusal =>
     new Refusal(413, `The body of this request may have ${limit} bytes`, {
       headers: { connection: 'close' },
@@ -54,6 +55,10 @@ export async function readBody(request: Request, limit: number): Promise<Buffer>
   for await (const chunk of request.body) {
     total += chunk.length;
     if (total > limit) throw tooLarge();
+    if (!context.get('share').add(chunk.length))
+      throw new Refusal(429, 'You send too much at once (receivingBytes): try again later', {
+        headers: { connection: 'close' },
+      });
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);

@@ -11,6 +11,7 @@ const HTTP = {
   filesWaiting: [1_000, 'most queued file requests per user'],
   stalledMs: [30_000, 'time after which a stalled download is disconnected'],
   messageBytes: [32 * MIB, 'largest message of a client to a kernel'],
+  receivingBytes: [256 * MIB, 'most unfinished request bodies and WebSocket messages per user'],
   backlogBytes: [64 * MIB, 'backlog at which a slow client is disconnected'],
   totalBacklogBytes: [512 * MIB, 'backlog of all clients at which the slowest is disconnected'],
   tornadoFrameBytes: [10 * MIB, 'largest frame that clients built on Tornado can take'],

@@ -4,6 +4,7 @@ import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import type { User } from '../kernels/service.ts';
+import type { Share } from './receiving.ts';
 
 export interface ApiEnvironment {
   Bindings: HttpBindings;
@@ -12,6 +13,8 @@ export interface ApiEnvironment {
     /** which of the user's tokens was shown */
     label: string;
     route: string;
+    /** counts the body while it is read */
+    share: Share;
   };
 }
 export type ApiContext = Context<ApiEnvironment>;

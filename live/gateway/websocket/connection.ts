@@ -6,6 +6,7 @@ import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { turnBegins } from '../../wire/loop-turns.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
+import type { Share } from '../http/receiving.ts';
 import type { Attachment, KernelClient, User } from '../kernels/service.ts';
 import type { Pass } from '../users.ts';
 import type { Framing } from './framing.ts';
@@ -13,10 +14,14 @@ import { Pings } from './pings.ts';
 
 /** Longest reason of a close frame, in bytes. */
 const REASON_BYTES = 123;
+/** Header and mask of a client's ping or pong. */
+const CONTROL_BYTES = 6;
 
 export interface ConnectionParts {
   ws: WebSocket;
   socket: Duplex;
+  /** counts the message that is arriving */
+  share: Share;
   pass: Pass;
   kernel: string;
   session: string;
@@ -55,18 +60,31 @@ export class Connection implements KernelClient {
       this.#corked = false;
       parts.socket.uncork();
     };
-    const { ws } = parts;
+    const { ws, socket, share } = parts;
+    socket.prependListener('data', ({ length }: Buffer) => {
+      if (share.add(length)) return;
+      this.drop('flood', 'this user sends too much at once (receivingBytes): connect again');
+      this.terminate();
+    });
     ws.on('message', (data: Buffer, binary: boolean) => {
       turnBegins();
+      share.release();
       this.#receive(data, binary);
     });
     ws.on('pong', (data: Buffer) => {
       this.#heard();
+      share.release(CONTROL_BYTES + data.length);
       this.#pings.answered(data.toString());
     });
-    ws.on('ping', () => this.#heard());
+    ws.on('ping', (data: Buffer) => {
+      this.#heard();
+      share.release(CONTROL_BYTES + data.length);
+    });
     ws.on('error', (error) => this.#failed(error));
-    ws.on('close', () => this.#detach());
+    ws.on('close', () => {
+      share.release();
+      this.#detach();
+    });
   }
 
   /** From now on the client's messages go there; detached when the connection ends. */
@@ -115,7 +133,7 @@ export class Connection implements KernelClient {
   }
 
   /** Given up; code 1011 has it connect again. */
-  drop(why: 'slow' | 'silent' | 'user', reason: string): void {
+  drop(why: 'slow' | 'silent' | 'user' | 'flood', reason: string): void {
     if (this.#leaving) return;
     const { log, metrics } = this.#parts;
     log.info({ kernel: this.kernel, why, backlog: this.backlog }, 'client dropped');

@@ -6,6 +6,7 @@ import { V1_SUBPROTOCOL } from '../../jupyter/websocket-v1.ts';
 import type { Admission } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics, Refused } from '../http/metrics.ts';
+import type { Receiving } from '../http/receiving.ts';
 import { noSuchKernel, Refusal, refusalOf, unavailable, wrongHost } from '../http/responses.ts';
 import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
@@ -22,6 +23,7 @@ const SESSION_CHARS = 256;
 export interface ChannelsParts {
   service: KernelService;
   admission: Admission;
+  receiving: Receiving;
   limits: HttpLimits;
   metrics: HttpMetrics;
   log: Logger;
@@ -114,7 +116,17 @@ export class Channels {
       request.headers['user-agent'] ?? '',
       limits.tornadoFrameBytes,
     );
-    const connection = new Connection({ ws, socket, ...wish, framing, limits, metrics, log });
+    const share = this.#parts.receiving.shareOf(wish.pass.user.id);
+    const connection = new Connection({
+      ws,
+      socket,
+      share,
+      ...wish,
+      framing,
+      limits,
+      metrics,
+      log,
+    });
     this.connections.add(connection);
     ws.on('close', () => this.connections.delete(connection));
     try {

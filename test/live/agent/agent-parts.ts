@@ -131,7 +131,8 @@ export class PaperReplica implements Replica {
   }
   report(): KernelReport {
     const outputs = { first: 0, next: 0, seen: -1 };
-    return { ...this.position(), meta: metaOf(this.kernel), outputs } as never;
+    const lists = { decided: [], unreplicated: [], pinned: [] };
+    return { ...this.position(), meta: metaOf(this.kernel), outputs, ...lists } as never;
   }
   position() {
     const { kernel, member } = this;

@@ -1,11 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { withinSize } from '../../../live/agent/links/report-size.ts';
 import { parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { INBOX_LIMITS, isFull } from '../../../live/jupyter/inbox.ts';
 import { decodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
-import type { AgentNotice } from '../../../live/wire/messages.ts';
+import type { AgentNotice, KernelReport } from '../../../live/wire/messages.ts';
 import { Client, create, startKit, stopKit, until } from '../gateway/brain-kit.ts';
 
 const LEASE_MS = 200;
@@ -48,6 +49,60 @@ test('the metadata of a cell is bounded like its code', async () => {
   } finally {
     stopKit(kit);
   }
+});
+
+test("waiting code is bounded over all of a user's kernels", async () => {
+  const kit = startKit({ limits: { kernelQueueBytes: 100_000, userQueueBytes: 150_000 } });
+  try {
+    const one = new Client('a').attach(kit.brain, await create(kit));
+    const two = new Client('b').attach(kit.brain, await create(kit));
+    const large = { x: 'x'.repeat(80_000) };
+    const [first, refused, small] = [
+      one.run('print 1', large),
+      two.run('print 1', large),
+      two.run('print 1'),
+    ];
+    assert.match(String((await two.reply(refused))['evalue']), 'userQueueBytes');
+    assert.is((await two.reply(small))['status'], 'ok');
+    await one.reply(first);
+    assert.is((await two.reply(two.run('print 1', large)))['status'], 'ok');
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('messages that a link has not delivered are bounded for each user', async () => {
+  const kit = startKit({ limits: { userMessageBytes: 3e6 } });
+  try {
+    const client = new Client('a').attach(kit.brain, await create(kit));
+    await client.reply(client.run('print 1'));
+    const send = (): string => client.text(client.ask('comm_msg', { x: 'x'.repeat(2e6) }));
+    assert.equal([send(), send()], ['', '']);
+    assert.match(send(), /userMessageBytes.*not delivered/);
+    await until(() => send() === '', 'the host has confirmed');
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test("a host's report stays small whatever kernels reply, and other kernels keep theirs", () => {
+  const reportOf = (evalue: string, pinned: string[]) => {
+    const content = JSON.stringify({ status: 'error', ename: 'Long', evalue });
+    const entry = { type: 'end', reply: { content, metadata: '{}' } };
+    const cell = { session: 's', msgId: 'm', header: '{}', count: 1, entry };
+    return {
+      decided: new Array(64).fill(cell),
+      unreplicated: [],
+      pinned,
+    } as unknown as KernelReport;
+  };
+  const modest = reportOf('x'.repeat(2_000), ['socket']);
+  const huge = reportOf('x'.repeat(250_000), ['n'.repeat(8e6)]);
+  const [first, ...others] = withinSize([modest, ...new Array(25).fill(huge)], 2 ** 22);
+  assert.is(first, modest);
+  assert.ok(JSON.stringify(others).length < 2 ** 22);
+  assert.is(others[0]!.decided.length, 64);
+  assert.match(JSON.stringify(others[0]!.decided[0]), /error.*Long.*details were left out/);
 });
 
 test('the ids of a cell are bounded, because every host of its kernel remembers them', async () => {

@@ -1,10 +1,13 @@
+import { once } from 'node:events';
 import { truncate, writeFile } from 'node:fs/promises';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { WebSocket } from 'ws';
 import type { HttpLimits } from '../../../live/gateway/http/limits.ts';
 import { type Served, served } from '../gateway/http-server.ts';
+import { eventually } from '../wire/eventually.ts';
 
 /** Ann sends small requests that have the gateway hold large files. */
 const test = suite('files in memory');
@@ -58,6 +61,38 @@ test('a client that reads nothing does not keep its user waiting for ever', asyn
   await start({ filesAtOnce: 1, stalledMs: 200 });
   await Promise.all([askAndStall(), askAndStall(), askAndStall()]);
   assert.is((await read('ann/small')).status, 200);
+});
+
+test("unfinished requests and messages share their user's limit", async () => {
+  await start({ receivingBytes: MIB, contentsBytes: MIB, messageBytes: MIB / 2 });
+  const headers = { authorization: `token ${token}` };
+  const post = (name: string, who = headers) =>
+    http.ask('/api/kernels', { method: 'POST', headers: who, body: JSON.stringify({ x: name }) });
+  const { id } = await (await post('')).json();
+  const url = `${http.server.url.replace('http', 'ws')}/api/kernels/${id}/channels`;
+  const unfinished = async (): Promise<WebSocket> => {
+    const ws = new WebSocket(url, { headers }).on('error', () => undefined);
+    await once(ws, 'open');
+    ws.send(Buffer.alloc(0.4 * MIB), { fin: false });
+    ws.ping();
+    await Promise.race([once(ws, 'pong'), once(ws, 'close')]).catch(() => undefined);
+    return ws;
+  };
+  const [first, second, third] = [await unfinished(), await unfinished(), await unfinished()];
+  await eventually(() => third.readyState === WebSocket.CLOSED);
+  assert.equal([first.readyState, second.readyState], [WebSocket.OPEN, WebSocket.OPEN]);
+  const large = 'x'.repeat(0.3 * MIB);
+  // The gateway closes the connection, which the client may notice before the answer.
+  const statusOf = (answer: Promise<{ status: number }>) =>
+    answer.then(
+      ({ status }) => status,
+      () => 429,
+    );
+  assert.is(await statusOf(post(large)), 429);
+  assert.is((await post('small')).status, 201);
+  assert.is((await post(large, { authorization: `token ${http.token}` })).status, 201, 'others');
+  for (const ws of [first, second]) ws.terminate();
+  await eventually(async () => (await statusOf(post(large))) === 201);
 });
 
 test('a file of control characters does not grow to its sixfold', async () => {

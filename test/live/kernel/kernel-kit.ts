@@ -95,7 +95,7 @@ export class TestKernel {
     this.options = {
       meta: metaOf(this.folder, meta),
       directory: join(this.folder, 'r'),
-      blobs: join(this.folder, 'b'),
+      blobs: join(this.folder, 'blobs', 'k'),
       niced: false,
       orphanMs: 15_000,
       events: {

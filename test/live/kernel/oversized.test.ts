@@ -14,9 +14,15 @@ ownCache();
 const SIZES = { outputBytes: 2e6, recordBytes: 2e6, frameBytes: 8e6, outputBuffers: 10 };
 const limits = { ...KERNEL_LIMITS, ...SIZES, idleMs: 2_000 };
 
-function kernelTest(name: string, body: (kernel: TestKernel) => Promise<void>): void {
+function kernelTest(
+  name: string,
+  body: (kernel: TestKernel) => Promise<void>,
+  isolates = false,
+): void {
   testWithPart(test, MISSING_PYTHON, name, async () => {
-    const kernel = new TestKernel({}, {}, '', new KernelFactory({ ...quietHost(''), limits }));
+    const host = quietHost('');
+    const place = { ...host.place, isolates };
+    const kernel = new TestKernel({}, {}, '', new KernelFactory({ ...host, place, limits }));
     try {
       await kernel.runtime.start();
       await body(kernel);
@@ -46,6 +52,19 @@ publish(header('comm_msg'), parent, {}, {}, after=${buffers})`)}, {})`,
   await kernel.run("print('next')");
   assert.match(kernel.printed(), /^.* 3\.0 MB .*\n.* 10001 buffers .*\n.* were lost .*\nnext\n$/);
 });
+
+kernelTest(
+  "a container's message of endless frames or bytes never reaches the agent",
+  async (kernel) => {
+    for (const buffers of ['[bytes(1_500_000)]', "[b''] * 60_000", '[bytes(3_000_000)] * 3']) {
+      const code = `${TOOLS}\npublish(header('comm_msg'), parent, {}, {}, after=${buffers})`;
+      await kernel.run(`exec(${JSON.stringify(code)}, {})`);
+    }
+    await kernel.run("print('next')");
+    assert.match(kernel.printed(), /^(.* were lost .*\n){2}next\n$/);
+  },
+  true,
+);
 
 kernelTest('a huge error costs no variable, and a huge answer becomes an error', async (kernel) => {
   const { delta } = await kernel.run(`class Long:

@@ -47,7 +47,7 @@ testWithPart(test, MISSING_PYTHON, 'a pooled process becomes a kernel', async ()
   const cwd = join(folder, 'notebooks');
   mkdirSync(cwd);
   const meta = metaOf(cwd, { env: { KERNEL_X: 'of the client' } });
-  const options = { meta, directory: join(folder, 'k1'), blobs: join(folder, 'b1') };
+  const options = { meta, directory: join(folder, 'k1'), blobs: join(folder, 'blobs', 'b1') };
   let printed = '';
   const events: KernelEvents = {
     ...NO_EVENTS,
@@ -73,7 +73,7 @@ testWithPart(test, MISSING_PYTHON, 'a pooled process that does not fit is not us
   const pooled = await factory.startPooled(pooledOptions('p2'));
   const pid = pooled.pid;
   const meta = metaOf(folder, { hashSeed: 8 });
-  const options = { meta, directory: join(folder, 'k2'), blobs: join(folder, 'b2') };
+  const options = { meta, directory: join(folder, 'k2'), blobs: join(folder, 'blobs', 'b2') };
   const rest = { niced: false, orphanMs: 15_000, events: NO_EVENTS };
   const runtime = factory.make({ ...options, ...rest }, pooled);
   await runtime.start();
@@ -201,7 +201,7 @@ test('what an agent left is ended, a stranger with the number is not', async () 
 });
 
 test('records that are damaged or strange are refused', async () => {
-  const spool = join(folder, 'spool');
+  const spool = join(folder, 'strange');
   const folders = { spool, shown: folder, blobs: folder };
   mkdirSync(spool);
   const blob = { hash: '../../etc/passwd', bytes: 1, mac: 'ab' };

@@ -39,7 +39,7 @@ kernelTest(
     assert.equal(result.helperError, '');
     const names = result.delta!.units.flatMap((unit) => unit.names);
     assert.ok(names.includes('x'), names.join());
-    const spooled = readdirSync(join(kernel.options.directory, 'spool'));
+    const spooled = readdirSync(spoolOf(kernel));
     assert.equal(
       spooled.filter((name) => name !== '.mark'),
       [],
@@ -83,12 +83,27 @@ kernelTest(
   },
 );
 
+function spoolOf({ folder }: TestKernel): string {
+  const [home] = readdirSync(join(folder, 'spool'));
+  return join(folder, 'spool', home!, 'spool');
+}
+
+kernelTest(
+  'changes are recorded after a cleaner of /tmp has removed the sockets',
+  async (kernel) => {
+    rmSync(kernel.options.directory, { recursive: true });
+    const { delta, helperError } = await kernel.run("large = b'x' * 1_000_000");
+    assert.is(helperError, '');
+    assert.ok(delta!.units.some(({ names }) => names.includes('large')));
+  },
+);
+
 kernelTest(
   'a change between cells that cannot be written is an error, and comes later',
   async (kernel) => {
     await kernel.run('x = 1');
     await kernel.ask('execute_request', { code: 'x = 2', silent: true });
-    const spool = join(kernel.options.directory, 'spool');
+    const spool = spoolOf(kernel);
     rmSync(spool, { recursive: true });
     assert.match(String(await kernel.runtime.collect().catch(String)), /changes not read/);
     mkdirSync(spool);

@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert';
 import { holdRunning, runningFolder } from '../../../live/client/running.ts';
 import { strayKernels } from '../../../live/garbage.ts';
 import { DiskForecast } from '../../../live/gateway/hosts/disk-forecast.ts';
+import { corrupt } from '../../../live/stores/store-errors.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
@@ -48,11 +49,17 @@ test('kernels in the store that no notebook has are garbage, unless they are you
     usage: async () => [
       { kernel: 'stray', bytes: 5, changedAt: days(40) },
       { kernel: 'known', bytes: 5, changedAt: days(40) },
+      { kernel: 'foreign', bytes: 5, changedAt: days(40) },
       { kernel: 'young', bytes: 5, changedAt: days(2) },
     ],
+    latestTable: async (kernel: string) => {
+      if (kernel === 'foreign') throw corrupt('store', kernel, 'sealed by another system');
+      return undefined;
+    },
     remove: async (kernel: string) => void removed.push(kernel),
   };
-  const found = await strayKernels(store, new Set(['known']), 30 * 86_400_000);
+  const { strays: found, foreign } = await strayKernels(store, new Set(['known']), 30 * 86_400_000);
+  assert.equal(foreign, ['foreign']);
   assert.equal(
     found.map(({ what, bytes }) => [what, bytes]),
     [['store: kernel stray', 5]],
