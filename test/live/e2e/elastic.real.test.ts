@@ -113,7 +113,7 @@ esac
     await own.until('the first host has reported', async () => (await own.fetch('/healthz')).ok);
     const first = await own.notebook(GPU);
     assert.equal(asked(), ['up h1']);
-    // Each cell holds the only GPU of a host, so neither host can be released before the gate opens.
+    // Each cell holds the only GPU of a host, so no host can be released before the gate opens.
     const gate = gateIn(own.data);
     const cells = [first.client.execute(gate.waits)];
     const second = await own.notebook(GPU);
