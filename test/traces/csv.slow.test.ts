@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CsvWriter } from '../../traces/files/csv.ts';
+import { CsvWriter, unescapeFor } from '../../traces/files/csv.ts';
 import { parseDecimal } from '../../traces/tables/numbers.ts';
 import { readTable } from '../../traces/tables/table.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
@@ -26,7 +26,7 @@ async function textsOf(path: string, columns: readonly string[]): Promise<string
 test('any text comes back as it was written', async () => {
   const field = fc.oneof(
     fc.string(),
-    fc.string({ unit: fc.constantFrom(',', '"', '\n', '\r', ' ', 'a', 'é', '0') }),
+    fc.string({ unit: fc.constantFrom(',', '"', '\n', '\r', ' ', 'a', 'é', '0', '=', '-', "'") }),
     fc.string({ unit: 'grapheme' }),
   );
   const rows = fc
@@ -41,7 +41,9 @@ test('any text comes back as it was written', async () => {
       const csv = CsvWriter.open(path, columns);
       for (const row of written) csv.row(row);
       csv.close();
-      assert.equal(await textsOf(path, columns), written);
+      const plain = unescapeFor({ escapes_formulas: csv.hasEscapedFormula });
+      const read = (await textsOf(path, columns)).map((row) => row.map(plain));
+      assert.equal(read, written);
     }),
     { seed: 11, numRuns: 150 },
   );

@@ -15,6 +15,28 @@ const DIGIT_0 = 48;
 const MAX_INT32 = 0x7fffffff;
 const BILLION = 1_000_000_000;
 
+/**
+ * A spreadsheet takes these for formulas; a dash and a negative number are harmless. Apostrophes in
+ * front count too, so that the one that is added can be told from those of the text.
+ */
+const FORMULA = /^'*(?!-\d*\.?\d*$)[=+\-@\t\r]/;
+/** The highest character that FORMULA begins with. */
+const AT_SIGN = 64;
+
+/** The member of trace.json and run.json that is true where a CSV file has escaped a formula. */
+export const ESCAPES_FORMULAS = 'escapes_formulas';
+
+/** Gives a field's text back as it was before it was written. */
+export type Unescape = (field: string) => string;
+
+/** For the CSV files that this trace.json or run.json describes. Older files escape nothing. */
+export function unescapeFor(
+  header: { readonly [ESCAPES_FORMULAS]?: unknown } | undefined,
+): Unescape {
+  if (header?.[ESCAPES_FORMULAS] !== true) return (field) => field;
+  return (field) => (field[0] === "'" && FORMULA.test(field) ? field.slice(1) : field);
+}
+
 /** A text as one CSV field: quoted where it holds a separator, a quote or a line break. */
 export function escapeCsv(text: string): string {
   return /[",\n\r]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
@@ -22,11 +44,13 @@ export function escapeCsv(text: string): string {
 
 /**
  * Writes a CSV file that appears only when it is whole. Lines end in "\n"; numbers have the
- * shortest text that reads back to the same double; null, undefined and '' are empty fields.
+ * shortest text that reads back to the same double; null, undefined and '' are empty fields. A
+ * text such as `=1+1` gets an apostrophe in front, so that a spreadsheet does not evaluate it.
  */
 export class CsvWriter {
   readonly path: string;
   rows = 0;
+  hasEscapedFormula = false;
   readonly #file: OutputFile;
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   #used = 0;
@@ -138,7 +162,10 @@ export class CsvWriter {
     this.#buffer[this.#used++] = QUOTE;
   }
 
-  #text(text: string): void {
+  #text(given: string): void {
+    const isFormula = given.charCodeAt(0) <= AT_SIGN && FORMULA.test(given);
+    if (isFormula) this.hasEscapedFormula = true;
+    const text = isFormula ? `'${given}` : given;
     if (text.length * 3 + NUMBER_BYTES > BUFFER_BYTES - this.#used) this.#flush();
     if (text.length * 3 + NUMBER_BYTES > BUFFER_BYTES) {
       this.#flushed(Buffer.from(escapeCsv(text)));

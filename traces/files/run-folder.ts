@@ -6,7 +6,7 @@ import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { tablePath } from '../native/header.ts';
 import { headersIn, readHead } from '../tables/header.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
-import { CsvWriter } from './csv.ts';
+import { CsvWriter, ESCAPES_FORMULAS, unescapeFor } from './csv.ts';
 import { floats } from './growable.ts';
 import { kindOf, type OnProgress } from './input.ts';
 import { makeFolder, OutputFile, unwritable, writeWholeFile } from './output.ts';
@@ -23,6 +23,7 @@ export const RUN_VERSION = 2;
 export interface RunRecord {
   readonly format: typeof RUN_FORMAT;
   readonly version: number;
+  readonly [ESCAPES_FORMULAS]?: boolean;
   readonly [member: string]: unknown;
 }
 
@@ -97,7 +98,13 @@ export class RunFolder {
 
   /** Writes run.json: the run is complete. Close all writers before. */
   finish(run: Readonly<Record<string, unknown>>): void {
-    const record = { format: RUN_FORMAT, version: RUN_VERSION, ...withDeprecatedSource(run) };
+    const escapes = this.#open.some((each) => each instanceof CsvWriter && each.hasEscapedFormula);
+    const record = {
+      format: RUN_FORMAT,
+      version: RUN_VERSION,
+      ...withDeprecatedSource(run),
+      ...(escapes ? { [ESCAPES_FORMULAS]: true } : {}),
+    };
     writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
   }
 
@@ -213,8 +220,9 @@ export async function readReport(
   onProgress?: OnProgress,
 ): Promise<ReportTable> {
   const path = tablePath(folder, name);
-  const isVersion1 = existsSync(join(folder, RUN_FILE)) && readRun(folder).version === 1;
-  const migrated = isVersion1 ? COLUMNS_FROM_VERSION_1[name] : {};
+  const run = existsSync(join(folder, RUN_FILE)) ? readRun(folder) : undefined;
+  const plain = unescapeFor(run);
+  const migrated = run?.version === 1 ? COLUMNS_FROM_VERSION_1[name] : {};
   const inFile = headersIn(await readHead(path))[0]?.names ?? [];
   const columns = columnsInFile(name)
     .filter((column) => only?.includes(column.name) ?? true)
@@ -237,7 +245,7 @@ export async function readReport(
           continue;
         }
         const field = fields[c]![0];
-        const text = field === undefined ? '' : row.text(field);
+        const text = field === undefined ? '' : plain(row.text(field));
         const known = interned.get(text);
         if (known === undefined) interned.set(text, text);
         list.push(known ?? text);

@@ -3,6 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { readColumnsFile } from '../files/columns.ts';
+import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, type OnProgress, readBytes } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import {
@@ -105,6 +106,7 @@ export async function readNativeTables(
 ): Promise<Trace> {
   const { faults } = context;
   const builder = new TraceBuilder();
+  const plain = unescapeFor(header);
   const paths = TABLES.map((name) => tablePath(context.path, name));
   const progress = joinProgress(paths, context.onProgress);
   const [sessionsPath, cellsPath] = paths as [string, string];
@@ -112,10 +114,10 @@ export async function readNativeTables(
   const sessions = await readTable(
     sessionsPath,
     { required: NATIVE_SESSION_COLUMNS },
-    (row) => readSession(row, builder, context.notes),
+    (row) => readSession(row, builder, context.notes, plain),
     { onProgress: progress(sessionsPath), onBytes: (bytes) => sums[0].update(bytes), faults },
   );
-  const readCell = cellReader(builder, context.notes);
+  const readCell = cellReader(builder, context.notes, plain);
   const cells = await readTable(
     cellsPath,
     { required: NATIVE_CELL_COLUMNS, optional: [JOB_COLUMN] },
@@ -148,8 +150,8 @@ function differs(path: string, what: string): never {
   );
 }
 
-function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList): void {
-  const id = row.text(0);
+function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plain: Unescape): void {
+  const id = plain(row.text(0));
   if (id === '') row.fail(0, 'an id');
   if (builder.sessionOf(id) !== undefined)
     throw new NbosError(
@@ -162,17 +164,21 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList): voi
   if (endMs < startMs) row.fail(2, `a time not before start_ms (${startMs})`);
   // Without GPUs of its own a session needs the maximum over its cells.
   const shape = row.isEmpty(5) ? undefined : rowShape(row, 3, notes);
-  const gpuType = row.text(7);
-  const user = row.text(8);
+  const gpuType = plain(row.text(7));
+  const user = plain(row.text(8));
   builder.addSession({ id, startMs, endMs, gpuType, user, ...(shape ? { shape } : {}) });
 }
 
 /** Reads rows whose first columns are those of a native cells.csv; the last five may be absent. */
-export function cellReader(builder: TraceBuilder, notes: NoteList): (row: TableRow) => void {
+export function cellReader(
+  builder: TraceBuilder,
+  notes: NoteList,
+  plain: Unescape,
+): (row: TableRow) => void {
   const lastIndex = new Map<number, number>();
   const lastSubmit = new Map<number, number>();
   return (row: TableRow) => {
-    const id = row.text(0);
+    const id = plain(row.text(0));
     const session = builder.sessionOf(id);
     if (session === undefined) row.fail(0, 'a session of sessions.csv');
     const index = row.integer(1, 0, MOST_INDEX);
@@ -197,8 +203,8 @@ export function cellReader(builder: TraceBuilder, notes: NoteList): (row: TableR
       lastIndex.set(session, index);
       lastSubmit.set(session, submitMs);
     }
-    const model = row.isEmpty(9) ? '' : row.text(9);
-    const dataset = row.isEmpty(10) ? '' : row.text(10);
+    const model = row.isEmpty(9) ? '' : plain(row.text(9));
+    const dataset = row.isEmpty(10) ? '' : plain(row.text(10));
     builder.addCell({
       session,
       index,
@@ -209,7 +215,7 @@ export function cellReader(builder: TraceBuilder, notes: NoteList): (row: TableR
       model,
       dataset,
       stateBytes: row.isEmpty(11) ? -1 : row.integer(11),
-      job: row.text(12),
+      job: plain(row.text(12)),
     });
   };
 }

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, kindOf } from '../files/input.ts';
 import { RUN_FILE, readRun } from '../files/run-folder.ts';
 import { TraceBuilder } from '../native/build.ts';
@@ -30,6 +31,9 @@ async function read(context: ImportContext): Promise<Imported> {
   const cellsPath = folder ? tablePath(context.path, CELLS_FILE) : context.path;
   const sessionsPath = tablePath(folder ? context.path : dirname(context.path), SESSIONS_FILE);
   const ofRun = folder || existsSync(join(dirname(context.path), RUN_FILE));
+  const plain = unescapeFor(
+    ofRun ? readRun(folder ? context.path : dirname(context.path)) : undefined,
+  );
   const builder = new TraceBuilder();
   const progress = joinProgress([sessionsPath, cellsPath], context.onProgress);
   const withSessions = ofRun && existsSync(sessionsPath);
@@ -38,7 +42,7 @@ async function read(context: ImportContext): Promise<Imported> {
     await readTable(
       sessionsPath,
       { required: SESSION_COLUMNS },
-      (row) => readSession(row, builder, open),
+      (row) => readSession(row, builder, open, plain),
       { onProgress: progress(sessionsPath), faults: context.faults },
     );
   } else {
@@ -48,20 +52,25 @@ async function read(context: ImportContext): Promise<Imported> {
       cellsPath,
     );
   }
-  await readCells(context, builder, cellsPath, withSessions ? open : undefined);
+  await readCells(context, builder, cellsPath, withSessions ? open : undefined, plain);
   const { source, licence } = context;
   const name = folder ? basename(context.path) : context.name;
   const originMs = recorded?.originMs ?? 0;
   return { trace: builder.build({ name, source, licence, originMs, rebase: !withSessions }) };
 }
 
-function readSession(row: TableRow, builder: TraceBuilder, open: Set<number>): void {
-  const id = row.text(0);
+function readSession(
+  row: TableRow,
+  builder: TraceBuilder,
+  open: Set<number>,
+  plain: Unescape,
+): void {
+  const id = plain(row.text(0));
   if (id === '') row.fail(0, 'an id');
   const startMs = row.integer(1);
   const stillOpen = row.isEmpty(2);
   const endMs = stillOpen ? startMs : row.integer(2);
-  const session = builder.addSession({ id, startMs, endMs, user: row.text(3) });
+  const session = builder.addSession({ id, startMs, endMs, user: plain(row.text(3)) });
   if (stillOpen) open.add(session);
 }
 
@@ -71,15 +80,16 @@ async function readCells(
   builder: TraceBuilder,
   path: string,
   open: Set<number> | undefined,
+  plain: Unescape,
 ): Promise<void> {
   const { notes, options, onProgress, faults } = context;
-  const addCell = cellReader(builder, notes);
+  const addCell = cellReader(builder, notes, plain);
   const ends = new Map<number, number>();
   await readTable(
     path,
     { required: CELL_COLUMNS, optional: CELL_OPTIONAL },
     (row) => {
-      const id = row.text(0);
+      const id = plain(row.text(0));
       if (open === undefined) {
         const startMs = row.integer(2) - options.startPadMs;
         const known = builder.sessionOf(id);

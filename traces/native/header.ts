@@ -56,6 +56,7 @@ export interface NativeHeader {
   readonly end_ms?: number;
   /** what was taken off the source's times */
   readonly origin_ms?: number;
+  readonly escapes_formulas?: boolean;
   readonly counts?: { readonly sessions: number; readonly cells: number };
   /** `hash` of the trace: SHA-256 over its columns */
   readonly hash?: string;

@@ -3,7 +3,7 @@ import { existsSync, readdirSync, renameSync, rmSync, type Stats, statSync } fro
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { columnsFileParts } from '../files/columns.ts';
-import { CsvWriter } from '../files/csv.ts';
+import { CsvWriter, ESCAPES_FORMULAS } from '../files/csv.ts';
 import {
   makeFolder,
   OutputFile,
@@ -48,13 +48,18 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
   const folder = temporaryName(target);
   try {
     makeFolder(folder);
-    const sessions = writeTable(folder, SESSIONS_FILE, NATIVE_SESSION_COLUMNS, (csv) =>
-      writeSessions(trace, csv),
+    const [sessions, inSessions] = writeTable(
+      folder,
+      SESSIONS_FILE,
+      NATIVE_SESSION_COLUMNS,
+      (csv) => writeSessions(trace, csv),
     );
     const cellColumns = [...NATIVE_CELL_COLUMNS, ...(trace.cells.jobs ? [JOB_COLUMN] : [])];
-    const cells = writeTable(folder, CELLS_FILE, cellColumns, (csv) => writeCells(trace, csv));
+    const [cells, inCells] = writeTable(folder, CELLS_FILE, cellColumns, (csv) =>
+      writeCells(trace, csv),
+    );
     writeColumns(trace, join(folder, COLUMNS_FILE));
-    const header: Required<NativeHeader> = {
+    const header: NativeHeader = {
       format: NATIVE_FORMAT,
       version: NATIVE_VERSION,
       name: trace.name,
@@ -64,6 +69,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       seed: options.seed ?? null,
       end_ms: trace.endMs,
       origin_ms: trace.originMs,
+      ...(inSessions || inCells ? { [ESCAPES_FORMULAS]: true } : {}),
       counts: { sessions: trace.sessions.count, cells: trace.cells.count },
       hash: trace.hash,
       files: { [SESSIONS_FILE]: sessions, [CELLS_FILE]: cells },
@@ -125,7 +131,7 @@ function writeTable(
   name: string,
   columns: readonly string[],
   write: (csv: CsvWriter) => void,
-): FileSum {
+): [sum: FileSum, hasEscapedFormula: boolean] {
   const hash = createHash('sha256');
   const csv = CsvWriter.open(join(folder, name), columns, (bytes) => hash.update(bytes));
   try {
@@ -135,7 +141,8 @@ function writeTable(
     csv.abort();
     throw error;
   }
-  return { bytes: statSync(join(folder, name)).size, sha256: hash.digest('hex') };
+  const sum = { bytes: statSync(join(folder, name)).size, sha256: hash.digest('hex') };
+  return [sum, csv.hasEscapedFormula];
 }
 
 function writeSessions({ sessions, shapes, gpuTypes, users }: Trace, csv: CsvWriter): void {
