@@ -123,6 +123,6 @@ export function unreplicatedWith(
 ): Unreplicated[] {
   const all = new Map(names.map((each) => [each.name, each]));
   for (const { names: lost, message } of failed)
-    for (const name of lost) all.set(name, { name, reason: message });
+    for (const name of lost) all.set(name, { name, reason: message, isGone: true });
   return [...all.values()];
 }

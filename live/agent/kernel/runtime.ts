@@ -84,7 +84,7 @@ export interface CellResult {
   captureMs: number;
 }
 
-/** A unit that ended processes which loaded it. */
+/** A unit that ended processes which loaded it, or made them hang. */
 export interface LostUnit {
   readonly id: string;
   readonly version: number;

@@ -38,6 +38,10 @@ export class LoadWatch {
     return this.#now() - this.#startedAt >= ASK_MS;
   }
 
+  get isImporting(): boolean {
+    return Boolean(this.#last?.importing);
+  }
+
   /** What the process is doing, for people. */
   get activity(): string {
     const name = this.#last?.importing ?? '';
@@ -46,7 +50,7 @@ export class LoadWatch {
 
   tick(): void {
     // An extension module keeps Python from answering while it loads: the last answer stands.
-    if (this.#last?.importing) this.#progressAt = this.#now();
+    if (this.isImporting) this.#progressAt = this.#now();
     if (this.#askAt === undefined || this.#now() < this.#askAt) return;
     this.#askAt = undefined;
     void this.#ask();

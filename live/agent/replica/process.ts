@@ -55,7 +55,12 @@ interface Life {
   readonly lane: Lane;
   isSyncing: boolean;
   /** undefined unless the process is loading units */
-  loading: { readonly units: readonly Unit[]; readonly watch: LoadWatch } | undefined;
+  loading: Loading | undefined;
+}
+
+interface Loading {
+  readonly units: readonly Unit[];
+  readonly watch: LoadWatch;
 }
 
 /**
@@ -230,10 +235,10 @@ export class KernelProcess {
 
   tick(): void {
     const now = this.#of.now();
-    const watch = this.#life?.loading?.watch;
-    watch?.tick();
+    const loading = this.#life?.loading;
+    loading?.watch.tick();
     if (this.#restartAt !== undefined && now >= this.#restartAt) this.#begin(false);
-    else if (watch?.isStalled) this.#timedOut(watch, 'applyMs');
+    else if (loading?.watch.isStalled) this.#timedOut(loading, 'applyMs');
     else if (this.#syncAt > 0 && now >= this.#syncAt) this.#sync();
   }
 
@@ -314,17 +319,29 @@ export class KernelProcess {
       this.#warn(error, 'state cannot be had yet');
       this.#syncAt = this.#of.now() + this.#of.limits.restartMs;
     } else if (error instanceof NbosError && error.code === 'kernel-timeout')
-      this.#timedOut(life.loading.watch, 'loadMs');
+      this.#timedOut(life.loading, 'loadMs');
     else {
       this.#blame(life, messageOf(error));
       this.#giveUp(error, 'it could not take over changed state');
     }
   }
 
-  /** Slowness says nothing against a value, so no unit is left out: a fresh process loads them all. */
-  #timedOut({ activity }: LoadWatch, option: 'applyMs' | 'loadMs'): void {
-    const why = `${activity} took too long; no variable is lost, and raising ${option} gives it more time`;
-    this.#timeouts++;
+  /**
+   * A fresh process tries again. A slow import says nothing against a value. After any other timeout
+   * the units are loaded one at a time, and variables that then time out again are left out.
+   */
+  #timedOut({ units, watch }: Loading, option: 'applyMs' | 'loadMs'): void {
+    // A standby that computes may only lack CPU time, until a cell waits for it.
+    const hangs = !watch.isImporting && (option === 'applyMs' || this.#waiting.length > 0);
+    if (hangs && this.#oneByOne && this.#timeouts > 0 && units[0]?.kind === 'names') {
+      this.#units.putOff(
+        units,
+        `loading it timed out twice (${option}). It is still saved: to try again, run \`nbos sleep\` and then a cell`,
+      );
+      this.#failures = 0;
+    } else this.#timeouts++;
+    this.#oneByOne ||= hangs;
+    const why = `${watch.activity} took too long; no variable is lost, and raising ${option} gives it more time`;
     this.#giveUp(new NbosError('kernel-timeout', why), why);
   }
 
@@ -391,6 +408,7 @@ export class KernelProcess {
     this.#restartAt = undefined;
     this.#syncAt = 0;
     this.#queued = [];
+    this.#units.retryPutOff();
     // Asked, not killed: files that its user has left open are written.
     if (this.#life !== undefined) this.#ending = this.#end(false);
     return this.#ending;

@@ -19,6 +19,8 @@ export class ProcessUnits {
   readonly #failed = new Map<string, FailedUnit>();
   /** units whose loading ended a process, by `id@version`; outlives the process */
   readonly #quarantine = new Map<string, string>();
+  /** the same for units whose loading hung; these get another try after the process has rested */
+  readonly #putOff = new Map<string, string>();
   #behind = false;
   /** revision of the table that `#behind` is about; -1 when what the process has changed since */
   #comparedAt = -1;
@@ -49,7 +51,7 @@ export class ProcessUnits {
     const { units, dropped } = differenceOf(table, this.#have);
     const lost: LostUnit[] = [];
     const wanted = units.filter((unit) => {
-      const message = this.#quarantine.get(`${unit.id}@${unit.version}`);
+      const message = this.#quarantine.get(keyOf(unit)) ?? this.#putOff.get(keyOf(unit));
       if (message === undefined) return true;
       this.#have.set(unit.id, unit.version);
       this.#comparedAt = -1;
@@ -80,6 +82,18 @@ export class ProcessUnits {
   }
 
   shun(units: readonly Unit[], message: string): void {
-    for (const { id, version } of units) this.#quarantine.set(`${id}@${version}`, message);
+    for (const unit of units) this.#quarantine.set(keyOf(unit), message);
   }
+
+  putOff(units: readonly Unit[], message: string): void {
+    for (const unit of units) this.#putOff.set(keyOf(unit), message);
+  }
+
+  retryPutOff(): void {
+    this.#putOff.clear();
+  }
+}
+
+function keyOf({ id, version }: Unit): string {
+  return `${id}@${version}`;
 }

@@ -17,6 +17,16 @@ while os.path.exists('hold'):
 class Model:
     pass
 `;
+/** Loading `link` hangs if the file `down` exists. */
+const HANGING_VALUE = `
+import os, time
+class Link:
+    def __setstate__(self, state):
+        if os.path.exists('down'):
+            time.sleep(3600)
+        vars(self).update(state)
+link, x = Link(), 1
+link.port = 80`;
 const APPLY_MS = 2_000;
 
 ownCache();
@@ -55,6 +65,23 @@ testWithPart(test, missingKernel, 'a slow import is waited for, and shown', asyn
   rmSync(join(workspace, 'hold'));
   assert.match((await cell).text, /42\n$/);
   assert.is((await system.kernel(id)).replicas[0]!.pid, replicas[0]!.pid);
+});
+
+testWithPart(test, missingKernel, 'a value that hangs on load blocks no other', async () => {
+  const { id, client } = await system.notebook();
+  const sleep = async (): Promise<void> => {
+    await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+    await system.until('it sleeps', async () => (await system.kernel(id)).state === 'asleep');
+  };
+  await client.run(HANGING_VALUE);
+  await sleep();
+  writeFileSync(join(workspace, 'down'), '');
+  assert.is((await client.run('print(x)')).text, '1\n');
+  const { reply } = await client.run('link.port');
+  assert.match(String(reply['evalue']), /link .*timed out twice.*still saved/);
+  rmSync(join(workspace, 'down'));
+  await sleep();
+  assert.is((await client.run('print(link.port)')).text, '80\n');
 });
 
 testWithPart(test, missingKernel, 'exit() ends the state, and writes open files', async () => {

@@ -209,6 +209,7 @@ async function withSlowLoads(loadMs: number, progress: () => LoadProgress): Prom
 }
 
 const { applyMs } = REPLICA_LIMITS;
+const LOAD_MS = 2.5 * applyMs;
 let cpuMs = 0;
 const SLOW_LOADS = [
   { how: 'imports', isKept: true, progress: () => ({ importing: 'slowlib', cpuMs: 0 }) },
@@ -224,21 +225,50 @@ for (const { how, isKept, progress } of SLOW_LOADS)
     await world.run(5_000);
     const said = how === 'imports' ? 'loading variables (importing slowlib)' : 'loading variables';
     assert.is(host.replica!.position().loading, said);
-    assert.is((await runCell(world, 1, 'model+=1', 3, 3 * applyMs))?.type, 'end');
+    assert.is((await runCell(world, 1, 'model+=1', 3, 4 * applyMs))?.type, 'end');
     assert.equal(Object.fromEntries(host.python!.vars), { model: 43, other: 1 });
     assert.is(host.python === first, isKept);
     assert.is(host.replica!.position().loading, undefined);
     await world.close();
   });
 
-test('a load that always times out fails its cell, and the variables stay', async () => {
+/** The third host's processes never finish loading `bad`, and report this progress until `loadMs`. */
+async function withHang(progress: () => LoadProgress): Promise<World> {
   const world = await started();
   const host = world.hosts[2]!;
   const late = new NbosError('kernel-timeout', 'no answer');
-  host.makePython = (python) => Object.assign(python, { apply: () => Promise.reject(late) });
+  host.makePython = (python) => {
+    const load = python.apply.bind(python);
+    const apply: typeof load = (update) =>
+      update.units.some(({ id }) => id === 'bad')
+        ? new Promise((_, reject) => world.after(LOAD_MS, () => reject(late)))
+        : load(update);
+    return Object.assign(python, { apply, progress: async () => progress() });
+  };
   host.makePython(host.python!);
-  await runCell(world, 0, 'model=42', 1);
-  const decision = await runCell(world, 1, 'model+=1', 3);
+  await runCell(world, 0, 'model=42;bad=1;other=2', 1);
+  return world;
+}
+
+for (const { how, progress } of SLOW_LOADS.slice(1))
+  test(`a value whose load ${how} for ever is left out, and tried again after a rest`, async () => {
+    const world = await withHang(progress);
+    const host = world.hosts[2]!;
+    assert.is((await runCell(world, 1, 'model+=1', 3, 3 * LOAD_MS))?.type, 'end');
+    assert.equal(Object.fromEntries(host.python!.vars), { model: 43, other: 2 });
+    assert.equal(host.python!.lost, ['bad']);
+    assert.match(host.replica!.report().unreplicated[0]!.reason, /timed out twice.*still saved/);
+    host.makePython = (python) => python;
+    await host.replica!.rest();
+    assert.is((await runCell(world, 2, 'bad+=1', 3))?.type, 'end');
+    assert.is(host.python!.vars.get('bad'), 2);
+    await world.close();
+  });
+
+test('an import that always times out fails its cell, and the variables stay', async () => {
+  const world = await withHang(SLOW_LOADS[0]!.progress);
+  const host = world.hosts[2]!;
+  const decision = await runCell(world, 1, 'model+=1', 3, 7 * LOAD_MS);
   assert.match(JSON.stringify(decision), /took too long; no variable is lost.*loadMs/);
   assert.equal(host.replica!.report().unreplicated, []);
   await runCell(world, 2, 'model+=1', 2);

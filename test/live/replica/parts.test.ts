@@ -206,8 +206,8 @@ test('definitions load first, and what failed is told by name', () => {
   );
   const failed = [{ names: ['a', 'b'], message: 'no module named torch' }];
   assert.equal(unreplicatedWith([{ name: 'a', reason: 'a file' }], failed), [
-    { name: 'a', reason: 'no module named torch' },
-    { name: 'b', reason: 'no module named torch' },
+    { name: 'a', reason: 'no module named torch', isGone: true },
+    { name: 'b', reason: 'no module named torch', isGone: true },
   ]);
 });
 

@@ -7,8 +7,9 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
+import { WAIT_MS } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { PATIENT, System } from '../e2e/system.ts';
 
 const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
 const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
@@ -78,6 +79,35 @@ testWithPart(test, missing, 'it says what is wrong, and goes on by itself', asyn
     await browser.close();
     line.close();
     await system.stop();
+  }
+});
+
+testWithPart(test, missing, 'it names the module whose slow import a cell waits for', async () => {
+  const workspace = mkdtempSync(join(tmpdir(), 'nbos-page-'));
+  const waits = "import os, time\nwhile os.path.exists('hold'):\n    time.sleep(0.1)\n";
+  writeFileSync(join(workspace, 'slowlib.py'), waits);
+  const place = ['--hosts', '1', '--workspace', workspace];
+  const system = await System.up([...place, '--set', 'prewarmPool=none', ...PATIENT]);
+  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  try {
+    const { id, client } = await system.notebook();
+    await client.run('import slowlib');
+    await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+    await system.until('it sleeps', async () => (await system.kernel(id)).state === 'asleep');
+    writeFileSync(join(workspace, 'hold'), '');
+    const page = await browser.newPage();
+    await page.goto(`${system.url}/?token=${system.token}`);
+    await page.getByText('Everything is in order.').waitFor();
+    const cell = client.execute('pass');
+    const said = page.getByText('loading variables (importing slowlib)').first();
+    await said.waitFor({ timeout: WAIT_MS });
+    rmSync(join(workspace, 'hold'));
+    await cell.done;
+    await said.waitFor({ state: 'hidden' });
+  } finally {
+    await browser.close();
+    await system.stop();
+    rmSync(workspace, { recursive: true, force: true });
   }
 });
 
