@@ -61,7 +61,8 @@ export function tcpPort(min: 0 | 1, describe: string): Options {
   return wholeNumber('port', [min, 65_535], describe);
 }
 
-function wholeNumber(
+/** An option that takes a whole number between two limits. */
+export function wholeNumber(
   name: string,
   [min, max]: [number, number],
   describe: string,

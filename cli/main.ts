@@ -3,11 +3,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { nearestWord } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
+import { lackOfMemory, watchHeap } from '../experiments/run/memory.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import { interruption, type Program } from './arguments.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
+/** Commands that hold a trace or its results in memory, and then end. */
+const OFFLINE = /^(trace|simulate|compare|experiment|plan|report|fidelity|demo)$/;
 const SEE_HELP = 'Add --help to see what there is.';
 
 /** package.json lies beside the source and above the build. */
@@ -123,7 +126,8 @@ function decapitalize(text: string): string {
 }
 
 /** Prints an error on one line; only a bug shows its stack. */
-function complain(error: unknown): void {
+function complain(thrown: unknown): void {
+  const error = lackOfMemory(thrown) ?? thrown;
   if (interruption.signal.aborted) {
     const isTold = error instanceof NbosError && error.code === 'interrupted';
     const message = isTold ? `${error.message}. ${error.hint}`.trim() : 'nothing was finished';
@@ -185,15 +189,18 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const)
     if (interruption.signal.aborted) process.exit(INTERRUPTED);
     interruption.abort();
   });
-process.on('uncaughtException', (error) => {
+const giveUp = (error: unknown): void => {
   complain(error);
   process.exit();
-});
+};
+process.on('uncaughtException', giveUp);
+const heapWatch = OFFLINE.test(process.argv[2] ?? '') ? watchHeap(giveUp) : undefined;
 try {
   await build(process.argv.slice(2)).parseAsync();
   if (interruption.signal.aborted) complain(interruption.signal.reason);
 } catch (error) {
   complain(error);
 }
+clearInterval(heapWatch);
 // Idle workers and watchers of a failed command must not keep the program alive.
 if (process.exitCode) process.exit();

@@ -16,6 +16,9 @@ import { type Summary, summarize } from './record/summary.ts';
 
 /** Events between two looks at the clock, the signal and the terminal. */
 const SLICE = 20_000;
+const YEAR_MS = 365.25 * 86_400_000;
+/** Scaling decides at intervals, so a run takes time for each year even if nothing happens in it. */
+const MOST_YEARS = 200;
 
 export interface SimulateOptions extends OutputOptions {
   /** check the invariants after every step (slow) */
@@ -51,8 +54,8 @@ export interface RunResult {
 /**
  * Replays a trace against a simulated cluster under a policy. The same trace, policy, configuration
  * and seed give the same reports, byte for byte.
- * @throws NbosError config-bad-value, trace-oversize, file-exists, file-unwritable, interrupted,
- *   policy-failed
+ * @throws NbosError config-bad-value, trace-oversize, trace-too-long, file-exists, file-unwritable,
+ *   interrupted, policy-failed
  */
 export async function simulate(options: SimulateOptions): Promise<RunResult> {
   const started = performance.now();
@@ -81,6 +84,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
     const { state } = engine.core;
     const endMs = endOf(state, trace, config);
     const late = closeRun(engine, recorder, config, endMs);
+    late.push(...(targets.timeline?.warnings() ?? []));
     for (const warning of late) options.onWarning?.(warning);
     warnings.push(...late);
     const submitted = engine.workload.submitted;
@@ -105,7 +109,13 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
 /** The trace is over when its last session closes and its last cell has run, or at the cut. */
 function traceEndOf(trace: Trace, oracle: Oracle, { untilMs }: Config): number {
   const endMs = Math.max(trace.endMs, oracle.timesMs.at(-1) ?? 0);
-  return untilMs > 0 ? Math.min(untilMs, endMs) : endMs;
+  const cutMs = untilMs > 0 ? Math.min(untilMs, endMs) : endMs;
+  if (cutMs <= MOST_YEARS * YEAR_MS) return cutMs;
+  throw new NbosError(
+    'trace-too-long',
+    `trace ${trace.name} spans ${Math.ceil(cutMs / YEAR_MS)} years; at most ${MOST_YEARS} are simulated`,
+    'Check the units of its times with nbos trace check, or end the run earlier with --until.',
+  );
 }
 
 function checkRunnable(policy: Policy, config: Config, trace: Trace): void {

@@ -1,3 +1,4 @@
+import { MOST_JOBS, MOST_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
   type Arguments,
   addCommand,
@@ -7,6 +8,7 @@ import {
   flag,
   type OptionTable,
   type Program,
+  wholeNumber,
   word,
 } from '../arguments.ts';
 import { DEPRECATED_COMPARE_FLAGS } from '../deprecated.ts';
@@ -37,7 +39,7 @@ const EXPERIMENT: OptionTable = {
 /** What the experiments that come with the program take. */
 const STUDY: OptionTable = {
   trace: word('workload of paper, sensitivity or faults (default: a synthetic one)'),
-  seeds: count('seeds', 1, 'seeds of paper, sensitivity, scale or faults'),
+  seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of paper, sensitivity, scale or faults'),
 };
 
 /** `nbos compare | experiment | report | fidelity | demo`. */
@@ -51,10 +53,17 @@ export function addExperimentCommands(program: Program): void {
       policies: word('names or paths joined by commas; the first is compared with', {
         default: 'reservation,notebookos,batch-fcfs,lcp',
       }),
-      seeds: count('seeds', 1, 'number of seeds, counted up from --seed', { default: '1' }),
+      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'number of seeds, counted up from --seed', {
+        default: '1',
+      }),
       resample: flag('draw the sessions anew with each seed, for intervals over workloads'),
       ...RUN_FLAGS,
-      jobs: count('jobs', 0, 'worker processes at once; 0: all runs in this one', { default: '0' }),
+      jobs: wholeNumber(
+        'jobs',
+        [0, MOST_JOBS],
+        'worker processes at once; 0: all runs in this one',
+        { default: '0' },
+      ),
       out: word('folder of results: CSV files, report.html and a folder for each run'),
       replace: flag('take the place of earlier results in that folder'),
       events: flag('write events.csv too'),
@@ -77,7 +86,11 @@ export function addExperimentCommands(program: Program): void {
     program,
     'fidelity <folder>',
     'repeat a recorded live run in the simulator and show how far its measures are off',
-    { seeds: count('seeds', 1, 'simulations, each with its own draws', { default: '15' }) },
+    {
+      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'simulations, each with its own draws', {
+        default: '15',
+      }),
+    },
     async (given) => (await import('./fidelity.ts')).compareWithLive(given),
     { folder: { type: 'string', describe: 'run folder of nbos replay', demandOption: true } },
   );
@@ -118,7 +131,7 @@ function addExperimentGroup(program: Program): void {
       {
         ...STUDY,
         out: word('folder of results (default results/NAME), shared by shards'),
-        jobs: count('jobs', 1, 'worker processes at once', { default: '1' }),
+        jobs: wholeNumber('jobs', [1, MOST_JOBS], 'worker processes at once', { default: '1' }),
         resume: flag('demand that the folder holds this experiment, begun before'),
         shard: word('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
         only: word('the one run with this key'),

@@ -1,3 +1,4 @@
+import { MOST_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
   type Arguments,
   addCommand,
@@ -7,6 +8,7 @@ import {
   flag,
   type Program,
   tcpPort,
+  wholeNumber,
   word,
 } from '../arguments.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
@@ -102,7 +104,9 @@ function addPlan(program: Program): void {
       policies: word('names or files, joined by commas', {
         default: 'reservation,notebookos,batch-fcfs',
       }),
-      seeds: count('seeds', 1, 'workloads to try each number of hosts with', { default: '5' }),
+      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
+        default: '5',
+      }),
       hosts: count('hosts', 1, 'most hosts to try (default 1000)'),
       'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
       config: RUN_FLAGS['config']!,

@@ -779,6 +779,14 @@ export const OPTIONS = {
       source: 'guess',
       meaning: 'interval of the rows of timeline.csv',
     },
+    timelineRows: {
+      default: 1_000_000,
+      min: 100,
+      max: 1_000_000_000,
+      unit: '',
+      source: 'guess',
+      meaning: 'rows of timeline.csv above which its interval is widened, with a warning',
+    },
   }),
 } as const;
 

@@ -5,6 +5,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { parseConfig, readJson } from '../../traces/files/config.ts';
+import { MOST_RUNS } from './limits.ts';
 import { parseExperimentShape } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
@@ -62,8 +63,6 @@ export interface MatrixPoint {
   readonly reports: readonly ReportName[];
 }
 
-const MOST_POINTS = 1_000_000;
-
 /**
  * Reads and checks an experiment file. Relative paths in it are relative to the file. Throws
  * `file-not-found`, `file-corrupt`, `experiment-invalid`, `config-unknown-key`, `config-bad-value`.
@@ -112,10 +111,10 @@ export function pointCount(matrices: readonly Matrix[]): number {
     const { traces, policies, clusters, options, seeds } = m;
     total += traces.length * policies.length * clusters.length * options.length * seeds.length;
   }
-  if (total > MOST_POINTS)
+  if (total > MOST_RUNS)
     throw new NbosError(
       'experiment-invalid',
-      `the product has ${total} runs; at most ${MOST_POINTS} are taken`,
+      `the product has ${total} runs; at most ${MOST_RUNS} are taken`,
       'Leave out values of a dimension, or split the experiment.',
     );
   return total;

@@ -8,6 +8,7 @@ import {
   type ImportOption,
   TRACE_FORMATS,
 } from '../../traces/formats/import-options.ts';
+import { MOST_SEEDS } from './limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 const text = z.string('expected a text').min(1, 'expected a text');
@@ -96,7 +97,7 @@ const EXPERIMENT = z.strictObject({
   clusters: z.array(set, 'expected a list of clusters').min(1).default([{}]),
   options: z.array(set, 'expected a list of option sets').min(1).default([{}]),
   seeds: z
-    .union([whole(1).max(100_000), z.array(seed).min(1)], {
+    .union([whole(1).max(MOST_SEEDS), z.array(seed).min(1)], {
       error: 'expected a number of seeds, or a list of them',
     })
     .default(1),

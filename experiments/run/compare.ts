@@ -7,6 +7,7 @@ import type { ReportName } from '../../core/record/columns.ts';
 import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { MOST_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
@@ -166,7 +167,10 @@ function seedList(seeds: number | readonly number[] = 1, from: number): readonly
     if (seeds.length === 0) throw new NbosError('usage', 'compare: no seed is given');
     return seeds;
   }
-  if (!Number.isInteger(seeds) || seeds < 1)
-    throw new NbosError('usage', `compare: expected a number of seeds from 1, found ${seeds}`);
+  if (!Number.isInteger(seeds) || seeds < 1 || seeds > MOST_SEEDS)
+    throw new NbosError(
+      'usage',
+      `compare: expected a number of seeds from 1 to ${MOST_SEEDS}, found ${seeds}`,
+    );
   return Array.from({ length: seeds }, (_, i) => from + i);
 }

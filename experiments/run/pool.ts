@@ -1,7 +1,9 @@
 import { type ChildProcess, fork } from 'node:child_process';
+import { finished } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
-import type { FromWorker, PlainError } from './worker-loop.ts';
+import { heapFull } from './memory.ts';
+import { type FromWorker, type PlainError, plainError } from './worker-loop.ts';
 
 export interface PoolOptions<Run, Outcome> {
   /** worker processes at once */
@@ -20,6 +22,9 @@ export interface PoolOptions<Run, Outcome> {
   /** runs that have ended, with the shares of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
 }
+
+const STDERR_MS = 1_000;
+const KILLED = 'The system does that when it lacks memory: give it more, or use fewer --jobs.';
 
 interface Slot<Run> {
   child: ChildProcess | undefined;
@@ -103,15 +108,24 @@ class Pool<Run, Outcome> {
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     });
     let complaint = '';
+    let isHeapFull = false;
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
+      isHeapFull ||= /FATAL ERROR: .*out of memory/.test(complaint + text);
       complaint = (complaint + text).slice(-2000);
     });
     child.on('message', (message) => this.#hear(slot, message as FromWorker<Outcome>));
-    child.on('error', (error) => this.#lose(slot, child, error.message));
+    child.on('error', (error) => this.#lose(slot, child, crash(error.message)));
     child.on('exit', (code, signal) => {
       const how = signal ? `was ended by ${signal}` : `ended with exit status ${code}`;
-      // `exit` can come before the last of stderr.
-      setImmediate(() => this.#lose(slot, child, `its worker process ${how}`, complaint));
+      const hint = signal === 'SIGKILL' ? KILLED : '';
+      const lose = (): void =>
+        this.#lose(
+          slot,
+          child,
+          isHeapFull ? plainError(heapFull()) : crash(`its worker process ${how}`, complaint, hint),
+        );
+      // `exit` can come before the last of stderr, which a process of a policy may keep open.
+      void finished(child.stderr!, { signal: AbortSignal.timeout(STDERR_MS) }).then(lose, lose);
     });
     return child;
   }
@@ -150,11 +164,11 @@ class Pool<Run, Outcome> {
     });
   }
 
-  #lose(slot: Slot<Run>, child: ChildProcess, how: string, complaint = ''): void {
+  #lose(slot: Slot<Run>, child: ChildProcess, error: PlainError): void {
     if (slot.child !== child) return;
     slot.child = undefined;
     if (this.#over || slot.run === undefined) return;
-    this.#fail(slot, { code: '', message: how, hint: '', stack: complaint });
+    this.#fail(slot, error);
   }
 
   #fail(slot: Slot<Run>, error: PlainError): void {
@@ -193,6 +207,10 @@ class Pool<Run, Outcome> {
       error === undefined ? this.#resolve() : this.#reject(error),
     );
   }
+}
+
+function crash(message: string, stack = '', hint = ''): PlainError {
+  return { code: '', message, hint, stack };
 }
 
 function ended(child: ChildProcess): Promise<void> {

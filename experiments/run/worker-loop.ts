@@ -1,4 +1,5 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
+import { lackOfMemory } from './memory.ts';
 
 /** What a run tells while it goes on. */
 export interface RunNews {
@@ -54,7 +55,8 @@ function send(message: FromWorker<unknown>): void {
   process.send?.(message, undefined, {}, () => undefined);
 }
 
-export function plainError(error: unknown): PlainError {
+export function plainError(thrown: unknown): PlainError {
+  const error = lackOfMemory(thrown) ?? thrown;
   if (error instanceof NbosError) {
     const isBug = error.code === 'invariant-violated';
     const stack = isBug ? (error.stack ?? '') : '';

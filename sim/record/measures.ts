@@ -93,7 +93,7 @@ export function shownInUnit(value: string | number | undefined, unit: Unit): str
   if (unit === 'share') return `${percent(value)} %`;
   if (unit === 'ms') return `${sign}${formatDuration(Math.abs(value))}`;
   if (unit === '$') return `${sign}$${shortNumber(Math.round(Math.abs(value)))}`;
-  return shortNumber(unit === 'GPU-hours' ? Math.round(value * 10) / 10 : value);
+  return shortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
 }
 
 function percent(share: number): string {

@@ -59,7 +59,8 @@ export class Output {
     const events = this.csv('events.csv');
     const rows = this.csv('timeline.csv');
     this.streams = [cells, events, rows].filter((writer) => writer !== undefined);
-    const timeline = rows && new Timeline(rows, config.timelineMs, oracle, traceEndMs);
+    const timeline =
+      rows && new Timeline(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
     return { cells, events, timeline };
   }
 

@@ -1,4 +1,5 @@
 import type { State } from '../../core/books/state.ts';
+import { formatDuration } from '../../core/config/duration.ts';
 import { subscriptionRatio } from '../../core/record/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
@@ -8,15 +9,28 @@ import { withDeprecated } from './deprecated.ts';
 export class Timeline {
   private next = 0;
   private readonly writer: CsvWriter;
-  private readonly intervalMs: number;
+  private readonly askedMs: number;
+  private readonly mostRows: number;
+  private intervalMs: number;
   private readonly oracle: Oracle;
   private readonly endMs: number;
   private step = -1;
 
-  /** `endMs`: the last moment that a row is written for, even when nothing happens until then. */
-  constructor(writer: CsvWriter, intervalMs: number, oracle: Oracle, endMs: number) {
+  /**
+   * `endMs`: the last moment that a row is written for, even when nothing happens until then. The
+   * interval is the smallest multiple of `askedMs` with which that takes `mostRows` or fewer.
+   */
+  constructor(
+    writer: CsvWriter,
+    askedMs: number,
+    oracle: Oracle,
+    endMs: number,
+    mostRows = Number.POSITIVE_INFINITY,
+  ) {
     this.writer = writer;
-    this.intervalMs = intervalMs;
+    this.askedMs = askedMs;
+    this.mostRows = mostRows;
+    this.intervalMs = askedMs * (Math.floor(endMs / askedMs / mostRows) + 1);
     this.oracle = oracle;
     this.endMs = endMs;
   }
@@ -25,8 +39,21 @@ export class Timeline {
   before(at: number, state: State | undefined): void {
     while (this.next <= at) {
       if (state !== undefined) this.sample(this.next, state);
+      // Queues can outlast the trace by any time: the interval doubles with each further tenth.
+      const beyond = this.writer.rows - this.mostRows;
+      if (beyond > 0 && beyond % Math.ceil(this.mostRows / 10) === 0) this.intervalMs *= 2;
       this.next += this.intervalMs;
     }
+  }
+
+  /** Says so if the rows lie further apart than was asked for. */
+  warnings(): string[] {
+    if (this.intervalMs === this.askedMs) return [];
+    return [
+      `timeline.csv has rows up to ${formatDuration(this.intervalMs)} apart instead of ` +
+        `${formatDuration(this.askedMs)}, because the run needs more than timelineRows ` +
+        `(${this.mostRows}); all other results are exact`,
+    ];
   }
 
   finish(state: State | undefined): void {

@@ -11,6 +11,9 @@ test('values are written for people in the unit of their column', () => {
   assert.is(shownValue(-11.456, 'margin'), '-1,145.6 %');
   assert.is(shownValue(90_000, 'delay_p50_ms'), '1 min 30 s');
   assert.is(shownValue(1234.56, 'provisioned_gpu_hours'), '1,235');
+  assert.is(shownValue(59.93, 'provisioned_gpu_hours'), '59.93');
+  assert.is(shownValue(0.25, 'provisioned_gpu_hours'), '0.250');
+  assert.is(shownValue(-1e-9, 'provisioned_gpu_hours'), '0');
   assert.is(shownValue('', 'margin'), '-');
 });
 

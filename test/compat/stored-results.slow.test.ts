@@ -82,15 +82,16 @@ for (const release of RELEASES) {
     const before = stored.map((name) => textOf(cwd, name));
     const isFirst = release === '0d53d31';
     const run = await pageOf('run', cwd);
-    assert.equal(shownRow(run, 'GPU-hours provisioned'), [isFirst ? 59.9 : 60]);
-    assert.equal(shownRow(run, 'GPU-hours bound to running cells'), [10.9]);
-    assert.equal(shownRow(run, 'when the trace ends: GPU-hours provisioned'), [59.9]);
+    assert.equal(shownRow(run, 'GPU-hours provisioned'), [isFirst ? 59.93 : 59.97]);
+    assert.equal(shownRow(run, 'GPU-hours bound to running cells'), [10.87]);
+    assert.equal(shownRow(run, 'when the trace ends: GPU-hours provisioned'), [59.93]);
     const comparison = await pageOf('comparison', cwd);
     assert.match(comparison, '<h1>lcp, reservation on ');
-    assert.equal(shownRow(comparison, 'GPU-hours bound to running cells'), [
-      isFirst ? 15.3 : 15.4,
-      21.4,
-    ]);
+    // 9af94fa stored this table as text, rounded to one decimal.
+    assert.equal(
+      shownRow(comparison, 'GPU-hours bound to running cells'),
+      isFirst ? [15.35, 21.37] : [15.4, 21.4],
+    );
     assert.is(comparison.includes('count until the trace ends'), isFirst);
     assert.is(comparison.includes('count until every cell is answered'), !isFirst);
     const experiment = await pageOf('experiment', cwd);

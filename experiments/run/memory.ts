@@ -1,0 +1,60 @@
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { NbosError } from '../../core/errors.ts';
+
+const MIB = 2 ** 20;
+const POLL_MS = 50;
+/** From this share of live objects on, V8 collects almost without pause, and soon gives up. */
+const FULL_SHARE = 0.8;
+/** How V8 refuses one allocation. */
+const REFUSED =
+  /allocation failed|Invalid (string|array buffer) length|(Map|Set) maximum size exceeded|could not allocate/i;
+const REFUSED_CODES: readonly unknown[] = ['ENOMEM', 'ERR_MEMORY_ALLOCATION_FAILED'];
+const LESS = 'take a part of the trace (nbos trace sample), or fewer --jobs';
+
+/** Of long-lived objects. Node tells only the sum with the small space of new objects. */
+function heapLimitBytes(): number {
+  const flags = `${process.env['NODE_OPTIONS']} ${process.execArgv.join(' ')}`;
+  const given = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
+  return Number(given) * MIB || 0.95 * getHeapStatistics().heap_size_limit;
+}
+
+export function heapFull(): NbosError {
+  const mb = Math.round(heapLimitBytes() / MIB);
+  return new NbosError(
+    'out-of-memory',
+    `the work does not fit Node's heap of ${mb} MB`,
+    `Set NODE_OPTIONS=--max-old-space-size=${2 * mb}, or ${LESS}.`,
+  );
+}
+
+/** The error for people if `error` is a refused allocation; otherwise undefined. */
+export function lackOfMemory(error: unknown): NbosError | undefined {
+  if (!(error instanceof Error) || error instanceof NbosError) return undefined;
+  const { code } = error as NodeJS.ErrnoException;
+  const isRefused = error instanceof RangeError && REFUSED.test(error.message);
+  if (!isRefused && !REFUSED_CODES.includes(code)) return undefined;
+  return new NbosError(
+    'out-of-memory',
+    `the work needs more memory than this process gets (${error.message})`,
+    `Give it more memory, or ${LESS}.`,
+  );
+}
+
+/**
+ * Calls `onFull` shortly before the heap is full. After that V8 would abort the process with a
+ * native stack trace, which no program can catch. Returns the timer of its polls.
+ */
+export function watchHeap(onFull: (error: NbosError) => void): NodeJS.Timeout {
+  const most = FULL_SHARE * heapLimitBytes();
+  let collectAt = most;
+  return setInterval(() => {
+    if (getHeapStatistics().used_heap_size < collectAt) return;
+    // Garbage must not count.
+    setFlagsFromString('--expose-gc');
+    runInNewContext('gc()');
+    const live = getHeapStatistics().used_heap_size;
+    if (live >= most) onFull(heapFull());
+    collectAt = Math.max(most, live + most / 16);
+  }, POLL_MS).unref();
+}
