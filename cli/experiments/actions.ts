@@ -29,7 +29,7 @@ import {
   textOf,
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
-import { configLayers, reportsAsked } from '../simulate/run-flags.ts';
+import { configLayers, reportsAsked } from '../run-flags.ts';
 import { comparisonText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';

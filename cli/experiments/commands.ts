@@ -12,7 +12,7 @@ import {
   word,
 } from '../arguments.ts';
 import { DEPRECATED_COMPARE_FLAGS } from '../deprecated.ts';
-import { RUN_FLAGS } from '../simulate/run-flags.ts';
+import { RUN_FLAGS } from '../run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
 type Action =

@@ -24,7 +24,7 @@ import { printImportNotes } from '../trace/actions.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
-import { configLayers, reportsAsked } from './run-flags.ts';
+import { configLayers, reportsAsked } from '../run-flags.ts';
 
 export async function simulateOne(given: Arguments): Promise<void> {
   const { policy, hash, file } = await resolvePolicy(demandedText(given, 'policy'));

@@ -12,7 +12,7 @@ import {
   word,
 } from '../arguments.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
-import { RUN_FLAGS } from './run-flags.ts';
+import { RUN_FLAGS } from '../run-flags.ts';
 
 type Action = 'simulateOne' | 'explainOne' | 'listPolicies' | 'showConfig';
 

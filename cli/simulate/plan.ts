@@ -14,7 +14,7 @@ import {
   textOf,
 } from '../arguments.ts';
 import { loadRecorded } from './recorded.ts';
-import { configLayers } from './run-flags.ts';
+import { configLayers } from '../run-flags.ts';
 
 /** `nbos plan`: how many hosts each policy needs for what users did. */
 export async function planCapacity(given: Arguments): Promise<void> {

@@ -1,9 +1,9 @@
-import type { PartialConfig } from '../../core/config/options.ts';
-import { suggestion } from '../../core/config/suggest.ts';
-import { NbosError } from '../../core/errors.ts';
-import { REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
+import type { PartialConfig } from '../core/config/options.ts';
+import { suggestion } from '../core/config/suggest.ts';
+import { NbosError } from '../core/errors.ts';
+import { REPORTS, type ReportName } from '../core/record/columns.ts';
+import { IDEAL } from '../sim/chance/ideal.ts';
+import { DEFAULT_REPORTS } from '../sim/record/output.ts';
 import {
   type Arguments,
   commaList,
@@ -15,7 +15,7 @@ import {
   textOf,
   word,
   wordsOf,
-} from '../arguments.ts';
+} from './arguments.ts';
 
 /** Flags of every command that runs a cluster; each stands for the option named beside it. */
 export const RUN_FLAGS: OptionTable = {
@@ -46,7 +46,7 @@ const FLAG_OPTIONS = {
 /** The layers over the policy's defaults: `--ideal`, `--config`, `--set`, then other flags. */
 export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
   const { parseConfig, parseSettings, readConfigFile } = await import(
-    '../../traces/files/config.ts'
+    '../traces/files/config.ts'
   );
   const file = textOf(given, 'config');
   const flags: Record<string, unknown> = {};
