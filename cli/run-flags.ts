@@ -45,9 +45,7 @@ const FLAG_OPTIONS = {
 
 /** The layers over the policy's defaults: `--ideal`, `--config`, `--set`, then other flags. */
 export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
-  const { parseConfig, parseSettings, readConfigFile } = await import(
-    '../traces/files/config.ts'
-  );
+  const { parseConfig, parseSettings, readConfigFile } = await import('../traces/files/config.ts');
   const file = textOf(given, 'config');
   const flags: Record<string, unknown> = {};
   for (const [name, option] of Object.entries(FLAG_OPTIONS))

@@ -1,3 +1,4 @@
+import type { JobFacts } from './books/execution-book.ts';
 import type { ResourceVector } from './books/resources.ts';
 
 /**
@@ -143,6 +144,7 @@ export interface CellSubmitted {
    * for trying failovers
    */
   moves?: boolean;
+  job?: JobFacts | undefined;
 }
 export interface ContainerStarted {
   kind: 'container-started';

@@ -1,3 +1,4 @@
+import { partsOf } from './books/execution-book.ts';
 import { excludedGpuMillis, type Host } from './books/host-book.ts';
 import {
   addInto,
@@ -91,15 +92,20 @@ function sumExecutions(
       `execution ${execution.id}: waits without being in the queue`,
     );
     const runs = execution.state === 'running' || execution.state === 'suspending';
-    if (runs) running[execution.host]!++;
+    if (runs) for (const { host } of partsOf(execution)) running[host]!++;
     assert(!runs || isActive, `execution ${execution.id}: runs beside another of its kernel`);
     if (execution.state === 'kernel-wait' && isActive) {
       const coming = session.waitingSince !== -1 || session.replicas.length > 0;
       assert(coming, `execution ${execution.id}: waits for a kernel that will not come`);
     }
     if (execution.host === -1 || state.reserves) continue;
-    addInto(allocated[execution.host]!, execution.need);
-    claimDevices(devices, execution.host, execution.devices, execution.session);
+    let gpuMillis = 0;
+    for (const part of partsOf(execution)) {
+      gpuMillis += part.need.gpuMillis;
+      addInto(allocated[part.host]!, part.need);
+      claimDevices(devices, part.host, part.devices, execution.session);
+    }
+    assert(gpuMillis === execution.need.gpuMillis, `execution ${execution.id}: lacks a part`);
   }
   assert(waiting === state.queue.size, 'the queue holds other executions than those that wait');
 }

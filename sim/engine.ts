@@ -1,3 +1,4 @@
+import type { JobFacts } from '../core/books/execution-book.ts';
 import type { CoreOptions } from '../core/books/state.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect } from '../core/effects.ts';
@@ -46,6 +47,8 @@ export class Engine {
   private readonly observer: Observer;
   private readonly gpuTypes: readonly string[];
   private readonly randomFaults: boolean;
+  /** whether the policy has a function that could read a job's model, user, priority or deadline */
+  private readonly readsJobs: boolean;
   /** random faults, and returns of devices, that are in the heap */
   private pendingFaults = 0;
 
@@ -61,7 +64,8 @@ export class Engine {
     this.endsWithUsers = options.endsWithUsers ?? false;
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
-    this.core = Core.create(config, policy, options);
+    this.core = Core.create(config, policy, { ...options, spreads: true });
+    this.readsJobs = Boolean(policy.order ?? policy.onTimer ?? policy.rate);
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(config, trace, this.heap, latencies, this.faults);
@@ -179,8 +183,20 @@ export class Engine {
       submittedAt: this.workload.submittedAt[session]!,
       need: shapes[cells.shape[index]!]!,
       expectedMs: cells.durationMs[index]!,
+      job: this.readsJobs ? this.jobFacts(session, index) : undefined,
     });
     this.workload.cellArrived(session, cell, at);
+  }
+
+  private jobFacts(session: number, index: number): JobFacts {
+    const { sessions, cells, models, users } = this.trace;
+    const dueInMs = cells.dueInMs?.[index] ?? -1;
+    return {
+      model: models[cells.model[index]!]!,
+      user: users[sessions.user[session]!]!,
+      priority: cells.priority?.[index] ?? 0,
+      deadlineMs: dueInMs === -1 ? -1 : this.workload.submittedAt[session]! + dueInMs,
+    };
   }
 
   private release(execution: number, ticket: number, at: number): void {

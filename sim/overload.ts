@@ -1,23 +1,10 @@
 import type { State } from '../core/books/state.ts';
+import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
-import { typeHolds } from '../core/hosts/admission.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { gpuTimeOf } from '../traces/inspect/measures.ts';
 import { peakReservedGpus } from '../traces/native/sample.ts';
-import type { Trace } from '../traces/native/trace.ts';
-
-/** How many sessions no host type can hold, because of the GPUs that they name. */
-function sessionsWithoutHost(trace: Trace, hostTypes: readonly HostType[]): number {
-  const { count, shape, gpuType } = trace.sessions;
-  let unserved = 0;
-  for (let session = 0; session < count; session++) {
-    const name = trace.gpuTypes[gpuType[session]!]!;
-    if (name === '') continue;
-    const need = trace.shapes[shape[session]!]!;
-    if (!hostTypes.some((type) => typeHolds(type, need, name))) unserved++;
-  }
-  return unserved;
-}
+import type { ImportNote, Trace } from '../traces/native/trace.ts';
 
 /** Most GPUs that the configuration allows at once. */
 function gpuCapacity(config: Config, hostTypes: readonly HostType[]): number {
@@ -45,15 +32,15 @@ export function overloadWarnings(
   trace: Trace,
   policy: Policy,
   config: Config,
-  hostTypes: readonly HostType[],
+  notes: readonly ImportNote[],
 ): string[] {
   const warnings: string[] = [];
-  const gpus = gpuCapacity(config, hostTypes);
-  const unserved = sessionsWithoutHost(trace, hostTypes);
+  const gpus = gpuCapacity(config, hostTypesOf(config));
+  const unserved = notes.find(({ code }) => code === 'gpu-type-missing')?.count ?? 0;
   if (unserved > 0) {
     warnings.push(
-      `${unserved} sessions ask for GPUs of a type that no host large enough has: ` +
-        'their cells will be rejected',
+      `${unserved} cells ask for GPUs of a type that no host large enough has: ` +
+        'they will be rejected',
     );
   }
   const busyGpuMs = gpuTimeOf(trace).busyGpuMs;

@@ -1,3 +1,4 @@
+import { NO_JOB_FACTS } from '../core/books/execution-book.ts';
 import { vector } from '../core/books/resources.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
@@ -184,6 +185,10 @@ function consistentOrder(policy: Policy): string {
       gpuMillis: 1_000 * (1 + (id % 3)),
       servedMs: (id % 2) * 30_000,
       host: -1,
+      model: '',
+      user: `user-${id % 2}`,
+      priority: id % 3,
+      deadlineMs: id % 2 === 0 ? -1 : (10 - id) * MINUTE_MS,
     }),
   );
   const state = policy.state?.() ?? {};
@@ -203,9 +208,9 @@ function positiveRate(policy: Policy): string {
   if (rate === undefined) return '';
   const state = policy.state?.() ?? {};
   for (const coRunners of [0, 1, 7])
-    for (const gpuMillis of [0, 500, 1_000, 8_000]) {
-      const hostType = 'default';
-      const value = rate({ session: 0, cell: 0, gpuMillis, hostType, coRunners }, state);
+    for (const gpuMillis of [0, 500, 1_000, 8_000, 32_000]) {
+      const place = { hosts: Math.max(1, gpuMillis / 8_000), hostType: 'default', coRunners };
+      const value = rate({ ...NO_JOB_FACTS, ...place, session: 0, cell: 0, gpuMillis }, state);
       if (!(Number.isFinite(value) && value > 0)) return `rate gave ${value}`;
     }
   return '';

@@ -6,9 +6,9 @@ import type { Policy } from '../core/policies/policy.ts';
 import { checkConfig } from '../traces/files/config.ts';
 import { type Oracle, oracleOf } from '../traces/inspect/oracle.ts';
 import { NoteList } from '../traces/native/notes.ts';
-import { fitToHosts } from '../traces/native/oversize.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { Engine } from './engine.ts';
+import { fitToCluster } from './fit.ts';
 import { everyoneWaits, overloadWarnings } from './overload.ts';
 import { Output, type OutputOptions } from './record/output.ts';
 import { type Explained, Recorder } from './record/recorder.ts';
@@ -28,6 +28,8 @@ export interface SimulateOptions extends OutputOptions {
   /** cells of which sessions the measures of cells count; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
   readonly onProgress?: ((doneCells: number, totalCells: number) => void) | undefined;
+  /** how the trace was read; kept in run.json for the report */
+  readonly importNotes?: readonly ImportNote[] | undefined;
   readonly onWarning?: (warning: string) => void;
   readonly signal?: AbortSignal | undefined;
 }
@@ -43,7 +45,7 @@ export interface RunResult {
   /** the row of summary.csv by column name */
   readonly summary: Summary;
   readonly warnings: readonly string[];
-  /** cells dropped or clipped because no host could hold them */
+  /** cells dropped, clipped or spread because no host could hold them */
   readonly notes: readonly ImportNote[];
   readonly timings: RunTimings;
   readonly events: number;
@@ -62,8 +64,8 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   const { policy, config } = options;
   checkRunnable(policy, config, options.trace);
   const notes = new NoteList();
-  const trace = fitToHosts(options.trace, hostTypesOf(config), config.oversize, notes);
-  const warnings = overloadWarnings(trace, policy, config, hostTypesOf(config));
+  const trace = fitToCluster(options.trace, policy, config, notes);
+  const warnings = overloadWarnings(trace, policy, config, notes.list());
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);
@@ -97,7 +99,8 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
       engineMs: driven - prepared,
       outputMs: performance.now() - driven,
     };
-    output.finish({ warnings, notes: notes.list(), ...done, timings });
+    const all = [...(options.importNotes ?? []), ...notes.list()];
+    output.finish({ warnings, notes: all, ...done, timings });
     const explanation = recorder.explained;
     return { summary, warnings, notes: notes.list(), timings, ...done, explanation };
   } catch (error) {

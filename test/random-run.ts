@@ -63,6 +63,62 @@ export function randomRun(seed: number): RandomRun {
   return { trace: fitToHosts(trace, hostTypes, 'clip', new NoteList()), policy, config };
 }
 
+/** As `randomRun`, under a policy that spreads jobs, with many that need several hosts. */
+export function randomGangRun(seed: number): RandomRun {
+  const dice = new Dice(seed);
+  const policy = dice.of([
+    POLICIES['batch-fcfs']!,
+    POLICIES['gandiva']!,
+    POLICIES['lcp']!,
+    SUSPENDING,
+  ]);
+  const hostTypes = randomHostTypes(dice, 1);
+  const config = configFor(policy, {
+    ...randomCluster(dice, hostTypes, 1),
+    ...randomScheduling(dice, policy),
+    ...randomLatencies(dice),
+    ...(dice.chance(60) ? randomFaults(dice) : {}),
+    // Under frequent faults the whole cluster, which some jobs need, is never there at once.
+    hostLossPerDay: dice.of([0, 0, 2]),
+    deviceExcludedPerDay: dice.of([0, 0, 2]),
+    scaleIntervalMs: 30_000,
+    spreadExtraHosts: dice.of([-1, -1, 0, 1]),
+    oversize: 'spread',
+    seed,
+  });
+  const all = hostTypes.reduce((sum, { gpus, maxHosts }) => sum + gpus * maxHosts, 0);
+  const builder = new TraceBuilder();
+  for (let job = 0, count = dice.between(2, 25); job < count; job++) {
+    const submitMs = dice.between(0, HOUR_MS);
+    const durationMs = dice.of([0, dice.between(1, 90_000), dice.between(1, HOUR_MS)]);
+    const gpuType = dice.chance(80) ? '' : dice.of(hostTypes).gpuType;
+    const session = builder.addSession({
+      id: `j${job}`,
+      startMs: submitMs,
+      endMs: submitMs + durationMs,
+      gpuType,
+    });
+    const shape = dice.chance(50)
+      ? gpuMillis(dice, hostTypes[0]!.gpus)
+      : vectorForGpus(1000 * dice.between(1, all));
+    builder.addCell({ session, submitMs, durationMs, shape });
+  }
+  return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
+}
+
+/** Takes the GPUs from a job that has run long when another waits; spreading slows a job down. */
+const SUSPENDING: Policy = {
+  ...POLICIES['batch-fcfs']!,
+  name: 'suspending',
+  suspends: true,
+  everyMs: 20 * MINUTE_MS,
+  onTimer: ({ running, waiting }) =>
+    running
+      .slice(0, Math.min(1, waiting.length))
+      .map(({ id }) => ({ kind: 'suspend', execution: id })),
+  rate: ({ hosts, coRunners }) => 1 / (1 + hosts / 10 + coRunners / 10),
+};
+
 /**
  * Each type alone could hold all replicas of a kernel, and all types can be at their most at once.
  */

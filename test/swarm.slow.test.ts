@@ -6,10 +6,9 @@ import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { tctOf } from '../core/record/cell-row.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
-import { type RandomRun, randomRun } from './random-run.ts';
+import { type RandomRun, randomGangRun, randomRun } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 
-const COUNT = seedCount(500);
 /** No run of this size comes near it: more is a loop that does not end. */
 const MOST_EVENTS = 200_000;
 
@@ -65,20 +64,24 @@ function checkDrained(state: State): void {
   assert.ok(totals.allocatedGpuMs <= totals.provisionedGpuMs, 'more allocated than provisioned');
 }
 
-test(`${COUNT} random runs from seed ${FIRST_SEED}`, () => {
-  const failures: string[] = [];
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT && failures.length < 10; seed++) {
-    const drawn = randomRun(seed);
-    try {
-      run(drawn);
-    } catch (error) {
-      const { name } = drawn.policy;
-      const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
-      failures.push(`NBOS_SEED=${seed} npx tsx test/swarm.slow.test.ts  # ${name}: ${text}`);
-      if (process.env['NBOS_SEED']) console.log(JSON.stringify(drawn.config));
+for (const [kind, draw, count] of [
+  ['runs', randomRun, seedCount(500)],
+  ['runs with jobs over several hosts', randomGangRun, seedCount(200)],
+] as const)
+  test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
+    const failures: string[] = [];
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + count && failures.length < 10; seed++) {
+      const drawn = draw(seed);
+      try {
+        run(drawn);
+      } catch (error) {
+        const { name } = drawn.policy;
+        const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
+        failures.push(`NBOS_SEED=${seed} npx tsx test/swarm.slow.test.ts  # ${name}: ${text}`);
+        if (process.env['NBOS_SEED']) console.log(JSON.stringify(drawn.config));
+      }
     }
-  }
-  assert.is(failures.join('\n'), '');
-});
+    assert.is(failures.join('\n'), '');
+  });
 
 test.run();

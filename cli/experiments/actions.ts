@@ -41,7 +41,11 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { notes, recordedOn } = await loadSource(given, source);
-  printImportNotes(given, notes);
+  // Notes about work head the table.
+  printImportNotes(
+    given,
+    notes.filter(({ share }) => share === undefined),
+  );
   const out = textOf(given, 'out');
   const compared = await withBar(given, {
     trace: source,

@@ -176,7 +176,7 @@ export function clientOf(given: Arguments): AdminClient {
 async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
   const path = demandedText(given, 'trace');
   // Else large sessions may yet be left out, by --window or --most-sessions.
-  const isFitted = ['drop', 'clip'].includes(textOf(given, 'oversize') ?? '');
+  const isFitted = ['drop', 'clip', 'spread'].includes(textOf(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
   const request = { ...importRequest(given), ...hosts };
   const { trace, notes } = await loadWithProgress(given, path, request);

@@ -9,6 +9,7 @@ import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { configTable } from '../../traces/files/config.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { byShare, noteText } from '../../traces/native/notes.ts';
 import {
   type Arguments,
   demandedText,
@@ -18,13 +19,13 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
+import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
-import { configLayers, reportsAsked } from '../run-flags.ts';
 
 export async function simulateOne(given: Arguments): Promise<void> {
   const { policy, hash, file } = await resolvePolicy(demandedText(given, 'policy'));
@@ -32,7 +33,11 @@ export async function simulateOne(given: Arguments): Promise<void> {
   configFor(policy, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn } = await loadSource(given, source);
-  printImportNotes(given, notes);
+  // Notes about work head the table.
+  printImportNotes(
+    given,
+    notes.filter(({ share }) => share === undefined),
+  );
   // The hosts that a trace was recorded on, unless the user says otherwise.
   const config = configFor(policy, recordedOn, ...layers);
   const repeated: RunSource = {
@@ -55,6 +60,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
       replace: isSet(given, 'replace'),
       check: isSet(given, 'check'),
       provenance: { source: repeated },
+      importNotes: notes,
       onProgress: progress.update,
       onWarning: (warning) => {
         progress.end();
@@ -63,15 +69,23 @@ export async function simulateOne(given: Arguments): Promise<void> {
       signal: interruption.signal,
     });
     progress.end();
-    printImportNotes(given, result.notes);
+    printImportNotes(
+      given,
+      result.notes.filter(({ share }) => share === undefined),
+    );
+    const aboutWork = byShare([...notes, ...result.notes]).filter(
+      ({ share }) => share !== undefined,
+    );
+    const first = aboutWork.map((note) => `${noteText(note)}\n`).join('');
     const seconds = (performance.now() - started) / 1000;
     const rate = trace.cells.count / Math.max(1e-9, result.timings.engineMs / 1000);
     const where = out === undefined ? 'no --out: nothing was written' : `reports in ${out}`;
     const took = `${seconds.toFixed(2)} s, engine ${shortNumber(Math.round(rate))} cells/s`;
-    printResult(given, `${summaryText(result.summary)}${where} (${took})`, {
+    printResult(given, `${first}${summaryText(result.summary)}${where} (${took})`, {
       out: out === undefined ? null : resolve(out),
       summary: result.summary,
       warnings: result.warnings,
+      notes: [...notes, ...result.notes],
       timings: result.timings,
     });
   } finally {

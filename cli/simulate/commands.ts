@@ -11,8 +11,8 @@ import {
   wholeNumber,
   word,
 } from '../arguments.ts';
-import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 import { RUN_FLAGS } from '../run-flags.ts';
+import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
 type Action = 'simulateOne' | 'explainOne' | 'listPolicies' | 'showConfig';
 

@@ -13,8 +13,8 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
-import { loadRecorded } from './recorded.ts';
 import { configLayers } from '../run-flags.ts';
+import { loadRecorded } from './recorded.ts';
 
 /** `nbos plan`: how many hosts each policy needs for what users did. */
 export async function planCapacity(given: Arguments): Promise<void> {

@@ -1,6 +1,5 @@
 import { delayOf } from '../../core/books/execution-book.ts';
 import type { State } from '../../core/books/state.ts';
-import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import type { Effect, Reply } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -12,10 +11,10 @@ import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import type { RunHistory } from '../../experiments/fidelity/run-history.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
 import { Engine } from '../../sim/engine.ts';
+import { fitToCluster } from '../../sim/fit.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { readRun } from '../../traces/files/run-folder.ts';
 import { NoteList } from '../../traces/native/notes.ts';
-import { fitToHosts } from '../../traces/native/oversize.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type Arguments, interruption, isSet, textOf } from '../arguments.ts';
 import { startProgress } from '../text/progress.ts';
@@ -52,7 +51,7 @@ export async function repeatable(
     if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
       return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
     // The same cut as in the run, so that sessions have the same numbers.
-    const trace = fitToHosts(whole, hostTypesOf(config), config.oversize, new NoteList());
+    const trace = fitToCluster(whole, policy, config, new NoteList());
     return { trace, policy, policyName: source.policy, config };
   } catch (error) {
     if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;

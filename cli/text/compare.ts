@@ -7,6 +7,7 @@ import {
   workRemarksOf,
 } from '../../experiments/report/overview.ts';
 import { textTable } from '../../traces/files/text-table.ts';
+import { isAboutWork } from '../../traces/native/notes.ts';
 
 /**
  * Measures as rows, policies as columns, ending with a newline. Several seeds show means with 95 %
@@ -17,7 +18,9 @@ export function comparisonText(comparison: Comparison, differingOptions?: Table)
   const tables = [values, differences, differingOptions].filter((table) => table !== undefined);
   const all = [comparison];
   const notes = [...workRemarksOf(all), ...traceNotesOf(all), ...notesOf(comparison)];
-  return [...tables.map(tableText), notes.map((note) => `${note}\n`).join('')].join('\n');
+  const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join('');
+  const below = lines(notes.filter((note) => !isAboutWork(note)));
+  return lines(notes.filter(isAboutWork)) + [...tables.map(tableText), below].join('\n');
 }
 
 function tableText({ columns, rows }: Table): string {

@@ -1,3 +1,4 @@
+import { OPTIONS } from '../../core/config/options.ts';
 import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../../traces/files/input.ts';
@@ -22,6 +23,7 @@ import {
 } from '../arguments.ts';
 import { descriptionText } from '../text/describe.ts';
 import { startProgress } from '../text/progress.ts';
+import { fitAsInRun } from './fit.ts';
 import { importRequest, tracePath, windowRequest } from './flags.ts';
 
 /** Loads a trace with a bar of bytes. */
@@ -64,9 +66,14 @@ function requestOf(given: Arguments): Arguments {
 }
 
 /** Writes a native folder and prints what it holds. */
-function save(given: Arguments, trace: Trace, seed: number | undefined): void {
+function save(
+  given: Arguments,
+  trace: Trace,
+  seed: number | undefined,
+  notes: readonly ImportNote[] = [],
+): void {
   const out = demandedText(given, 'out');
-  writeNativeTrace(trace, out, { seed, replace: isSet(given, 'replace') });
+  writeNativeTrace(trace, out, { seed, notes, replace: isSet(given, 'replace') });
   const { sessions, cells, endMs, hash } = trace;
   const peakGpus = peakReservedGpus(trace);
   const hours = endMs / 3_600_000;
@@ -81,14 +88,15 @@ function save(given: Arguments, trace: Trace, seed: number | undefined): void {
 export async function importTrace(given: Arguments): Promise<void> {
   const { trace, notes, seed } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
-  save(given, trace, seed);
+  save(given, trace, seed, notes);
 }
 
 export async function checkOne(given: Arguments): Promise<void> {
   const path = tracePath(given);
   const { usable, findings, trace } = await checkTrace(path, requestOf(given), {
     hosts: numberOf(given, 'hosts'),
-    gpusPerHost: numberOf(given, 'gpus-per-host')!,
+    gpusPerHost: numberOf(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default,
+    fit: await fitAsInRun(given),
   });
   const counted = (severity: Finding['severity']): number =>
     findings.filter((finding) => finding.severity === severity).length;
@@ -106,13 +114,16 @@ export async function checkOne(given: Arguments): Promise<void> {
   printResult(given, lines.join('\n'), { path, usable, sessions, cells, hours, findings });
   const first = findings.find(({ severity }) => severity === 'error');
   if (first === undefined) return;
-  const { code, message, hint = '', first: place } = first;
+  const { code, message, hint, first: place } = first;
   const where = place === path ? '' : `${place}: `;
-  const more = errors > 1 ? ` (and ${errors - 1} more kinds of errors)` : '';
+  const more =
+    errors > 1
+      ? ` (and ${errors - 1} more ${errors === 2 ? 'kind of error' : 'kinds of errors'})`
+      : '';
   throw new NbosError(
     code as 'file-corrupt',
     `${where}${message}${more}`,
-    where === '' ? hint : 'Correct such rows, or leave them out with --bad-rows drop.',
+    hint ?? (where === '' ? '' : 'Correct such rows, or leave them out with --bad-rows drop.'),
   );
 }
 
@@ -124,7 +135,7 @@ export async function describeOne(given: Arguments): Promise<void> {
   const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
   const hosts = numberOf(given, 'hosts');
-  const gpusPerHost = numberOf(given, 'gpus-per-host')!;
+  const gpusPerHost = numberOf(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default;
   const description = describe(trace, hosts === undefined ? undefined : { hosts, gpusPerHost });
   printResult(given, descriptionText(description), description);
 }
@@ -157,5 +168,5 @@ export async function sampleOne(given: Arguments): Promise<void> {
   printImportNotes(given, notes);
   if (textOf(given, 'window') === undefined && textOf(given, 'peak') === undefined)
     throw new NbosError('usage', 'sample: expected --window, --peak or both, found neither');
-  save(given, sample(trace, windowRequest(given, seed)), seed);
+  save(given, sample(trace, windowRequest(given, seed)), seed, notes);
 }

@@ -19,7 +19,14 @@ const OUT: OptionTable = {
 /** The cluster that a trace is held against. */
 const CLUSTER: OptionTable = {
   hosts: count('hosts', 1, 'hosts of the cluster that the load is compared with'),
-  'gpus-per-host': count('gpus-per-host', 1, 'GPUs of such a host', { default: '8' }),
+  'gpus-per-host': count('gpus-per-host', 1, 'GPUs of such a host; default 8'),
+};
+
+/** What `simulate` would be given besides. */
+const RUN_SETTINGS: OptionTable = {
+  policy: word('policy that is to run the trace; by default any'),
+  config: word('JSON file of options, such as hostTypes'),
+  set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
 };
 
 type Action = 'importTrace' | 'checkOne' | 'describeOne' | 'synthesizeOne' | 'sampleOne';
@@ -44,7 +51,7 @@ export function addTraceCommands(program: Program): void {
       group,
       'check <path>',
       'say what is wrong or odd about a trace; fails when it cannot be used',
-      { ...CLUSTER, ...TRACE_FLAGS },
+      { ...CLUSTER, ...RUN_SETTINGS, ...TRACE_FLAGS },
       run('checkOne'),
       TRACE_PATH,
     );

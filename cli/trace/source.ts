@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import type { HostType, PartialConfig } from '../../core/config/options.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
 import {
   buildTrace,
   type FileTrace,
@@ -9,6 +9,7 @@ import {
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { type Arguments, numberOf } from '../arguments.ts';
 import { withReadingBar } from './actions.ts';
+import { recordedHosts } from './fit.ts';
 import { importRequest, windowRequest } from './flags.ts';
 
 const HOUR_MS = 3_600_000;
@@ -17,11 +18,12 @@ const HOUR_MS = 3_600_000;
 export function sourceOf(given: Arguments, path: string): FileTrace {
   const { format, ...options } = importRequest(given);
   const { windowMs, fromMs, peakGpus, seed } = windowRequest(given, numberOf(given, 'seed') ?? 1);
+  const metrics = options['gpuMetrics'];
   const isCut = windowMs !== undefined || peakGpus !== undefined;
   return {
     path: resolve(path),
     format,
-    import: options,
+    import: typeof metrics === 'string' ? { ...options, gpuMetrics: resolve(metrics) } : options,
     ...(windowMs !== undefined && { windowHours: windowMs / HOUR_MS }),
     ...(fromMs !== undefined && { fromHours: fromMs / HOUR_MS }),
     ...(peakGpus !== undefined && { peakGpus }),
@@ -45,11 +47,6 @@ export async function loadSource(
   const file =
     'path' in source ? await withReadingBar(given, (bar) => loadFile(source, bar)) : undefined;
   const trace = await buildTrace(source, seed, resample);
-  const recordedOn = file?.hostTypes === undefined ? {} : allHosts(file.hostTypes);
+  const recordedOn = recordedHosts(file?.hostTypes);
   return { trace, notes: file?.notes ?? [], recordedOn };
-}
-
-/** All hosts of a node list may be up at once. */
-function allHosts(hostTypes: readonly HostType[]): PartialConfig {
-  return { hostTypes, hosts: hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) };
 }

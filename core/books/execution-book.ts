@@ -25,6 +25,26 @@ export type ExecutionState =
   | 'replying'
   | 'done';
 
+/** What an execution holds on one host. */
+export interface Part extends Lease {
+  readonly host: number;
+  readonly need: Readonly<ResourceVector>;
+  container: number;
+}
+
+/** What a trace says of a job besides its resources. Only policies read it. */
+export interface JobFacts {
+  /** '' where the trace names none */
+  readonly model: string;
+  readonly user: string;
+  /** as in the trace, which decides whether high or low comes first; 0 where it has none */
+  readonly priority: number;
+  /** when it should be done, on the clock of `submittedAtMs`; -1 for no deadline */
+  readonly deadlineMs: number;
+}
+
+export const NO_JOB_FACTS: JobFacts = { model: '', user: '', priority: 0, deadlineMs: -1 };
+
 /** One execution of a cell. Plain data; records are reused once replied. */
 export interface Execution extends Lease {
   /** place in the book; what effects and events call `execution` */
@@ -75,6 +95,23 @@ export interface Execution extends Lease {
   rate: number;
   /** hosts whose next GPUs are for it alone, after a long wait */
   readonly reserved: number[];
+  /**
+   * Set for a gang, a job with more GPUs than any host has: the parts of its latest attempt. `host`
+   * and `container` are then those of the first part.
+   */
+  parts: readonly Part[] | undefined;
+  job: JobFacts | undefined;
+}
+
+/** The parts of an execution that has a host; an execution that is no gang is its own only part. */
+export function partsOf(execution: Execution): readonly Part[] {
+  return execution.parts ?? [execution];
+}
+
+/** Whether the container is the execution's, or that of one of its parts. */
+export function usesContainer(execution: Execution, id: number): boolean {
+  if (execution.container === id) return true;
+  return execution.host !== -1 && (execution.parts?.some((part) => part.container === id) ?? false);
 }
 
 function newExecution(slot: number): Execution {
@@ -112,6 +149,8 @@ function newExecution(slot: number): Execution {
     firstSince: -1,
     rate: 1,
     reserved: [],
+    parts: undefined,
+    job: undefined,
     devices: 0,
     sharedDevice: -1,
   };
@@ -160,6 +199,8 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.waitingSince = -1;
   execution.firstSince = -1;
   execution.rate = 1;
+  execution.parts = undefined;
+  execution.job = undefined;
   return execution;
 }
 

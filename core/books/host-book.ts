@@ -122,6 +122,10 @@ function countBits(mask: number): number {
   return count;
 }
 
+export function wholeIdleGpus(host: Host): number {
+  return countBits(host.freeDevices);
+}
+
 /**
  * Whether the devices can serve `gpuMillis`: a share fits on a shared device or a free one, more
  * than one GPU needs whole free devices.

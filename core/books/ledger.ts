@@ -1,4 +1,4 @@
-import type { Execution } from './execution-book.ts';
+import type { Execution, Part } from './execution-book.ts';
 import { allocateOn, countBound, devicesServe, type Host, releaseOn } from './host-book.ts';
 import { markHost } from './marks.ts';
 import { addInto, fitsIn, type ResourceVector, subtractFrom } from './resources.ts';
@@ -29,24 +29,41 @@ export function canAllocate(
 
 /** Allocates the execution's vector on a host, on the devices `wanted` if not 0, and binds it. */
 export function allocate(state: State, execution: Execution, host: Host, wanted = 0): void {
-  const { need } = execution;
-  allocateOn(host, need, execution, state.config.deviceIds, wanted);
   execution.host = host.id;
+  allocatePart(state, execution, execution, wanted);
+}
+
+/** As `allocate`, for all parts of a gang. */
+export function allocateParts(state: State, gang: Execution, parts: readonly Part[]): void {
+  gang.parts = parts;
+  gang.host = parts[0]!.host;
+  for (const part of parts) allocatePart(state, gang, part, 0);
+}
+
+function allocatePart(state: State, execution: Execution, part: Part, wanted: number): void {
+  const host = state.hosts[part.host]!;
+  const { need } = part;
+  allocateOn(host, need, part, state.config.deviceIds, wanted);
   countAllocated(state, host, execution.session, execution.cell, need.gpuMillis, 1);
-  bind(state, execution, host.id);
+  countBinding(state, execution, host, need.gpuMillis, 1);
   if (state.placement.poolOf !== undefined && host.poolClass === 0) {
     host.poolClass = state.placement.poolOf(need.gpuMillis);
   }
   state.index.touch(host);
 }
 
-/** Gives back what `allocate` took. */
+/** Gives back what `allocate` or `allocateParts` took. */
 export function release(state: State, execution: Execution): void {
-  const host = state.hosts[execution.host]!;
-  const { need } = execution;
-  releaseOn(host, need, execution, state.config.deviceIds);
+  if (execution.parts === undefined) releasePart(state, execution, execution);
+  else for (const part of execution.parts) releasePart(state, execution, part);
   execution.host = -1;
-  unbind(state, execution, host.id);
+}
+
+function releasePart(state: State, execution: Execution, part: Part): void {
+  const host = state.hosts[part.host]!;
+  const { need } = part;
+  releaseOn(host, need, part, state.config.deviceIds);
+  countBinding(state, execution, host, need.gpuMillis, -1);
   countAllocated(state, host, execution.session, execution.cell, need.gpuMillis, -1);
   if (host.allocated.gpuMillis === 0 && host.running === 0) host.poolClass = 0;
   state.index.touch(host);
@@ -74,19 +91,24 @@ function bill(state: State, host: Host, gpuMillis: number): void {
 
 /** Binds GPUs that are allocated to the execution, or to its session. */
 export function bind(state: State, execution: Execution, host: number): void {
-  countBinding(state, execution, state.hosts[host]!, 1);
+  countBinding(state, execution, state.hosts[host]!, execution.need.gpuMillis, 1);
 }
 
 export function unbind(state: State, execution: Execution, host: number): void {
-  countBinding(state, execution, state.hosts[host]!, -1);
+  countBinding(state, execution, state.hosts[host]!, execution.need.gpuMillis, -1);
 }
 
-function countBinding(state: State, execution: Execution, host: Host, sign: 1 | -1): void {
-  const { session, cell, need } = execution;
-  state.totals.boundGpuMillis += sign * need.gpuMillis;
-  countBound(host, sign * need.gpuMillis, state.now);
-  if (state.policy.billing === 'committed') bill(state, host, sign * need.gpuMillis);
-  fact(state, sign === 1 ? 'bind' : 'unbind', host.id, session, cell, need.gpuMillis, '');
+function countBinding(
+  state: State,
+  { session, cell }: Execution,
+  host: Host,
+  gpuMillis: number,
+  sign: 1 | -1,
+): void {
+  state.totals.boundGpuMillis += sign * gpuMillis;
+  countBound(host, sign * gpuMillis, state.now);
+  if (state.policy.billing === 'committed') bill(state, host, sign * gpuMillis);
+  fact(state, sign === 1 ? 'bind' : 'unbind', host.id, session, cell, gpuMillis, '');
 }
 
 /** Allocates a whole session on the host of its replica, until the replica goes. */

@@ -2,10 +2,15 @@ import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts'
 import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
 import type { Placement } from '../policies/placements/placement.ts';
-import type { Policy, PolicyState } from '../policies/policy.ts';
+import type { ExecutionView, Policy, PolicyState } from '../policies/policy.ts';
 import { newTotals, type Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
-import { type Execution, type ExecutionBook, newExecutionBook } from './execution-book.ts';
+import {
+  type Execution,
+  type ExecutionBook,
+  NO_JOB_FACTS,
+  newExecutionBook,
+} from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
@@ -56,6 +61,8 @@ export interface State {
   /** whether kernels live as long as their sessions, and whether they reserve their GPUs */
   readonly keepsKernels: boolean;
   readonly reserves: boolean;
+  /** whether a job with more GPUs than a host has is spread over several */
+  readonly spreads: boolean;
 
   now: number;
   effects: Effect[];
@@ -91,6 +98,8 @@ export interface State {
 
 export interface CoreOptions {
   readonly facts?: boolean;
+  /** the driver can run one cell on several hosts; only the simulator can */
+  readonly spreads?: boolean;
   readonly explain?: { readonly session: number; readonly cell: number } | null;
 }
 
@@ -117,6 +126,7 @@ export function newState(
     explain: options.explain ?? null,
     keepsKernels: policy.container === 'session',
     reserves: policy.container === 'session' && policy.commit === 'placement',
+    spreads: policy.container !== 'session' && options.spreads === true,
     now: 0,
     effects: [],
     hosts: [],
@@ -181,7 +191,8 @@ function queueComparator(
 }
 
 /** What a policy sees of an execution; `now` adds the run time under way. */
-export function viewOf(execution: Execution, now = -1) {
+export function viewOf(execution: Execution, now = -1): ExecutionView {
+  const { model, user, priority, deadlineMs } = execution.job ?? NO_JOB_FACTS;
   const running = execution.state === 'running' && now >= 0;
   return {
     id: execution.id,
@@ -193,6 +204,10 @@ export function viewOf(execution: Execution, now = -1) {
     servedMs: execution.servedMs + (running ? now - execution.executedAt : 0),
     // The order of the queue must not change while an execution leaves it.
     host: running ? execution.host : -1,
+    model,
+    user,
+    priority,
+    deadlineMs,
   };
 }
 

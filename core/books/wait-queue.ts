@@ -8,6 +8,7 @@ export type ExecutionComparator = (a: Execution, b: Execution) => number;
 export interface WaitClass {
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
+  readonly isGang: boolean;
   entries: Execution[];
   head: number;
   /** position of the next candidate in the pass under way; -1 once the class is blocked */
@@ -32,6 +33,8 @@ export type Served =
 export class WaitQueue {
   size = 0;
   gpuMillis = 0;
+  /** the waiting jobs that need several hosts, by submission */
+  readonly gangs: Execution[] = [];
   readonly compare: ExecutionComparator;
   private readonly classes = new Map<string, WaitClass>();
 
@@ -44,12 +47,17 @@ export class WaitQueue {
     let group = this.classes.get(key);
     if (group === undefined) {
       const { need, gpuType } = execution;
-      group = { need, gpuType, entries: [], head: 0, cursor: -1, unmovable: null };
+      const isGang = execution.parts !== undefined;
+      group = { need, gpuType, isGang, entries: [], head: 0, cursor: -1, unmovable: null };
       this.classes.set(key, group);
     }
     const at = position(group, execution, this.compare);
     if (at === group.entries.length) group.entries.push(execution);
     else group.entries.splice(at, 0, execution);
+    if (group.isGang) {
+      this.gangs.push(execution);
+      this.gangs.sort(bySubmission);
+    }
     this.size++;
     this.gpuMillis += execution.need.gpuMillis;
   }
@@ -71,6 +79,7 @@ export class WaitQueue {
       group.entries.splice(at, 1);
     }
     if (group.head === group.entries.length) this.classes.delete(key);
+    if (group.isGang) this.gangs.splice(this.gangs.indexOf(execution), 1);
     this.size--;
     this.gpuMillis -= execution.need.gpuMillis;
   }

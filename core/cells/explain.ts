@@ -1,6 +1,7 @@
 import type { Execution } from '../books/execution-book.ts';
 import { fact, type State } from '../books/state.ts';
 import { refusalOf } from '../hosts/admission.ts';
+import { shareOf } from '../hosts/spread.ts';
 
 /** Records why each host cannot serve the execution that is being explained, and no other. */
 export function explainRefusals(state: State, execution: Execution): void {
@@ -9,13 +10,17 @@ export function explainRefusals(state: State, execution: Execution): void {
   if (explain.cell !== execution.cell) return;
   const session = state.sessions[execution.session]!;
   const { keepsKernels } = state;
+  const isGang = execution.parts !== undefined;
+  // A host is of use to a gang if it can take one of its GPUs.
+  const asked = isGang ? { ...execution, need: shareOf(execution.need, 1) } : execution;
+  const could = isGang ? 'could serve a part of it' : 'could serve it';
   for (const host of state.hosts) {
     if (host.state === 'gone') continue;
     const holds = session.replicas.some((replica) => replica.host === host.id);
     const asMigration = keepsKernels && !holds;
     if (asMigration && !state.policy.migrates) continue;
-    const refusal = refusalOf(state, host, session, execution, asMigration);
-    const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? 'could serve it'}`;
+    const refusal = refusalOf(state, host, session, asked, asMigration);
+    const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
     fact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }
 }

@@ -1,10 +1,11 @@
 import type { Container } from '../books/container-book.ts';
+import { partsOf, usesContainer } from '../books/execution-book.ts';
 import { excludeDevice, type Host, type Lease, restoreDevice } from '../books/host-book.ts';
 import { release } from '../books/ledger.ts';
-import { markClaims, markHost, markPool } from '../books/marks.ts';
+import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
-import { forgetContainer } from '../hosts/containers.ts';
+import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
 import { hostFailed, hostGone } from '../hosts/lifecycle.ts';
 import { poolContainerLost } from '../hosts/pool.ts';
 import { activeCell } from '../kernels/kernel.ts';
@@ -66,7 +67,8 @@ function loseReplica(state: State, session: Session, container: Container): void
 /** The container that an execution had for itself is gone. */
 function loseExecution(state: State, session: Session, container: Container): void {
   const execution = activeCell(state, session);
-  if (execution?.container !== container.id) return;
+  if (!execution || !usesContainer(execution, container.id)) return;
+  if (execution.host !== -1) stopOtherParts(state, execution, container.id);
   if (isBound(execution)) {
     runAgain(state, execution);
   } else if (execution.state === 'container-wait') {
@@ -87,6 +89,11 @@ export function deviceExcluded(state: State, id: number, device: number): void {
   // First, so that what is ended below does not get it again.
   excludeDevice(host, device);
   state.index.touch(host);
+  // The hosts that a gang has reserved may be too few now.
+  if (state.queue.gangs.length > 0) {
+    markClaims(state);
+    markFleet(state);
+  }
   for (const placed of [...host.containers]) {
     const container = state.containers.get(placed);
     if (container !== undefined) endUseOf(state, host, container, device);
@@ -104,7 +111,8 @@ function holdsDevice(lease: Lease, device: number): boolean {
 function endUseOf(state: State, host: Host, container: Container, device: number): void {
   const session = state.sessions[container.session]!;
   const active = activeCell(state, session);
-  const isLeased = active?.host === host.id && holdsDevice(active, device);
+  const parts = !active || active.host === -1 ? [] : partsOf(active);
+  const isLeased = parts.some((part) => part.host === host.id && holdsDevice(part, device));
   const replica = session.replicas.find((candidate) => candidate.container === container.id);
   const stays = replica !== undefined && !holdsDevice(replica, device);
   if (stays && isLeased && isBound(active!) && active!.container === container.id) {

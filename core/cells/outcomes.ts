@@ -8,10 +8,10 @@ import type {
   ExecutionSuspended,
   ExecutionYielded,
 } from '../events.ts';
-import { stopContainer } from '../hosts/containers.ts';
+import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
-import { endRun, loseRun, returnContainer } from './run.ts';
+import { endRun, loseRun, returnContainers } from './run.ts';
 
 /** What becomes of a run: it ends and is answered, yields, is suspended, or fails. */
 
@@ -42,12 +42,12 @@ export function released(state: State, event: ExecutionReleased): void {
   chargeRun(execution, event);
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
-  const host = endRun(state, session, execution);
+  endRun(state, session, execution);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
   session.lastContainer = execution.container;
   session.executed++;
-  returnContainer(state, host, execution);
+  returnContainers(state, execution);
 }
 
 /** The reply has left: the kernel is free. */
@@ -68,9 +68,8 @@ export function failed(state: State, event: ExecutionFailed): void {
     execution.steps[STEP.lost]! += execution.steps[STEP.run]!;
     execution.steps[STEP.run] = 0;
   } else {
-    const host = state.hosts[execution.host]!;
     loseRun(state, execution);
-    returnContainer(state, host, execution);
+    returnContainers(state, execution);
   }
   execution.reason = 'aborted-executor-lost';
   answer(state, execution, 'aborted');
@@ -90,6 +89,7 @@ export function yielded(state: State, event: ExecutionYielded): void {
   execution.yielded |= 1 << execution.replica;
   // A container that is there for executions only, and cannot run one, is of no use to the next.
   const container = state.containers.get(execution.container);
+  stopOtherParts(state, execution, execution.container);
   if (!state.keepsKernels && container !== undefined) stopContainer(state, container);
   fact(state, 'refuse', host.id, session.id, execution.cell, 0, 'yielded');
   if (state.keepsKernels && chooseExecutor(state, session, execution) !== -1) {
@@ -115,7 +115,7 @@ export function suspended(state: State, event: ExecutionSuspended): void {
   execution.ticket = 0;
   execution.suspensions++;
   const host = endRun(state, session, execution);
-  returnContainer(state, host, execution);
+  returnContainers(state, execution);
   noteReason(execution, 'suspended');
   fact(state, 'suspend', host.id, session.id, execution.cell, execution.need.gpuMillis, '');
   execution.state = 'new';

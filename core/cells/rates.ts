@@ -1,20 +1,29 @@
-import type { Execution } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
+import { type Execution, NO_JOB_FACTS, usesContainer } from '../books/execution-book.ts';
 import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 
-/** Work per wall time: the host type's speed times the policy's own rate. */
-export function rateOf(state: State, execution: Execution, host: Host): number {
-  const type = state.hostTypes[host.type]!;
+/** Work per wall time: the speed of its slowest host times the policy's own rate. */
+export function rateOf(state: State, execution: Execution): number {
+  const first = state.hosts[execution.host]!;
+  const type = state.hostTypes[first.type]!;
+  let { speed } = type;
+  let { running } = first;
+  if (execution.parts !== undefined) {
+    const hosts = execution.parts.map(({ host }) => state.hosts[host]!);
+    speed = Math.min(...hosts.map((host) => state.hostTypes[host.type]!.speed));
+    running = Math.max(...hosts.map((host) => host.running));
+  }
   const { rate } = state.policy;
-  if (rate === undefined) return type.speed;
+  if (rate === undefined) return speed;
   const own = rate(
     {
+      ...(execution.job ?? NO_JOB_FACTS),
       session: execution.session,
       cell: execution.cell,
       gpuMillis: execution.need.gpuMillis,
+      hosts: execution.parts?.length ?? 1,
       hostType: type.name,
-      coRunners: host.running - 1,
+      coRunners: running - 1,
     },
     state.policyState,
   );
@@ -25,17 +34,17 @@ export function rateOf(state: State, execution: Execution, host: Host): number {
       'It must return a finite number above 0.',
     );
   }
-  return type.speed * own;
+  return speed * own;
 }
 
-/** Tells the driver of the new rates of what runs on a host, after `except` came or went. */
-export function updateRates(state: State, host: Host, except: Execution): void {
-  for (const id of host.containers) {
+/** Tells the driver of the new rates of what runs on some hosts, after `except` came or went. */
+export function updateRates(state: State, hosts: readonly number[], except: Execution): void {
+  for (const id of hosts.flatMap((host) => state.hosts[host]!.containers)) {
     const { session } = state.containers.get(id)!;
     const execution = state.executions.slots[state.sessions[session]!.active];
     if (execution === undefined || execution === except) continue;
-    if (execution.state !== 'running' || execution.container !== id) continue;
-    const rate = rateOf(state, execution, host);
+    if (execution.state !== 'running' || !usesContainer(execution, id)) continue;
+    const rate = rateOf(state, execution);
     if (rate === execution.rate) continue;
     execution.rate = rate;
     state.effects.push({

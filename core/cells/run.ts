@@ -1,5 +1,5 @@
 import type { Container } from '../books/container-book.ts';
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
+import { type Execution, enterStep, partsOf, STEP } from '../books/execution-book.ts';
 import { devicesOf, type Host } from '../books/host-book.ts';
 import { release, unbind } from '../books/ledger.ts';
 import type { Session } from '../books/session-book.ts';
@@ -30,16 +30,22 @@ export function beginRun(
   execution.container = container.id;
   execution.reused = session.lastContainer === container.id;
   if (execution.reused) noteReason(execution, 'executor-reused');
-  host.running++;
-  execution.rate = rateOf(state, execution, host);
-  host.executions++;
+  for (const part of partsOf(execution)) {
+    state.hosts[part.host]!.running++;
+    state.hosts[part.host]!.executions++;
+  }
+  execution.rate = rateOf(state, execution);
   state.totals.running++;
   state.totals.runningGpuMillis += execution.need.gpuMillis;
   if (policy.replicated) state.totals.standbyReplicas--;
   pushExecute(state, session, execution, container);
   session.deviceLoaded = true;
   session.lastActiveAt = now;
-  if (policy.rate !== undefined) updateRates(state, host, execution);
+  if (policy.rate !== undefined) updateRates(state, hostsOf(execution), execution);
+}
+
+function hostsOf(execution: Execution): number[] {
+  return partsOf(execution).map(({ host }) => host);
 }
 
 function pushExecute(
@@ -49,7 +55,7 @@ function pushExecute(
   container: Container,
 ): void {
   const { policy } = state;
-  const lease = state.reserves ? session.replicas[execution.replica]! : execution;
+  const lease = state.reserves ? session.replicas[execution.replica]! : partsOf(execution)[0]!;
   // The container holds the state as the session left it: neither has run anything else since.
   const isWarm = container.lastSession === session.id && session.lastContainer === container.id;
   const loadsOnce = policy.deviceLoad === 'once';
@@ -81,7 +87,8 @@ function pushExecute(
 /** Ends the binding of a running execution to its host and devices. */
 export function endRun(state: State, session: Session, execution: Execution): Host {
   const host = state.hosts[execution.host]!;
-  host.running--;
+  const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
+  for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
   state.totals.running--;
   state.totals.runningGpuMillis -= execution.need.gpuMillis;
   if (state.policy.replicated) state.totals.standbyReplicas++;
@@ -92,14 +99,20 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
     release(state, execution);
   }
   session.lastActiveAt = state.now;
-  if (state.policy.rate !== undefined) updateRates(state, host, execution);
+  if (rated !== undefined) updateRates(state, rated, execution);
   return host;
 }
 
-/** The container has served: one that is there for a single execution ends or joins the pool. */
-export function returnContainer(state: State, host: Host, execution: Execution): void {
-  const container = state.containers.get(execution.container);
-  if (container === undefined) return;
+/** Its containers have served: those that are there for a single execution end or join the pool. */
+export function returnContainers(state: State, execution: Execution): void {
+  for (const { container: id } of partsOf(execution)) {
+    const container = state.containers.get(id);
+    if (container !== undefined) returnContainer(state, container, execution);
+  }
+}
+
+function returnContainer(state: State, container: Container, execution: Execution): void {
+  const host = state.hosts[container.host]!;
   container.lastSession = execution.session;
   noteHeld(state, state.now - execution.executedAt);
   if (state.keepsKernels) return;

@@ -12,6 +12,7 @@ import { mostClaimed } from '../hosts/subscription.ts';
 import { startMove } from '../kernels/moves.ts';
 import { noteReason } from './answer.ts';
 import { awaitsPinned, chooseExecutor } from './election.ts';
+import { serveGang } from './gang.ts';
 import { beginRun } from './run.ts';
 
 /**
@@ -26,6 +27,7 @@ export function serve(
   group: WaitClass | null = null,
 ): Served {
   const session = state.sessions[execution.session]!;
+  if (execution.parts !== undefined) return serveGang(state, session, execution);
   if (!state.keepsKernels) return serveInContainer(state, session, execution, only);
   if (!isUsable(session)) return 'blocked-self';
   if (state.reserves) {

@@ -5,10 +5,13 @@ import { markKernel, takeMarks } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
 import { isUsable, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
+import type { WaitClass } from '../books/wait-queue.ts';
 import { couldEverFit } from '../hosts/admission.ts';
+import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
 import { noteReason, reject, retry } from './answer.ts';
 import { explainRefusals } from './explain.ts';
+import { askForGangHosts } from './gang-waiting.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {
@@ -27,8 +30,9 @@ export function startCells(state: State): void {
   const { marks } = state;
   const { hosts, cells } = marks;
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
-  const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
+  // First, because reservations that end give hosts back to the queue.
   if (hasRoom) reserveForOldest(state, hosts);
+  const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
@@ -43,6 +47,7 @@ export function startCells(state: State): void {
   if (hasRoom) serveQueue(state, only, null);
   if (marks.fleet) {
     marks.fleet = false;
+    askForGangHosts(state);
     countOnHostsAgain(state);
   }
 }
@@ -69,6 +74,8 @@ function look(state: State, execution: Execution): void {
 function runWhenReady(state: State, session: Session, execution: Execution): void {
   const container = state.containers.get(execution.container);
   if (container?.state !== 'ready') return;
+  if (execution.parts?.some((part) => state.containers.get(part.container)!.state !== 'ready'))
+    return;
   if (!state.keepsKernels || isUsable(session)) {
     beginRun(state, session, execution, execution.replica, container);
     return;
@@ -119,8 +126,11 @@ function kernelServes(state: State, session: Session, execution: Execution): boo
 function startOrWait(state: State, execution: Execution): void {
   const waits = execution.state === 'gpu-wait';
   if (!state.keepsKernels && !couldEverFit(state, execution.need, execution.gpuType)) {
-    reject(state, execution, 'rejected-too-large');
-    return;
+    if (!state.spreads || fewestHostsOf(state, execution) === undefined) {
+      reject(state, execution, 'rejected-too-large');
+      return;
+    }
+    execution.parts ??= [];
   }
   // Before the attempt, which may change the books by moving a replica.
   if (state.explain !== null) explainRefusals(state, execution);
@@ -136,7 +146,7 @@ function startOrWait(state: State, execution: Execution): void {
 function serveQueue(state: State, host: Host | null, before: Execution | null): void {
   if (state.queue.size === 0) return;
   state.queue.pass(
-    (group) => (host === null ? state.index.mayFit(group.need) : fitsIn(group.need, host.idle)),
+    (group) => mayServe(state, group, host),
     (execution, group) => {
       const outcome = serve(state, execution, state.config.strictOrder ? null : host, group);
       if (outcome === 'served') stopWaiting(state, execution);
@@ -145,6 +155,12 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
     state.config.strictOrder,
     before,
   );
+}
+
+function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null): boolean {
+  const { provisionedGpuMillis, allocatedGpuMillis } = state.totals;
+  if (isGang) return need.gpuMillis <= provisionedGpuMillis - allocatedGpuMillis;
+  return host === null ? state.index.mayFit(need) : fitsIn(need, host.idle);
 }
 
 /** Hosts that are reserved serve whom they are reserved for, whatever his place in the queue. */

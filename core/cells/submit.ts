@@ -5,7 +5,7 @@ import type { Session } from '../books/session-book.ts';
 import { removeFrom, type State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
-import { stopContainer } from '../hosts/containers.ts';
+import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { noteArrival } from '../hosts/pool.ts';
 import { answer, noteReason, reject } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
@@ -24,6 +24,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
+  execution.job = event.job;
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;
@@ -67,6 +68,7 @@ function waitingCell(state: State, session: Session, cell: number): Execution | 
 function withdraw(state: State, session: Session, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   if (execution.state !== 'container-wait') return;
+  stopOtherParts(state, execution, execution.container);
   release(state, execution);
   const migration = session.migrations.find((each) => each.execution === execution.slot);
   const container = state.containers.get(execution.container);

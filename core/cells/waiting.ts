@@ -1,5 +1,6 @@
 import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
+import { markFleet } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
 import { fact, type State } from '../books/state.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
@@ -10,6 +11,7 @@ import {
   reserveForExecution,
 } from '../hosts/reservations.ts';
 import { noteReason, reject } from './answer.ts';
+import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
@@ -30,7 +32,8 @@ export function startWaiting(state: State, execution: Execution): void {
     const at = state.now + state.config.pinWaitMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
-  countOnHosts(state, execution);
+  if (execution.parts === undefined) countOnHosts(state, execution);
+  else markFleet(state);
   const gpus = execution.need.gpuMillis;
   fact(state, 'wait', -1, execution.session, execution.cell, gpus, execution.reason);
 }
@@ -50,6 +53,8 @@ export function stopWaiting(state: State, execution: Execution): void {
   execution.firstSince = -1;
   endNomination(state, execution);
   endExecutionReservations(state, execution);
+  // The next gang may ask for hosts now.
+  if (execution.parts !== undefined) markFleet(state);
 }
 
 /** Whether something else comes first, where nothing may overtake the head of the queue. */
@@ -63,6 +68,11 @@ export function mustQueue(state: State, execution: Execution): boolean {
 export function reserveForOldest(state: State, hosts: readonly number[]): void {
   const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
   if (oldest === undefined) return;
+  if (state.queue.gangs.length > 0) withdrawRivalReservations(state, oldest);
+  if (oldest.parts !== undefined) {
+    reserveForGang(state, oldest);
+    return;
+  }
   const most = mostReserved(state, oldest);
   for (const id of hosts) {
     const host = state.hosts[id]!;
@@ -88,6 +98,6 @@ export function countOnHostsAgain(state: State): void {
   if (state.queue.size === 0 || state.config.scaling === 'none') return;
   if (state.pending.length === 0 && !mayProvision(state)) return;
   for (const execution of state.queue.inOrder()) {
-    if (execution.nominated === -1) countOnHosts(state, execution);
+    if (execution.nominated === -1 && execution.parts === undefined) countOnHosts(state, execution);
   }
 }

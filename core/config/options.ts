@@ -252,6 +252,14 @@ export const OPTIONS = {
       meaning:
         'after this wait the oldest execution reserves the next host that could suit it; 0: never',
     },
+    spreadExtraHosts: {
+      default: -1,
+      min: -1,
+      unit: 'hosts',
+      source: 'code',
+      meaning:
+        'a job over several hosts waits rather than take so many more than the fewest that hold it; -1: never',
+    },
     maxAttempts: {
       default: 5,
       min: 1,
@@ -764,10 +772,10 @@ export const OPTIONS = {
     },
     oversize: {
       default: 'error',
-      choices: ['error', 'drop', 'clip'],
+      choices: ['error', 'drop', 'clip', 'spread'],
       source: 'code',
       meaning:
-        'a cell bigger than any host: refuse the trace, drop it, or clip it to the largest host',
+        'a cell bigger than any host: spread it if the policy can, else refuse the trace (error) or drop it (spread); drop it; or clip it to the largest host',
     },
   }),
   ...inGroup('output', {

@@ -1,4 +1,5 @@
 import { type Container, newContainer } from '../books/container-book.ts';
+import type { Execution } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { markPool } from '../books/marks.ts';
 import { removeFrom, type State } from '../books/state.ts';
@@ -46,6 +47,12 @@ export function placeContainer(state: State, host: Host, container: Container): 
 export function stopContainer(state: State, container: Container): void {
   state.effects.push({ kind: 'stop-container', container: container.id, host: container.host });
   forgetContainer(state, container);
+}
+
+/** A gang cannot run without one of its containers: the others stop. */
+export function stopOtherParts(state: State, { parts = [] }: Execution, gone: number): void {
+  for (const { container: id } of parts)
+    if (id !== gone) stopContainer(state, state.containers.get(id)!);
 }
 
 /** Takes a container out of the books, whether stopped or lost. */

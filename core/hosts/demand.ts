@@ -38,9 +38,14 @@ export function provision(
   need: Readonly<ResourceVector>,
   gpuType: string,
 ): Host | undefined {
-  if (!mayProvision(state)) return undefined;
-  const type = typeFor(state, need, gpuType);
-  if (type === -1) return undefined;
+  const type = mayProvision(state) ? typeFor(state, need, gpuType) : -1;
+  return type === -1 ? undefined : provisionType(state, type);
+}
+
+/** Asks for one host of a type; undefined when its maximum or the cluster's is reached. */
+export function provisionType(state: State, type: number): Host | undefined {
+  const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
+  if (isFull || !mayProvision(state)) return undefined;
   const host = newHost(state.hosts.length, type, state.hostTypes[type]!, state.now);
   state.hosts.push(host);
   state.pending.push(host.id);

@@ -4,6 +4,7 @@ import { ZERO } from '../books/resources.ts';
 import type { State } from '../books/state.ts';
 import { provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
+import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
 import { drainWhole } from './drains.ts';
 
@@ -65,8 +66,10 @@ export function scale(state: State): void {
       // Waiting work may count on it.
       markFleet(state);
     }
-    if (config.scaling === 'predictive') scaleIn(state);
+    if (config.scaling === 'predictive' && !isGangWaiting(state)) scaleIn(state);
   }
+  const inTheWay = hostInGangsWay(state);
+  if (inTheWay !== undefined) releaseHost(state, inTheWay);
   if (scaling.keptEmpty && emptyMayGo(state)) releaseEmpty(state);
   if (scaling.armed || !wantsRound(state)) return;
   scaling.armed = true;
@@ -150,10 +153,15 @@ function isLongEmpty({ config, now }: State, host: Host): boolean {
   );
 }
 
+/** Idle hosts then stay: else those that the gang needs could come and go, and never be up together. */
+function isGangWaiting(state: State): boolean {
+  return state.queue.gangs.length > 0;
+}
+
 function emptyMayGo(state: State): boolean {
   // A kernel that lacks hosts for some of its replicas may need an empty one for the others.
   const isWanted = state.config.replicas > 1 && state.placementQueue.length > 0;
-  return !isWanted && active(state) > state.bounds.min;
+  return !isWanted && !isGangWaiting(state) && active(state) > state.bounds.min;
 }
 
 function releaseEmpty(state: State): void {

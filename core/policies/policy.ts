@@ -1,3 +1,4 @@
+import type { JobFacts } from '../books/execution-book.ts';
 import type { PartialConfig } from '../config/options.ts';
 
 /**
@@ -113,7 +114,7 @@ export type PolicyState = Record<string, unknown>;
 export type PolicyAction = { readonly kind: 'suspend'; readonly execution: number };
 
 /** What a policy sees of an execution that waits or runs. */
-export interface ExecutionView {
+export interface ExecutionView extends JobFacts {
   /** unique, grows with submission order */
   readonly id: number;
   readonly session: number;
@@ -139,11 +140,14 @@ export interface ClusterView {
   readonly idleGpuMillis: number;
 }
 
-export interface RateView {
+export interface RateView extends JobFacts {
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;
+  /** hosts that it runs on: more than 1 for a job that is spread */
+  readonly hosts: number;
+  /** of a job that is spread: the type of its first host */
   readonly hostType: string;
-  /** other executions that run on the same host */
+  /** other executions that run on the same host; of a job that is spread, on its fullest one */
   readonly coRunners: number;
 }

@@ -163,7 +163,8 @@ export async function traceIdentity(spec: TraceSpec): Promise<string> {
   const { path, ...rest } = withoutLabel(spec) as FileTrace;
   let content = identities.get(path);
   if (content === undefined) identities.set(path, (content = contentHash(path)));
-  return canonicalJson({ content: await content, ...rest });
+  const metrics = rest.import?.gpuMetrics ? await contentHash(rest.import.gpuMetrics) : undefined;
+  return canonicalJson({ content: await content, metrics, ...rest });
 }
 
 function withoutLabel(spec: TraceSpec): TraceSpec {

@@ -135,7 +135,7 @@ export function comparisonsOf(
       policies: groups.map((group) => comparedPolicy(group, measures, partner)),
       seeds,
       varies: seeds > 1 ? drawn : 'nothing',
-      notes: first[0]!.notes,
+      notes: notesOfPolicies(groups.map((group) => group.rows[0]!)),
     };
   });
 }
@@ -186,4 +186,14 @@ function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 
 /** A measure of a compared policy by its name, which must be among those compared. */
 export function measured({ measures }: ComparedPolicy, name: string): ComparedMeasure {
   return measures.find(({ measure }) => measure.name === name)!;
+}
+
+/** The notes of one run of each policy; one that does not hold for all names its policies. */
+function notesOfPolicies(runs: readonly ResultRow[]): string[] {
+  return [...new Set(runs.flatMap(({ notes }) => notes))].map((note) => {
+    const own = runs.filter(({ notes }) => notes.includes(note));
+    return own.length === runs.length
+      ? note
+      : `${own.map(({ policy }) => policy).join(', ')}: ${note}`;
+  });
 }

@@ -1,3 +1,4 @@
+import { isAboutWork } from '../../traces/native/notes.ts';
 import {
   type DrawnFigure,
   type DrawnFigures,
@@ -36,6 +37,7 @@ h2 { font-size: 1.05rem; margin: 0 0 .25rem; }
 p { margin: 0 0 .5rem; max-width: 75ch; }
 .result { font-size: clamp(1.15rem, 2vw, 1.5rem); line-height: 1.4; max-width: 72ch;
   margin-bottom: 1rem; }
+.caveat { border-left: .25rem solid #d4a72c; padding-left: .75rem; margin-bottom: 1rem; }
 .notes { columns: 32rem; column-gap: 2rem; }
 .notes p { break-inside: avoid; }
 .notes, figcaption p, summary small { color: var(--muted); font-size: .875rem; }
@@ -85,11 +87,15 @@ export function reportPage(page: Page, { figures, looks }: DrawnFigures): string
   const rest = page.tables.filter((table) => table !== main);
   const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, looks));
   const result = inWords(page.verdicts).join(' ').replace(/(\d) /g, '$1\u00a0');
+  const remarks = page.remarks.filter((remark) => !isAboutWork(remark));
   const body = [
     '<header>',
     `<h1>${escapeText(page.title)}</h1>`,
     ...(result === '' ? [] : [`<p class="result">${escapeText(result)}</p>`]),
-    `<div class="notes">${page.remarks.map((remark) => `<p>${escapeText(remark)}</p>`).join('')}</div>`,
+    ...page.remarks
+      .filter(isAboutWork)
+      .map((remark) => `<p class="caveat">${escapeText(remark)}</p>`),
+    `<div class="notes">${remarks.map((remark) => `<p>${escapeText(remark)}</p>`).join('')}</div>`,
     '</header>',
     `<main><div class="parts">${[first, open[0], ...others, ...open.slice(1)].join('\n')}</div>`,
     ...rest.filter((table) => !isShort(table)).map((table) => foldedTable(table, looks)),

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { RUN_FILE, readRun, removeRunFigures } from '../../traces/files/run-folder.ts';
-import { noteText } from '../../traces/native/notes.ts';
+import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
@@ -71,7 +71,7 @@ async function rowOf(folder: string, label?: string): Promise<ResultRow> {
     key: '',
     config,
     summary,
-    notes: ((record['notes'] ?? []) as ImportNote[]).map(noteText),
+    notes: byShare((record['notes'] ?? []) as ImportNote[]).map(noteText),
     warnings: (record['warnings'] ?? []) as string[],
     timings: {},
     folder,

@@ -2,7 +2,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
-import { noteText } from '../../traces/native/notes.ts';
+import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 import { buildTrace, loadFile, type TraceSpec } from '../matrix/trace-source.ts';
 import type { PoolOptions } from './pool.ts';
@@ -46,10 +46,11 @@ export async function performRun({ run, folder }: RunOrder, news: RunNews): Prom
     out: folder === '' ? undefined : folder,
     reports,
     check,
+    importNotes: read,
     provenance: { source: { trace, seed, resample, policy: run.policy, policyHash } },
     ...news,
   });
-  return { summary, notes: [...read, ...notes].map(noteText), warnings, timings };
+  return { summary, notes: byShare([...read, ...notes]).map(noteText), warnings, timings };
 }
 
 async function policyOf(policy: string | Policy): Promise<Policy> {

@@ -127,7 +127,7 @@ test('savings are marked where the completed work differs by more than 1 %', asy
 test('cells that no host can hold are told where they were left out', async () => {
   const small = { trace, policies: ['lcp'], config: { ...config, gpusPerHost: 4 } };
   const { notes } = await compare({ ...small, config: { ...small.config, oversize: 'drop' } });
-  assert.match(notes.join(), /^oversize-dropped: .* GPU-hours; .*\(\d+, first: cell /);
+  assert.match(notes.join(), /^oversize-dropped: .* % of the GPU-hours .*\(\d+, first: cell /);
   assert.equal((await compare({ trace, policies: ['lcp'], config })).notes, []);
   await refuses(() => compare(small), 'trace-oversize', /the largest host has 4 GPUs/);
 });

@@ -3,7 +3,7 @@ import { addAllCommands, GLOBAL_FLAGS } from '../../cli/all-commands.ts';
 import type { OptionTable, Program } from '../../cli/arguments.ts';
 import { GATEWAY_FLAGS, HOST_FLAGS } from '../../cli/live/commands.ts';
 import { DOCKER_FLAGS } from '../../cli/live/options/docker-flags.ts';
-import { RUN_FLAGS } from '../../cli/simulate/run-flags.ts';
+import { RUN_FLAGS } from '../../cli/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../../cli/trace/flags.ts';
 import { code, page, table } from './markdown.ts';
 

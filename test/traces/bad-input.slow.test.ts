@@ -5,9 +5,9 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { streamJsonArray } from '../../traces/files/json-stream.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
+import { streamJsonArray } from '../../traces/tables/json-stream.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
@@ -217,7 +217,7 @@ test('options out of their bounds are named by their flag', async () => {
   await refuses(
     () => loadTrace(path, { timeUnit: 'hours' as 'minutes' }),
     'config-bad-value',
-    /--time-unit is "hours"; expected auto, seconds, minutes/,
+    /--time-unit is "hours"; expected auto, ns, us, ms, s, min, h, d, seconds, minutes/,
   );
   await refuses(
     () => loadTrace(path, { splitGapHours: Number.NaN }),

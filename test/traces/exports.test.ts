@@ -38,8 +38,8 @@ test('JSON lines and arrays are tables whose columns are their members', async (
   ].map((job) => JSON.stringify(job));
   for (const text of [`${objects.join('\n')}\n`, `[${objects.join(',\n')}]`]) {
     const columns = await proposed(text);
-    assert.is(columns, 'submit=submitted,duration=runtime,id=job');
-    const { jobs, notes } = await read(text, `${columns},gpus=request.gpus`);
+    assert.is(columns, 'submit=submitted,duration=runtime,gpus=request.gpus,id=job');
+    const { jobs, notes } = await read(text, columns);
     assert.equal(jobs, ['a 0 3600', 'b 60 120']);
     assert.match(notes, /submitted and runtime are taken as milliseconds/);
   }

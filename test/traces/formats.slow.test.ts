@@ -201,10 +201,7 @@ test('oversized cells are refused, dropped or clipped, with counts and GPU-hours
     'oversize-dropped': 2,
     'oversize-sessions-dropped': 1,
   });
-  assert.match(
-    dropped.notes[1]!.message,
-    /22\.0 GPU-hours; jobs over several hosts are not supported/,
-  );
+  assert.match(dropped.notes[0]!.message, /% of the GPU-hours \(22 of .*\) are left out/);
   const clipped = await loadTrace(path, { ...options, oversize: 'clip' });
   assert.equal(
     rowsOf(clipped.trace).map(({ gpus, cells }) => [gpus, cells.length]),
@@ -213,7 +210,7 @@ test('oversized cells are refused, dropped or clipped, with counts and GPU-hours
       [8, 1],
     ],
   );
-  assert.match(clipped.notes[1]!.message, /10\.0 GPU-hours/);
+  assert.is(clipped.notes[0]!.gpuHours, 10);
   assert.equal(counts(clipped.notes), { sessions: 1, 'oversize-clipped': 2 });
 });
 

@@ -235,13 +235,15 @@ const PUBLISHED: Readonly<Record<JobFormatName, readonly string[]>> = {
   'pai-instances': ['54db 0 2553 1 '],
   'pai-simulator': ['1 0 30 1 u1'],
   openb: ['p1 0 50 0.46 '],
-  'alibaba-2025': ['i2 0 60 1 app_0'],
+  'alibaba-2025': ['i1 0 170 1 app_0', 'i2 100 60 1 app_0'],
   'alibaba-2026': ['9 0 41060 4 57'],
   'alibaba-genai': ['job-000001 0 32 1 G0'],
   philly: ['job-000001 0 66 2 11cb48'],
   sacct: ['21 0 3600 2 ann', '22 300 90000 4 ben'],
+  'sacct-json': ['7 0 60 2 ann'],
+  'slurm-db': ['11 0 3600 0 501'],
   swf: ['1 0 600 4 3'],
-  pollux: ['ncf-0 0 1080 1 ', 'bert-1 3 2700 4 '],
+  pollux: ['ncf-0 0 46.8 1 ', 'bert-1 3 4860 4 '],
   tiresias: ['3 0 50 4 '],
 };
 

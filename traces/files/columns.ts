@@ -24,6 +24,8 @@ interface Header {
   readonly datasets: readonly string[];
   readonly ids: readonly string[];
   readonly jobs?: readonly string[] | undefined;
+  readonly priority?: readonly number[] | undefined;
+  readonly dueInMs?: readonly number[] | undefined;
 }
 
 type Hashed = Omit<Trace, 'hash' | 'originMs'>;
@@ -40,6 +42,8 @@ function headerBytes(trace: Hashed): Buffer {
     datasets: trace.datasets,
     ids: trace.sessions.ids,
     jobs: trace.cells.jobs,
+    priority: trace.cells.priority,
+    dueInMs: trace.cells.dueInMs,
   };
   const text = Buffer.from(JSON.stringify(header));
   // Columns of doubles start at a multiple of 8, so that they can be used where they lie.
@@ -134,6 +138,7 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
   const length = start.readUInt32LE(12);
   if (length > MAX_HEADER_BYTES || PREFIX_BYTES + length > start.length)
     corrupt(path, 'its header is longer than the file');
+  if (length % 8 !== 0) corrupt(path, 'its columns are not aligned');
   const header = parseHeader(path, start.toString('utf8', PREFIX_BYTES, PREFIX_BYTES + length));
   let offset = PREFIX_BYTES + length;
   type Maker<A> = { new (b: ArrayBuffer, o: number, n: number): A; BYTES_PER_ELEMENT: number };
@@ -173,6 +178,8 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
       dataset,
       stateBytes,
       jobs: header.jobs,
+      priority: header.priority,
+      dueInMs: header.dueInMs,
     },
   };
 }
@@ -184,8 +191,9 @@ function parseHeader(path: string, text: string): Header {
   } catch {
     corrupt(path, 'its header is not JSON');
   }
-  const { sessions = -1, cells = -1, ids = [] } = header;
-  if (!Number.isInteger(sessions) || !Number.isInteger(cells) || ids.length !== sessions)
+  const { sessions = -1, cells = -1, ids, shapes } = header ?? {};
+  const hasShapes = Array.isArray(shapes) && shapes.every(Array.isArray);
+  if (!hasShapes || !Number.isInteger(cells) || cells < 0 || ids?.length !== sessions)
     corrupt(path, 'its header contradicts itself');
   return header as Header;
 }

@@ -5,6 +5,7 @@ import { type Config, OPTIONS, type PartialConfig } from '../../core/config/opti
 import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
+import { parseJson, TOO_DEEP } from './json.ts';
 
 /** Options by name: those of the scheduler and the simulator, or more. */
 export type OptionTable = Readonly<Record<string, Option>>;
@@ -29,9 +30,10 @@ export function readJson(path: string): unknown {
     throw new NbosError('file-not-found', `${path}: ${why}`, 'Name a JSON file.');
   }
   try {
-    return JSON.parse(text);
-  } catch {
-    throw new NbosError('file-corrupt', `${path}: not JSON: ${jsonFault(text)}`);
+    return parseJson(text);
+  } catch (error) {
+    const why = (error as Error).message === TOO_DEEP ? TOO_DEEP : `not JSON: ${jsonFault(text)}`;
+    throw new NbosError('file-corrupt', `${path}: ${why}`);
   }
 }
 
@@ -160,7 +162,7 @@ function settingValue(option: Option, text: string): unknown {
       return text;
     default:
       try {
-        return JSON.parse(text);
+        return parseJson(text);
       } catch {
         return text;
       }

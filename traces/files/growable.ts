@@ -65,3 +65,32 @@ export function shorts(): Growable<Uint16Array> {
 export function bytes(): Growable<Uint8Array> {
   return new Growable(Uint8Array);
 }
+
+/** A column that most traces lack: it takes no memory until a value differs from `none`. */
+export class RareColumn<V extends string | number> {
+  readonly #values: V[] = [];
+  readonly #none: V;
+
+  constructor(none: V) {
+    this.#none = none;
+  }
+
+  /** Positions must grow from call to call. */
+  set(at: number, value: V | undefined): void {
+    if (value === undefined || value === this.#none) return;
+    this.#fill(at);
+    this.#values.push(value);
+  }
+
+  /** The values in the order given; undefined where none was set. */
+  take(count: number, order: Uint32Array | undefined): readonly V[] | undefined {
+    const values = this.#values;
+    if (values.length === 0) return undefined;
+    this.#fill(count);
+    return order === undefined ? values : Array.from(order, (at) => values[at]!);
+  }
+
+  #fill(length: number): void {
+    while (this.#values.length < length) this.#values.push(this.#none);
+  }
+}

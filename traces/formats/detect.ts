@@ -13,7 +13,7 @@ const LONGEST_SHOWN = 160;
  * Tells the format of a file or folder by its content, never by its name.
  * @throws NbosError format-unknown with the columns that the file has; file-not-found, file-corrupt
  */
-export async function detectFormat(path: string): Promise<TraceFormat> {
+export async function detectFormat(path: string, jsonList = ''): Promise<TraceFormat> {
   const importers = TRACE_FORMATS.map((format) => IMPORTERS[format]);
   if (kindOf(path) === 'folder') {
     const found = importers.find(({ tellingFile: name }) => {
@@ -23,7 +23,7 @@ export async function detectFormat(path: string): Promise<TraceFormat> {
     if (found !== undefined) return found.format;
     throw unknownFolder(path);
   }
-  const head = await headOf(path);
+  const head = await headOf(path, { list: jsonList });
   const header = widest(head.headers);
   if (header === undefined)
     throw new NbosError('trace-empty', `${path} is empty`, 'Get the file again.');

@@ -1,7 +1,15 @@
 import { NbosError } from '../../core/errors.ts';
 import { JOB_FORMATS, type JobFormatName } from './jobs/known.ts';
 
-const OTHER_FORMATS = ['native', 'run', 'template', 'raw', 'columns'] as const;
+const OTHER_FORMATS = [
+  'native',
+  'run',
+  'template',
+  'raw',
+  'columns',
+  'kubernetes',
+  'jupyterhub',
+] as const;
 export type TraceFormat = (typeof OTHER_FORMATS)[number] | JobFormatName;
 export const TRACE_FORMATS: readonly TraceFormat[] = [
   ...OTHER_FORMATS,
@@ -67,9 +75,48 @@ export const IMPORT_OPTIONS = {
     flag: 'time-unit',
     type: 'choice',
     default: 'auto',
-    choices: ['auto', 'seconds', 'minutes'],
+    choices: ['auto', 'ns', 'us', 'ms', 's', 'min', 'h', 'd', 'seconds', 'minutes'],
     of: 'tables of jobs',
     meaning: 'unit of the times whose columns do not name one; auto tells it by their content',
+  },
+  jsonList: {
+    flag: 'json-list',
+    type: 'text',
+    default: '',
+    of: 'JSON',
+    meaning: 'dotted path of the list of jobs inside an object; by default the longest list',
+  },
+  gpuTres: {
+    flag: 'gpu-tres',
+    type: 'text',
+    default: '',
+    of: "Slurm's database",
+    meaning: 'the number that stands for gres/gpu in lists of resources, such as 1001',
+  },
+  gpuMetrics: {
+    flag: 'gpu-metrics',
+    type: 'text',
+    default: '',
+    of: 'jupyterhub',
+    meaning: "path of Prometheus' answer to a range query for DCGM_FI_DEV_GPU_UTIL",
+  },
+  serverGpus: {
+    flag: 'server-gpus',
+    type: 'integer',
+    default: 1,
+    min: 1,
+    max: 1_000,
+    of: 'jupyterhub without --gpu-metrics',
+    meaning: 'GPUs of each server',
+  },
+  busyShare: {
+    flag: 'busy-share',
+    type: 'number',
+    default: 0.25,
+    min: 0,
+    max: 1,
+    of: 'jupyterhub without --gpu-metrics',
+    meaning: "share of a server's time in which cells run; 0.25 is the median of AdobeTrace",
   },
   startPadMs: {
     flag: 'start-pad',
@@ -112,15 +159,16 @@ export const IMPORT_OPTIONS = {
     default: 1,
     min: 0,
     max: 0x7fffffff,
-    of: 'times in minutes, template',
+    of: 'times in minutes, template, jupyterhub',
     meaning: 'seed of the offset inside the minute that each session gets, and of --sample',
   },
   oversize: {
     flag: 'oversize',
     type: 'choice',
     default: 'error',
-    choices: ['error', 'drop', 'clip'],
-    meaning: 'what to do with cells that need more than any host has',
+    choices: ['error', 'drop', 'clip', 'spread'],
+    meaning:
+      'what to do with cells that need more than any host has; error and spread let batch policies run them on several hosts, and spread drops the rest',
   },
   sample: {
     flag: 'sample',
@@ -146,7 +194,7 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 100,
-    of: 'raw',
+    of: 'raw, --gpu-metrics',
     meaning: 'a GPU above this utilisation is running a cell',
   },
   rawBridgeSamples: {
@@ -156,7 +204,7 @@ export const IMPORT_OPTIONS = {
     default: 2,
     min: 0,
     max: 1_000,
-    of: 'raw',
+    of: 'raw, --gpu-metrics',
     meaning: 'longest idle gap inside a cell',
   },
   rawGpuMissing: {

@@ -1,6 +1,8 @@
 import type { TraceFormat } from './import-options.ts';
 import type { Importer } from './importer.ts';
 import { columns, JOB_IMPORTERS } from './jobs/importer.ts';
+import { jupyterhub } from './jupyterhub.ts';
+import { kubernetes } from './kubernetes.ts';
 import { native } from './native.ts';
 import { openb } from './openb.ts';
 import { philly } from './philly.ts';
@@ -15,6 +17,8 @@ export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {
   template,
   raw,
   columns,
+  kubernetes,
+  jupyterhub,
   ...JOB_IMPORTERS,
   philly,
   openb,

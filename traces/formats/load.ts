@@ -55,12 +55,17 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   kindOf(path);
   const named = resolved.columns === '' ? format : 'columns';
-  const told = named === 'auto' ? await detectFormat(path) : named;
+  const told = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
+  if (resolved.gpuMetrics !== '' && told !== 'jupyterhub')
+    throw new NbosError(
+      'usage',
+      `--gpu-metrics: expected JupyterHub's event log, and ${path} has the format ${told}`,
+    );
   const notes = new NoteList();
   const file = basename(path);
   const context: ImportContext = {
     path,
-    name: name ?? file.replace(/(\.(csv|tsv|txt|json|parquet|swf))?(\.(gz|zip|xz|zst))?$/, ''),
+    name: name ?? file.replace(/(\.(csv|tsv|txt|jsonl?|parquet|swf))?(\.(gz|zip|xz|zst))?$/, ''),
     source: source ?? `${file}, ${told} format`,
     licence: licence ?? 'not stated',
     options: resolved,
@@ -72,16 +77,20 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
     throw emptied(error, context);
   });
   let { trace } = imported;
+  const bad = resolved.badRows === 'drop' ? faults.list() : [];
+  const rows = bad.reduce((sum, { count }) => sum + count, 0);
+  if (rows > 0) notes.add('work-unread', 'rows that cannot be read', bad[0]!.first, rows);
+  notes.concerns('work-unread', 'dropped', 'unknown');
+  notes.weigh(trace);
   trace = cut(trace, resolved);
   const hosts = hostTypes ?? imported.hostTypes;
   if (hosts !== undefined && hosts.length > 0)
     trace = fitToHosts(trace, hosts, resolved.oversize, notes);
   const { seed, hostTypes: recorded } = imported;
-  const dropped = resolved.badRows === 'drop' ? faults.list().map(droppedNote) : [];
   return {
     trace,
     format: told,
-    notes: [...notes.list(), ...dropped],
+    notes: [...notes.list(), ...bad.map(droppedNote)],
     seed,
     hostTypes: recorded,
   };

@@ -9,12 +9,14 @@ import { TraceBuilder } from '../native/build.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,
+  DUE_COLUMN,
   type FileSum,
   HEADER_FILE,
   JOB_COLUMN,
   NATIVE_CELL_COLUMNS,
   NATIVE_SESSION_COLUMNS,
   type NativeHeader,
+  PRIORITY_COLUMN,
   readNativeHeader,
   SESSIONS_FILE,
   tablePath,
@@ -33,6 +35,7 @@ const MOST_INDEX = 0xfffffffe;
 async function read(context: ImportContext): Promise<Imported> {
   const header = readNativeHeader(context.path);
   const seed = header.seed ?? undefined;
+  for (const note of header.notes ?? []) context.notes.restore(note);
   const quick = await readBinary(context, header);
   if (quick !== undefined) return { trace: quick, seed };
   return { trace: await readNativeTables(context, header), seed };
@@ -120,7 +123,7 @@ export async function readNativeTables(
   const readCell = cellReader(builder, context.notes, plain);
   const cells = await readTable(
     cellsPath,
-    { required: NATIVE_CELL_COLUMNS, optional: [JOB_COLUMN] },
+    { required: NATIVE_CELL_COLUMNS, optional: [JOB_COLUMN, PRIORITY_COLUMN, DUE_COLUMN] },
     readCell,
     { onProgress: progress(cellsPath), onBytes: (bytes) => sums[1].update(bytes), faults },
   );
@@ -216,8 +219,14 @@ export function cellReader(
       dataset,
       stateBytes: row.isEmpty(11) ? -1 : row.integer(11),
       job: plain(row.text(12)),
+      priority: isGiven(row, 13) ? row.number(13) : undefined,
+      dueInMs: isGiven(row, 14) ? row.integer(14) : undefined,
     });
   };
+}
+
+function isGiven(row: TableRow, c: number): boolean {
+  return c < row.names.length && !row.isEmpty(c);
 }
 
 export const native: Importer = {

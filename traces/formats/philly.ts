@@ -1,7 +1,7 @@
 import { vectorForGpus } from '../../core/books/resources.ts';
-import { streamJsonArray } from '../files/json-stream.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { RowFault } from '../tables/faults.ts';
+import { streamJsonArray } from '../tables/json-stream.ts';
 import { parseInstant } from '../tables/times.ts';
 import { badMember } from './fields.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
@@ -23,6 +23,7 @@ async function read(context: ImportContext): Promise<Imported> {
   await readJobLog(context, builder);
   context.notes.assume('times-assumed', 'all times are taken as UTC (without a time zone)');
   context.notes.assume('sessions', 'each job is a session of its own, each of its attempts a cell');
+  context.notes.concerns('attempt-without-times', 'dropped', 'unknown');
   const { name, source, licence } = context;
   return { trace: builder.build({ name, source, licence, rebase: true }) };
 }
@@ -103,11 +104,7 @@ function attemptOf(context: ImportContext, attempt: Json, where: string): Attemp
   });
   const [startMs, endMs] = times;
   if (startMs === undefined || endMs === undefined) {
-    context.notes.add(
-      'attempt-without-times',
-      'dropped: attempts without a start or an end',
-      where,
-    );
+    context.notes.add('attempt-without-times', 'attempts without a start or an end', where);
     return undefined;
   }
   if (endMs < startMs)
@@ -130,7 +127,11 @@ function attemptOf(context: ImportContext, attempt: Json, where: string): Attemp
 }
 
 function isJobLog({ headers }: Head): boolean {
-  return headers[0]?.json === 'array' && headers[0].names.includes('attempts');
+  return (
+    headers[0]?.json === 'array' &&
+    headers[0].list === undefined &&
+    headers[0].names.includes('attempts')
+  );
 }
 
 export const philly: Importer = {

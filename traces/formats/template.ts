@@ -1,8 +1,8 @@
 import { type ResourceVector, vector, vectorForGpus } from '../../core/books/resources.ts';
 import { hash4 } from '../../core/hash.ts';
-import { streamJsonArray } from '../files/json-stream.ts';
 import { type CellInput, TraceBuilder } from '../native/build.ts';
 import { RowFault } from '../tables/faults.ts';
+import { streamJsonArray } from '../tables/json-stream.ts';
 import { badMember, gpuMillisOf } from './fields.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 
@@ -209,6 +209,6 @@ function quantity(
 export const template: Importer = {
   format: 'template',
   title: "NotebookOS' workload JSON, both dialects",
-  tells: ({ text }) => text.trimStart().startsWith('{'),
+  tells: ({ text, headers }) => text.trimStart().startsWith('{') || headers[0]?.list === 'sessions',
   read,
 };

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { readColumnsFile } from '../files/columns.ts';
 import { resolveImportOptions } from '../formats/import-options.ts';
-import { type LoadOptions, loadTrace } from '../formats/load.ts';
+import { type LoadedTrace, type LoadOptions, loadTrace } from '../formats/load.ts';
 import { readNativeTables } from '../formats/native.ts';
 import { COLUMNS_FILE, readNativeHeader } from '../native/header.ts';
-import { NoteList } from '../native/notes.ts';
+import { byShare, NoteList } from '../native/notes.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
 import { FaultList } from '../tables/faults.ts';
 import { type ClusterSize, oversizeWarnings, warningsOf } from './suspicions.ts';
@@ -32,6 +32,8 @@ export interface CheckResult {
 /** The cluster that a trace is checked against; without `hosts`, only the size of its hosts matters. */
 export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
   readonly hosts?: number | undefined;
+  /** fits the trace to the hosts as a run does, with notes; throws where a run would refuse it */
+  readonly fit?: (loaded: LoadedTrace, notes: NoteList) => Trace;
 };
 
 /**
@@ -50,12 +52,13 @@ export async function checkTrace(
   const faults = new FaultList(true);
   let trace: Trace | undefined;
   try {
-    const loaded = await loadTrace(path, { ...options, faults, badRows: 'error' });
+    const loaded = await loadTrace(path, { ...options, faults });
     trace = loaded.trace;
-    for (const note of loaded.notes)
+    for (const note of loaded.notes.filter(({ code }) => code !== 'bad-rows-dropped'))
       findings.push({ severity: note.first === '' ? 'note' : 'warning', ...note });
     if (loaded.format === 'native') findings.push(...(await checkNative(path)));
     findings.push(...oddities(trace), ...suspicions(trace, cluster));
+    if (cluster?.fit !== undefined) findings.push(...misfits(loaded, cluster.fit));
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     const { code, message, hint } = error;
@@ -65,7 +68,19 @@ export async function checkTrace(
   }
   const severity = options.badRows === 'drop' && trace !== undefined ? 'warning' : 'error';
   findings.push(...faults.list().map((fault) => ({ severity, ...fault }) as const));
-  return { usable: findings.every((f) => f.severity !== 'error'), findings, trace };
+  const usable = findings.every((f) => f.severity !== 'error');
+  return { usable, findings: byShare(findings), trace };
+}
+
+/** What a run would drop, clip or reject. A trace of which no cell can run is not usable. */
+function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): Finding[] {
+  const notes = new NoteList();
+  const { cells } = fit(loaded, notes);
+  return notes.list().map((note) => {
+    const isAll = note.code === 'gpu-type-missing' && note.count === cells.count;
+    if (!isAll) return { severity: 'warning', ...note };
+    return { severity: 'error', ...note, hint: 'Describe the hosts with hostTypes in --config.' };
+  });
 }
 
 /** Reads the CSV files even where loading takes the binary columns, and compares both. */
@@ -151,7 +166,7 @@ function suspicions(trace: Trace, cluster: CheckedCluster | undefined): Finding[
       ? [...warningsOf(trace), ...(cluster ? oversizeWarnings(trace, gpusPerHost) : [])]
       : warningsOf(trace, { hosts, gpusPerHost });
   return warnings
-    .filter(({ code }) => !COUNTED.includes(code))
+    .filter(({ code }) => !COUNTED.includes(code) && !(code === 'oversize' && cluster?.fit))
     .map(({ code, message }) => warning(code, message, 1, ''));
 }
 

@@ -206,8 +206,8 @@ export function oversizeWarnings(trace: Trace, gpusPerHost: number): TraceWarnin
   const most = shapes.reduce((gpus, { gpuMillis }) => Math.max(gpus, gpuMillis / 1000), 0);
   const message =
     `${oversize} cells and ${large} sessions need more than the ${gpusPerHost} GPUs of a host, up ` +
-    `to ${most}, and can never be placed: leave them out with --oversize drop, or take larger ` +
-    'hosts with --gpus-per-host';
+    `to ${most}: only policies with a container for each cell, such as batch-fcfs, spread them ` +
+    'over several hosts. For others use --oversize drop, or larger hosts with --gpus-per-host';
   return [{ code: 'oversize', message }];
 }
 

@@ -1,7 +1,7 @@
 import { maxOf, type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import { assert, NbosError } from '../../core/errors.ts';
 import { traceHash } from '../files/columns.ts';
-import { bytes, floats, shorts, words } from '../files/growable.ts';
+import { bytes, floats, RareColumn, shorts, words } from '../files/growable.ts';
 import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';
 import type { Trace } from './trace.ts';
 import { validate } from './validate.ts';
@@ -34,6 +34,9 @@ export interface CellInput {
   readonly index?: number;
   /** the source's own name of the job, where it is not that of the session */
   readonly job?: string;
+  readonly priority?: number | undefined;
+  /** from submission to deadline */
+  readonly dueInMs?: number | undefined;
 }
 
 /** Many sessions of one cell each, as columns; names and shapes are given by their numbers in a list. */
@@ -47,6 +50,9 @@ export interface JobColumns {
   readonly user: NumberedColumn<string>;
   readonly gpuType: NumberedColumn<string>;
   readonly model: NumberedColumn<string>;
+  /** empty where the jobs have none */
+  readonly priority?: readonly number[];
+  readonly dueInMs?: readonly number[];
 }
 
 export interface NumberedColumn<V> {
@@ -99,8 +105,9 @@ export class TraceBuilder {
   /** filled only from the first cell that gives one */
   readonly #state = floats();
   readonly #index = words();
-  /** filled only from the first cell that gives one */
-  readonly #jobs: string[] = [];
+  readonly #jobs = new RareColumn<string>('');
+  readonly #priority = new RareColumn<number>(0);
+  readonly #dueIn = new RareColumn<number>(-1);
 
   readonly #shapes = new ShapeList();
   readonly #gpuTypes = new NameList('GPU types', MOST_SHORT);
@@ -165,17 +172,20 @@ export class TraceBuilder {
       this.#state.push(stateBytes);
     }
     if (c.index !== undefined) this.#index.push(c.index);
-    if (c.job) {
-      while (this.#jobs.length < this.#submit.length - 1) this.#jobs.push('');
-      this.#jobs.push(c.job);
-    }
+    const cell = this.#submit.length - 1;
+    this.#jobs.set(cell, c.job);
+    this.#priority.set(cell, c.priority);
+    this.#dueIn.set(cell, c.dueInMs);
   }
 
   /**
    * Adds sessions of one cell each: the same as `addSession` and `addCell` for every job, several
    * times faster. Only for a builder without any session.
    */
-  addJobs({ count, ids, submitMs, durationMs, shape, user, gpuType, model }: JobColumns): void {
+  addJobs(jobs: JobColumns): void {
+    const { count, ids, submitMs, durationMs, shape, user, gpuType, model } = jobs;
+    for (const [job, value] of jobs.priority?.entries() ?? []) this.#priority.set(job, value);
+    for (const [job, value] of jobs.dueInMs?.entries() ?? []) this.#dueIn.set(job, value);
     assert(this.#ids.length === 0, 'jobs are added to a builder that has sessions');
     const own = new Uint32Array(count);
     const ends = new Float64Array(count);
@@ -247,7 +257,9 @@ export class TraceBuilder {
         this.#state.length > 0
           ? this.#state.take(cellOrder)
           : new Float64Array(count).fill(NO_STATE),
-      jobs: this.#jobNames(count, cellOrder),
+      jobs: this.#jobs.take(count, cellOrder),
+      priority: this.#priority.take(count, cellOrder),
+      dueInMs: this.#dueIn.take(count, cellOrder),
     };
     const shiftMs = meta.rebase ? rebase(sessions, cells) : 0;
     const originMs = (meta.originMs ?? 0) + shiftMs;
@@ -258,13 +270,6 @@ export class TraceBuilder {
     validate(trace);
     trace.hash = traceHash(trace);
     return trace;
-  }
-
-  #jobNames(count: number, order: Uint32Array | undefined): readonly string[] | undefined {
-    const jobs = this.#jobs;
-    if (jobs.length === 0) return undefined;
-    while (jobs.length < count) jobs.push('');
-    return order === undefined ? jobs : Array.from(order, (cell) => jobs[cell]!);
   }
 
   #fillState(length: number): void {

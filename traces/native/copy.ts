@@ -1,5 +1,5 @@
 import { equalVectors, maxOf, type ResourceVector } from '../../core/books/resources.ts';
-import type { TraceBuilder } from './build.ts';
+import type { CellInput, TraceBuilder } from './build.ts';
 import type { Trace } from './trace.ts';
 
 export interface SessionTimes {
@@ -21,6 +21,24 @@ export interface SessionChange extends SessionTimes {
   readonly keepShape?: boolean;
 }
 
+/** Cell `c` of a trace, as a builder takes it for its `session`. */
+export function cellOf(trace: Trace, c: number, session: number): CellInput {
+  const { cells, shapes, models, datasets } = trace;
+  return {
+    session,
+    submitMs: cells.submitMs[c]!,
+    durationMs: cells.durationMs[c]!,
+    shape: shapes[cells.shape[c]!]!,
+    utilizationPct: cells.utilizationPct[c]!,
+    model: models[cells.model[c]!]!,
+    dataset: datasets[cells.dataset[c]!]!,
+    stateBytes: cells.stateBytes[c]!,
+    job: cells.jobs?.[c] ?? '',
+    priority: cells.priority?.[c],
+    dueInMs: cells.dueInMs?.[c],
+  };
+}
+
 /** Makes a new trace of sessions of another, changed on the way. */
 export class TraceCopy {
   readonly #trace: Trace;
@@ -32,7 +50,7 @@ export class TraceCopy {
   }
 
   session(s: number, change: SessionChange): void {
-    const { sessions, cells, shapes, models, datasets } = this.#trace;
+    const { sessions, cells, shapes } = this.#trace;
     const { from = sessions.firstCell[s]!, to = sessions.firstCell[s + 1]! } = change;
     const all = from === sessions.firstCell[s] && to === sessions.firstCell[s + 1];
     const shape = shapes[sessions.shape[s]!]!;
@@ -46,15 +64,9 @@ export class TraceCopy {
     });
     for (let c = from; c < to; c++) {
       this.#builder.addCell({
-        session,
+        ...cellOf(this.#trace, c, session),
         submitMs: change.submitMs?.(c) ?? cells.submitMs[c]!,
         durationMs: change.durationMs?.(c) ?? cells.durationMs[c]!,
-        shape: shapes[cells.shape[c]!]!,
-        utilizationPct: cells.utilizationPct[c]!,
-        model: models[cells.model[c]!]!,
-        dataset: datasets[cells.dataset[c]!]!,
-        stateBytes: cells.stateBytes[c]!,
-        job: cells.jobs?.[c] ?? '',
       });
     }
   }

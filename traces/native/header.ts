@@ -1,6 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { parseJson } from '../files/json.ts';
+import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
 export const NATIVE_VERSION = 1;
@@ -38,6 +40,9 @@ export const NATIVE_CELL_COLUMNS = [
 
 /** Stands in cells.csv only where jobs have names of their own. */
 export const JOB_COLUMN = 'job_id';
+/** As `JOB_COLUMN`, where jobs have priorities or deadlines. */
+export const PRIORITY_COLUMN = 'priority';
+export const DUE_COLUMN = 'due_in_ms';
 
 export interface FileSum {
   readonly bytes: number;
@@ -61,6 +66,8 @@ export interface NativeHeader {
   /** `hash` of the trace: SHA-256 over its columns */
   readonly hash?: string;
   readonly files?: Partial<Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileSum>>>;
+  /** what the import left out, clipped or estimated */
+  readonly notes?: readonly ImportNote[];
 }
 
 /** A table of the folder, packed or not. */
@@ -112,13 +119,23 @@ export function readNativeHeader(folder: string): NativeHeader {
     const value = header[name] ?? {};
     if (typeof value !== 'object') refuse(path, name, value, 'an object');
   }
+  const notes = header['notes'] ?? [];
+  if (!Array.isArray(notes) || !notes.every(isNote))
+    refuse(path, 'notes', notes, 'a list of notes');
+  const origin = header['origin_ms'] ?? 0;
+  if (typeof origin !== 'number') refuse(path, 'origin_ms', origin, 'a number');
   return header as unknown as NativeHeader;
+}
+
+function isNote(note: Partial<ImportNote> | null): boolean {
+  const texts = [note?.code, note?.message, note?.first];
+  return texts.every((text) => typeof text === 'string') && typeof note?.count === 'number';
 }
 
 function parseHeader(path: string, text: string): Record<string, unknown> {
   let header: unknown;
   try {
-    header = JSON.parse(text);
+    header = parseJson(text);
   } catch (error) {
     throw new NbosError(
       'file-corrupt',

@@ -1,5 +1,25 @@
 import { shortNumber } from '../files/text-table.ts';
-import type { ImportNote } from './trace.ts';
+import type { ImportNote, Trace } from './trace.ts';
+
+const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
+
+/** What can happen to work on its way from the source into a run, and whether it is then gone. */
+const CHANGES = {
+  dropped: { words: 'are left out', isLost: true },
+  clipped: { words: 'are clipped off', isLost: true },
+  cut: { words: 'are in jobs that are recorded only in part', isLost: false },
+  estimated: { words: 'are estimated', isLost: false },
+  rejected: { words: 'can never run', isLost: false },
+} as const;
+
+/** Work that is not replayed as the source has it. */
+export interface ChangedWork {
+  readonly change: keyof typeof CHANGES;
+  /** which work, and why */
+  readonly what: string;
+  /** thousandths of a GPU times ms; 'unknown': as much as average cells */
+  readonly amount: number | 'all' | 'unknown';
+}
 
 export function noteText({ code, message, count, first }: ImportNote): string {
   // What holds for the whole file has no first place.
@@ -7,9 +27,33 @@ export function noteText({ code, message, count, first }: ImportNote): string {
   return `${code}: ${message}${places}`;
 }
 
+/** Whether the text of a note gives a share of the GPU-hours. Such notes come before all else. */
+export function isAboutWork(text: string): boolean {
+  return / % of the GPU-hours \(/.test(text);
+}
+
+/** The work of all cells, in thousandths of a GPU times ms. */
+export function workOf({ cells, shapes }: Trace): number {
+  let sum = 0;
+  for (let c = 0; c < cells.count; c++)
+    sum += shapes[cells.shape[c]!]!.gpuMillis * cells.durationMs[c]!;
+  return sum;
+}
+
+/** A share that is neither none nor all is never rounded to look so. */
+export function percentText(share: number): string {
+  if (share > 0 && share < 0.001) return 'less than 0.1 %';
+  if (share < 1 && share > 0.999) return 'more than 99.9 %';
+  return `${Number((share * 100).toFixed(1))} %`;
+}
+
+type Note = Omit<ImportNote, 'code' | 'count'> & { count: number };
+
 /** Counts what an importer dropped, changed or found odd; one note for each code. */
 export class NoteList {
-  readonly #notes = new Map<string, { message: string; count: number; first: string }>();
+  readonly #notes = new Map<string, Note>();
+  /** by code, until `weigh` has turned them into shares */
+  readonly #changes = new Map<string, ChangedWork>();
 
   /** `message` and `first` are those of the first call with this code. */
   add(code: string, message: string, first: string, count = 1): void {
@@ -30,7 +74,53 @@ export class NoteList {
     else note.count++;
   }
 
-  list(): ImportNote[] {
-    return Array.from(this.#notes, ([code, note]) => ({ code, ...note }));
+  /** Takes over a note of an earlier import. */
+  restore({ code, ...note }: ImportNote): void {
+    this.#notes.set(code, note);
   }
+
+  /** Says how much work the note of this code concerns, if there is such a note. */
+  concerns(code: string, change: ChangedWork['change'], amount: ChangedWork['amount']): void {
+    const note = this.#notes.get(code);
+    if (note !== undefined) this.#changes.set(code, { change, what: note.message, amount });
+  }
+
+  /** Gives each changed work its share of the source's GPU-hours, of which `kept` is what is left. */
+  weigh(kept: Trace): void {
+    if (this.#changes.size === 0) return;
+    const all = workOf(kept);
+    const amountOf = (code: string, { amount }: ChangedWork): number => {
+      if (amount !== 'unknown') return amount === 'all' ? all : amount;
+      return (all * this.#notes.get(code)!.count) / Math.max(1, kept.cells.count);
+    };
+    let total = all;
+    for (const [code, work] of this.#changes)
+      if (CHANGES[work.change].isLost) total += amountOf(code, work);
+    const hours = (amount: number): string => shortNumber(amount / GPU_MILLI_MS_PER_HOUR);
+    for (const [code, work] of this.#changes) {
+      const amount = amountOf(code, work);
+      const note = this.#notes.get(code)!;
+      if (amount === 0) {
+        Object.assign(note, { message: `${work.what}, with no GPU-hours, ${CHANGES[work.change].words}` });
+        continue;
+      }
+      const share = amount / total;
+      const basis = work.amount === 'unknown' ? ', if they are as large as the average job' : '';
+      const message =
+        `${percentText(share)} of the GPU-hours (${hours(amount)} of ${hours(total)}${basis}) ` +
+        `${CHANGES[work.change].words}: ${work.what}`;
+      const gpuHours = amount / GPU_MILLI_MS_PER_HOUR;
+      Object.assign(note, { message, gpuHours, share });
+    }
+    this.#changes.clear();
+  }
+
+  /** Notes about work come first, the largest share at the top. */
+  list(): ImportNote[] {
+    return byShare(Array.from(this.#notes, ([code, note]) => ({ code, ...note })));
+  }
+}
+
+export function byShare<N extends ImportNote>(notes: readonly N[]): N[] {
+  return [...notes].sort((a, b) => (b.share ?? -1) - (a.share ?? -1));
 }

@@ -2,12 +2,12 @@ import { fitsIn, type ResourceVector, vector } from '../../core/books/resources.
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { TraceBuilder } from './build.ts';
-import type { NoteList } from './notes.ts';
+import { cellOf } from './copy.ts';
+import { type NoteList, percentText, workOf } from './notes.ts';
 import type { Trace } from './trace.ts';
 
-export type OversizePolicy = 'error' | 'drop' | 'clip';
+export type OversizePolicy = 'error' | 'drop' | 'clip' | 'spread';
 
-const MS_PER_HOUR = 3_600_000;
 const MILLIS = 1_000;
 
 type Shape = Readonly<ResourceVector>;
@@ -16,6 +16,7 @@ type Shape = Readonly<ResourceVector>;
  * Makes every cell and session fit the largest host: refuses, drops or clips what does not, and
  * notes how many cells and GPU-hours that concerns. The trace itself when all fits. A session goes
  * with the last of its cells; one that claims more than its remaining cells need is clipped.
+ * Under 'error' and 'spread', what `spreads` over several hosts stays; 'spread' drops the rest.
  * @throws NbosError trace-oversize under 'error'
  */
 export function fitToHosts(
@@ -23,16 +24,20 @@ export function fitToHosts(
   hosts: readonly HostType[],
   policy: OversizePolicy,
   notes: NoteList,
+  spreads: (shape: Shape) => boolean = () => false,
 ): Trace {
+  const maySpread = policy === 'error' || policy === 'spread';
   const capacities = hosts.map((h) =>
     vector(h.cpuMillis, h.memoryMb, Math.round(h.gpus * MILLIS), h.vramMb),
   );
-  const fits = trace.shapes.map((shape) => capacities.some((host) => fitsIn(shape, host)));
+  const fits = trace.shapes.map(
+    (shape) => capacities.some((host) => fitsIn(shape, host)) || (maySpread && spreads(shape)),
+  );
   if (fits.every((fit) => fit)) return trace;
   const largest = capacities.reduce((a, b) => (b.gpuMillis > a.gpuMillis ? b : a));
   if (policy === 'error') throw refusal(trace, fits, largest);
   const clipped = trace.shapes.map((shape, i) => (fits[i] ? shape : clip(shape, largest)));
-  return rebuild(trace, fits, clipped, policy, notes);
+  return rebuild(trace, fits, clipped, policy === 'clip' ? 'clip' : 'drop', notes);
 }
 
 function clip(shape: Shape, host: Shape): Shape {
@@ -45,18 +50,26 @@ function clip(shape: Shape, host: Shape): Shape {
 }
 
 function describe(v: Shape): string {
-  return `${v.gpuMillis / MILLIS} GPUs, ${v.cpuMillis} mCPU, ${v.memoryMb} MB, ${v.vramMb} MB VRAM`;
+  return `${v.gpuMillis / MILLIS} GPUs, ${v.cpuMillis / MILLIS} cores, ${v.memoryMb} MB, ${v.vramMb} MB VRAM`;
 }
+
+const SPREADING =
+  'A kernel stays on one host. Policies with a container for each cell, such as batch-fcfs, ' +
+  'spread a job over several if --hosts are enough. ';
 
 function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosError {
   const { sessions, cells, shapes } = trace;
   let count = 0;
   let place = '';
+  let work = 0;
+  let hasMoreGpus = false;
   for (let s = 0; s < sessions.count; s++) {
     for (let c = sessions.firstCell[s]!; c < sessions.firstCell[s + 1]!; c++) {
       const shape = cells.shape[c]!;
       if (fits[shape]) continue;
+      work += shapes[shape]!.gpuMillis * cells.durationMs[c]!;
       if (count++ > 0) continue;
+      hasMoreGpus = shapes[shape]!.gpuMillis > largest.gpuMillis;
       const name = `cell ${c - sessions.firstCell[s]!} of session "${sessions.ids[s]!}"`;
       place = `${name} needs ${describe(shapes[shape]!)}`;
     }
@@ -68,8 +81,8 @@ function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosEr
   return new NbosError(
     'trace-oversize',
     `${trace.name}: ${place}; the largest host has ${describe(largest)}` +
-      (count > 1 ? ` (${count} such cells)` : ''),
-    'Jobs over several hosts are not supported: use larger hosts, --oversize drop or --oversize clip.',
+      (count > 1 ? ` (${count} such cells, ${percentText(work / Math.max(1, workOf(trace)))} of the GPU-hours)` : ''),
+    `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
   );
 }
 
@@ -83,7 +96,7 @@ function rebuild(
   const { sessions, cells, shapes } = trace;
   const builder = new TraceBuilder();
   let count = 0;
-  let gpuHours = 0;
+  let lost = 0;
   let first = '';
   let goneSessions = 0;
   for (let s = 0; s < sessions.count; s++) {
@@ -96,8 +109,7 @@ function rebuild(
       if (fits[shape]) continue;
       if (count++ === 0) first = `cell ${c - from} of session "${sessions.ids[s]!}"`;
       const after = policy === 'clip' ? clipped[shape]!.gpuMillis : 0;
-      gpuHours +=
-        (((shapes[shape]!.gpuMillis - after) / MILLIS) * cells.durationMs[c]!) / MS_PER_HOUR;
+      lost += (shapes[shape]!.gpuMillis - after) * cells.durationMs[c]!;
     }
     const own = sessions.shape[s]!;
     const emptied = kept.length === 0 && (to > from || !fits[own]);
@@ -110,14 +122,9 @@ function rebuild(
     copySession(trace, builder, { s, kept, clipped, shape });
   }
   const done = policy === 'clip' ? 'clipped' : 'dropped';
-  const sum = `${gpuHours.toFixed(1)} GPU-hours`;
   if (count > 0)
-    notes.add(
-      `oversize-${done}`,
-      `${done}: cells that need more than any host has, ${sum}; jobs over several hosts are not supported`,
-      first,
-      count,
-    );
+    notes.add(`oversize-${done}`, 'cells that need more than any host has', first, count);
+  notes.concerns(`oversize-${done}`, done, lost);
   if (goneSessions > 0)
     notes.add(
       'oversize-sessions-dropped',
@@ -126,7 +133,9 @@ function rebuild(
       goneSessions,
     );
   const { name, source, licence, endMs, originMs } = trace;
-  return builder.build({ name, source, licence, endMs, originMs });
+  const fitted = builder.build({ name, source, licence, endMs, originMs });
+  notes.weigh(fitted);
+  return fitted;
 }
 
 interface Copy {
@@ -146,17 +155,6 @@ function copySession(trace: Trace, builder: TraceBuilder, { s, kept, clipped, sh
     user: trace.users[sessions.user[s]!]!,
     ...(shape ? { shape } : {}),
   });
-  for (const c of kept) {
-    builder.addCell({
-      session,
-      submitMs: cells.submitMs[c]!,
-      durationMs: cells.durationMs[c]!,
-      shape: clipped[cells.shape[c]!]!,
-      utilizationPct: cells.utilizationPct[c]!,
-      model: trace.models[cells.model[c]!]!,
-      dataset: trace.datasets[cells.dataset[c]!]!,
-      stateBytes: cells.stateBytes[c]!,
-      job: cells.jobs?.[c] ?? '',
-    });
-  }
+  for (const c of kept)
+    builder.addCell({ ...cellOf(trace, c, session), shape: clipped[cells.shape[c]!]! });
 }

@@ -53,6 +53,10 @@ export interface CellColumns {
   readonly stateBytes: Float64Array;
   /** the source's own names of the jobs; undefined where it has none besides those of sessions */
   readonly jobs?: readonly string[] | undefined;
+  /** as the source has it, 0 where it is not given; undefined where no cell has one */
+  readonly priority?: readonly number[] | undefined;
+  /** from submission to deadline, ms, -1 where there is none; undefined where no cell has one */
+  readonly dueInMs?: readonly number[] | undefined;
 }
 
 /** The source's own name of each cell, where it has any: also that of a session of one cell. */
@@ -74,4 +78,7 @@ export interface ImportNote {
   readonly count: number;
   /** place of the first one: file:row:column; '' for what was assumed of the whole source */
   readonly first: string;
+  /** of a note about work that was left out, clipped or estimated: how much, and its share, 0 … 1 */
+  readonly gpuHours?: number;
+  readonly share?: number;
 }

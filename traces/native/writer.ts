@@ -14,6 +14,7 @@ import {
 import {
   CELLS_FILE,
   COLUMNS_FILE,
+  DUE_COLUMN,
   type FileSum,
   HEADER_FILE,
   JOB_COLUMN,
@@ -22,10 +23,11 @@ import {
   NATIVE_SESSION_COLUMNS,
   NATIVE_VERSION,
   type NativeHeader,
+  PRIORITY_COLUMN,
   SESSIONS_FILE,
 } from './header.ts';
 import { sortByTime } from './order.ts';
-import type { Trace } from './trace.ts';
+import type { ImportNote, Trace } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
@@ -35,6 +37,8 @@ export interface WriteOptions {
   readonly seed?: number | undefined;
   /** take the place of a trace folder of that name */
   readonly replace?: boolean;
+  /** of the import; those about work stay with the trace */
+  readonly notes?: readonly ImportNote[];
 }
 
 /**
@@ -54,7 +58,10 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       NATIVE_SESSION_COLUMNS,
       (csv) => writeSessions(trace, csv),
     );
-    const cellColumns = [...NATIVE_CELL_COLUMNS, ...(trace.cells.jobs ? [JOB_COLUMN] : [])];
+    const { jobs, priority, dueInMs } = trace.cells;
+    const rare = [jobs && JOB_COLUMN, priority && PRIORITY_COLUMN, dueInMs && DUE_COLUMN];
+    const cellColumns = [...NATIVE_CELL_COLUMNS, ...rare.filter((name) => name !== undefined)];
+    const notes = options.notes?.filter(({ share }) => share !== undefined) ?? [];
     const [cells, inCells] = writeTable(folder, CELLS_FILE, cellColumns, (csv) =>
       writeCells(trace, csv),
     );
@@ -73,6 +80,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       counts: { sessions: trace.sessions.count, cells: trace.cells.count },
       hash: trace.hash,
       files: { [SESSIONS_FILE]: sessions, [CELLS_FILE]: cells },
+      ...(notes.length > 0 && { notes }),
     };
     writeWholeFile(join(folder, HEADER_FILE), `${JSON.stringify(header, null, 2)}\n`);
     moveIntoPlace(folder, target);
@@ -187,6 +195,8 @@ function writeCells(trace: Trace, csv: CsvWriter): void {
       stateBytes < 0 ? '' : stateBytes,
     ];
     if (cells.jobs !== undefined) row.push(cells.jobs[c]!);
+    if (cells.priority !== undefined) row.push(cells.priority[c]!);
+    if (cells.dueInMs !== undefined) row.push(cells.dueInMs[c] === -1 ? '' : cells.dueInMs[c]!);
     csv.row(row);
   }
 }

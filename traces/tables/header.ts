@@ -17,6 +17,12 @@ export interface Header {
   readonly comment?: string;
   /** set where the rows are JSON objects */
   readonly json?: 'lines' | 'array';
+  /** dotted path of the array, where it lies inside an object */
+  readonly list?: string;
+  /** the value of a column in such an object */
+  readonly member?: (object: Record<string, unknown>, column: number) => unknown;
+  /** set where fields are never quoted: joins again what a separator inside a field has split */
+  readonly rejoin?: (fields: readonly string[]) => readonly string[];
 }
 
 const SEPARATORS = [',', ';', '\t', '|'] as const;

@@ -1,107 +1,162 @@
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../files/input.ts';
-import { streamJsonArray } from '../files/json-stream.ts';
+import { parseJson, TOO_DEEP } from '../files/json.ts';
 import type { Header } from './header.ts';
+import { MAX_JSON_TEXT, streamJsonLists } from './json-stream.ts';
 import { readText } from './text.ts';
 
-/** How a JSON file holds a table: an object on each line, or one array of objects. */
-type JsonForm = NonNullable<Header['json']>;
-type Json = Record<string, unknown>;
+export type Json = Record<string, unknown>;
+/** Where a JSON file holds its table: an object on each line, or in one array. */
+type JsonTable = Pick<Header, 'json' | 'list'>;
 
 const OBJECTS_LOOKED_AT = 100;
+/** Of a list inside a row, so many elements become columns. */
+const ELEMENTS_NAMED = 8;
+const MOST_COLUMNS = 10_000;
+/** Lists that are the table wherever they stand. Of others, the longest one is. */
+const USUAL_LISTS = ['sessions', 'items', 'jobs'];
+const SURELY_LONGEST = 1_000;
 
-/** The form of a table whose file begins with `text`; undefined for what is no such JSON. */
-function formOf(text: string): JsonForm | undefined {
+export interface JsonSearch {
+  /** dotted path of the list of rows; '' to find it */
+  readonly list?: string;
+  /** look for columns in all rows, not only in the first ones */
+  readonly isThorough?: boolean;
+}
+
+/** Ends a reading early. */
+const ENOUGH = new Error('seen enough');
+
+async function untilEnough(reading: Promise<unknown>): Promise<void> {
+  await reading.catch((error: unknown) => {
+    if (error !== ENOUGH) throw error;
+  });
+}
+
+async function tableIn(path: string, text: string, list: string): Promise<JsonTable | undefined> {
   const start = text.trimStart();
-  if (start.startsWith('[')) return 'array';
-  return /^\{.*\}\s*\n\s*\{/.test(start) ? 'lines' : undefined;
+  if (start.startsWith('[')) return { json: 'array' };
+  if (!start.startsWith('{')) return undefined;
+  if (list !== '') return { json: 'array', list };
+  if (/^\{.*\}[^\S\n]*\n\s*\{/.test(start)) return { json: 'lines' };
+  let longest = { list: '', position: -1 };
+  const onElement = (_: Json, position: number, name: string): void => {
+    const isSure = USUAL_LISTS.includes(name) || position === SURELY_LONGEST;
+    if (isSure || position > longest.position) longest = { list: name, position };
+    if (isSure) throw ENOUGH;
+  };
+  await untilEnough(streamJsonLists(path, { list: undefined, many: true, onElement }));
+  return longest.position === -1 ? undefined : { json: 'array', list: longest.list };
 }
 
 /**
  * The columns of a JSON table: all members of its first objects, those of inner objects as
- * `outer.inner`. Undefined for a file that is no such table.
+ * `outer.inner`, and elements of lists as `list.0`. Undefined for a file that is no such table.
  * @throws NbosError file-corrupt
  */
-export async function jsonHeader(path: string, text: string): Promise<Header | undefined> {
-  const json = formOf(text);
-  if (json === undefined) return undefined;
-  const names = new Set<string>();
-  const enough = new Error('seen enough');
-  try {
-    await readJson(path, json, (object, position) => {
-      if (position === OBJECTS_LOOKED_AT) throw enough;
-      for (const name of Object.keys(flat(object))) names.add(name);
-    });
-  } catch (error) {
-    if (error !== enough) throw error;
-  }
-  return { line: 0, separator: ',', names: [...names], mark: '.', json };
+export async function jsonHeader(
+  path: string,
+  text: string,
+  { list = '', isThorough = false }: JsonSearch = {},
+): Promise<Header | undefined> {
+  const table = await tableIn(path, text, list);
+  if (table === undefined) return undefined;
+  const paths = new Map<string, readonly string[]>();
+  const name = (value: unknown, steps: readonly string[]): void => {
+    const isNested = typeof value === 'object' && value !== null;
+    if (!isNested || Array.isArray(value)) paths.set(steps.join('.'), steps);
+    if (paths.size > MOST_COLUMNS)
+      throw new NbosError(
+        'trace-bad-header',
+        `${path}: its objects have more than ${MOST_COLUMNS} different members`,
+        'Expected one object for each job, all with the same members.',
+      );
+    if (!isNested) return;
+    const inner = Array.isArray(value) ? value.slice(0, ELEMENTS_NAMED) : value;
+    for (const [key, member] of Object.entries(inner)) name(member, [...steps, key]);
+  };
+  let seen = 0;
+  const look = (object: Json): void => {
+    name(object, []);
+    if (!isThorough && ++seen === OBJECTS_LOOKED_AT) throw ENOUGH;
+  };
+  await untilEnough(readJson(path, table, look));
+  const steps = [...paths.values()];
+  const member = (object: Json, column: number): unknown => memberAt(object, steps[column]!);
+  return { line: 0, separator: ',', names: [...paths.keys()], mark: '.', ...table, member };
 }
 
-/** Reads the rows of a JSON table as texts, with their line or place in the array, from 1. */
+/** The value at a path of members; undefined where the path ends early. */
+export function memberAt(value: unknown, steps: readonly string[]): unknown {
+  let inner = value;
+  for (const step of steps) {
+    if (typeof inner !== 'object' || inner === null || !Object.hasOwn(inner, step))
+      return undefined;
+    inner = (inner as Json)[step];
+  }
+  return inner;
+}
+
+/**
+ * Reads the rows of a JSON table as texts, with their line or place in the array, from 1. Only the
+ * columns at the positions `wanted` are filled.
+ */
 export async function readJsonRows(
   path: string,
-  { json, names }: Header,
+  header: Header,
+  wanted: readonly number[],
   onRow: (texts: readonly string[], line: number) => void,
   onProgress?: OnProgress,
 ): Promise<void> {
+  const texts = header.names.map(() => '');
   const read = (object: Json, position: number): void => {
-    const members = flat(object);
-    onRow(
-      names.map((name) => textOf(members[name])),
-      position + 1,
-    );
+    for (const column of wanted) texts[column] = textOf(header.member!(object, column));
+    onRow(texts, position + 1);
   };
-  await readJson(path, json!, read, onProgress);
+  await readJson(path, header, read, onProgress);
 }
 
 async function readJson(
   path: string,
-  form: JsonForm,
-  onObject: (object: Json, position: number) => void,
+  { json, list = '' }: JsonTable,
+  onElement: (object: Json, position: number) => void,
   onProgress?: OnProgress,
 ): Promise<void> {
-  if (form === 'array') {
-    await streamJsonArray(path, null, onObject, onProgress);
+  if (json === 'array') {
+    await streamJsonLists(path, { list, onElement, onProgress });
     return;
   }
   let rest = '';
   let position = 0;
   const read = (line: string): void => {
-    if (line.trim() !== '') onObject(parsed(path, line, position), position);
+    if (line.trim() !== '') onElement(parsed(path, line, position), position);
     position++;
   };
   const decoder = new TextDecoder();
   for await (const chunk of readText(path, { onProgress })) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
+    const lines = decoder.decode(chunk, { stream: true }).split('\n');
+    lines[0] = rest + lines[0]!;
     rest = lines.pop()!;
     lines.forEach(read);
+    if (rest.length > MAX_JSON_TEXT)
+      throw corruptLine(path, position, `a line is longer than ${MAX_JSON_TEXT} characters`);
   }
   read(rest);
 }
 
 function parsed(path: string, line: string, position: number): Json {
   try {
-    const value: unknown = JSON.parse(line);
+    const value = parseJson(line);
     if (typeof value === 'object' && value !== null) return value as Json;
-  } catch {
-    // Reported below, with its place.
+  } catch (error) {
+    if ((error as Error).message === TOO_DEEP) throw corruptLine(path, position, TOO_DEEP);
   }
-  throw new NbosError(
-    'file-corrupt',
-    `${path}:${position + 1}: expected a JSON object, as on the other lines`,
-    'Get the file again or correct it.',
-  );
+  throw corruptLine(path, position, 'expected a JSON object, as on the other lines');
 }
 
-function flat(object: Json, before = ''): Json {
-  const members: Json = {};
-  for (const [name, value] of Object.entries(object)) {
-    const isObject = typeof value === 'object' && value !== null && !Array.isArray(value);
-    if (isObject) Object.assign(members, flat(value as Json, `${before}${name}.`));
-    else members[before + name] = value;
-  }
-  return members;
+function corruptLine(path: string, position: number, why: string): NbosError {
+  const message = `${path}:${position + 1}: ${why}`;
+  return new NbosError('file-corrupt', message, 'Get the file again or correct it.');
 }
 
 function textOf(value: unknown): string {

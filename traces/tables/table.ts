@@ -70,7 +70,7 @@ export async function readTable(
   if (columns.header?.json !== undefined) {
     reader.open(columns.header);
     const onTexts = (texts: readonly string[], line: number): void => reader.texts(texts, line);
-    await readJsonRows(path, columns.header, onTexts, options.onProgress);
+    await readJsonRows(path, columns.header, reader.positions, onTexts, options.onProgress);
     return reader.finish();
   }
   reader.open(columns.header ?? headerFor(path, columns, await readHead(path)));
@@ -119,6 +119,8 @@ async function* prepend(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenera
 class TableReader {
   /** a field was met that only `parseQuoted` can read: the rest goes through it */
   quoted = false;
+  /** places in the file of the columns that were asked for and are there */
+  positions: readonly number[] = [];
   readonly #path: string;
   readonly #columns: TableColumns;
   readonly #onRow: (row: TableRow) => void;
@@ -166,10 +168,11 @@ class TableReader {
         'Keep one of them.',
       );
     this.#row.open(names, wanted, header.mark);
+    this.positions = wanted.filter((at) => at >= 0);
     this.#ignored = names.filter((name, at) => name !== '' && !wanted.includes(at));
     this.#kinds[separator.charCodeAt(0)] = SEPARATOR;
     if (separator === ' ') this.#kinds[9] = SEPARATOR;
-    else this.#kinds[QUOTE_BYTE] = QUOTE;
+    else if (header.rejoin === undefined) this.#kinds[QUOTE_BYTE] = QUOTE;
     this.#kinds[NEWLINE_BYTE] = LINE_END;
     this.#kinds[0] = ZERO;
   }
@@ -178,7 +181,7 @@ class TableReader {
   plain(buffer: Buffer, isLast = false): Buffer {
     const row = this.#row;
     const kinds = this.#kinds;
-    const { separator, comment: mark = '' } = this.#header!;
+    const { separator, comment: mark = '', names, rejoin } = this.#header!;
     const isSpaced = separator === ' ';
     const comment = mark.charCodeAt(0);
     let lineStart = this.#afterHeader(buffer);
@@ -202,7 +205,13 @@ class TableReader {
           this.#limit(end - lineStart);
           if (quoteEnd >= 0) row.mark(fields++, fieldStart + 1, quoteEnd);
           else if (!isSpaced || end > fieldStart) row.mark(fields++, fieldStart, end);
-          if (fields > 0) this.#accept(fields);
+          if (fields > names.length && rejoin !== undefined) {
+            this.texts(
+              rejoin(buffer.toString('utf8', lineStart, end).split(separator)),
+              this.#line,
+            );
+            row.openBytes(buffer);
+          } else if (fields > 0) this.#accept(fields);
         }
         quoteEnd = -1;
         lineStart = fieldStart = at + 1;

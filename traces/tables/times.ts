@@ -133,6 +133,10 @@ const LETTERS = /^(?=.*\d[a-z]$)P?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\
  * anything else.
  */
 export function parseClock(text: string): number {
+  const half = /^(\d+)(:\d\d:\d\d) ([ap])m$/i.exec(text);
+  // A spreadsheet takes 00:10:00 for a time of day, and writes it as 12:10:00 AM.
+  if (half !== null)
+    return parseClock(`${(Number(half[1]) % 12) + (/p/i.test(half[3]!) ? 12 : 0)}${half[2]}`);
   const match = CLOCK.exec(text);
   if (match === null) {
     const parts = LETTERS.exec(text);

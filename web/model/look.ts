@@ -1,4 +1,4 @@
-import type { Execution } from '../../core/books/execution-book.ts';
+import { type Execution, partsOf } from '../../core/books/execution-book.ts';
 import type { Host } from '../../core/books/host-book.ts';
 import { isUsable, type Session } from '../../core/books/session-book.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
@@ -75,7 +75,8 @@ class Look {
     if (reserves) return;
     const holders = executions.slots.filter(({ host, state }) => host !== -1 && state !== 'done');
     for (const execution of holders.sort((a, b) => a.id - b.id))
-      this.#hold(execution.host, execution, sessions[execution.session]!, 'cell', execution);
+      for (const part of partsOf(execution))
+        this.#hold(part.host, part, sessions[execution.session]!, 'cell', part);
   }
 
   get #state() {

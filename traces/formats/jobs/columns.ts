@@ -2,8 +2,8 @@ import { nearestWord } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { columnIn, keyOf } from '../../tables/header.ts';
 
-/** Milliseconds of a unit of time; `undefined` where only the content tells. */
-const TIME_UNITS = {
+/** Milliseconds of a unit of time. */
+export const TIME_UNITS = {
   ns: 1e-6,
   us: 1e-3,
   ms: 1,
@@ -32,6 +32,8 @@ export const FIELDS = {
   memory: { units: MEMORY_UNITS, meaning: 'memory it needs' },
   gpu_type: { units: {}, meaning: 'the type of GPU it asks for' },
   model: { units: {}, meaning: 'the model that it trains' },
+  priority: { units: {}, meaning: 'a number that policies may order jobs by' },
+  deadline: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it should be done' },
 } as const satisfies Record<string, { units: Units; meaning: string }>;
 
 export type Field = keyof typeof FIELDS;
@@ -77,6 +79,14 @@ export function parseColumns(text: string): Columns {
   return columns;
 }
 
+/** `--columns …` for these fields, ready to paste into a shell. */
+export function columnsFlag(
+  sources: readonly (readonly [field: string, source: string])[],
+): string {
+  const text = sources.map((pair) => pair.join('=')).join(',');
+  return `--columns ${/^[\w=,.:/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`}`;
+}
+
 /** Finds the columns in a file's header; fields whose columns are not there are left out. */
 export function findColumns(columns: Columns, header: readonly string[]): FieldColumns {
   const found: Partial<Record<Field, readonly Factor[]>> = {};
@@ -104,7 +114,9 @@ function factorOf(field: Field, source: string, header: readonly string[]): Fact
   const colon = source.lastIndexOf(':');
   const name = columnIn(header, source.slice(0, Math.max(0, colon)));
   const unit = source.slice(colon + 1);
-  return name >= 0 && unit in FIELDS[field].units ? { column: header[name]!, unit } : undefined;
+  return name >= 0 && Object.hasOwn(FIELDS[field].units, unit)
+    ? { column: header[name]!, unit }
+    : undefined;
 }
 
 const UNIT_WORDS: readonly (readonly [string, RegExp])[] = [

@@ -1,6 +1,6 @@
 import { type Header, splitLine } from '../../tables/header.ts';
 import { parseInstant, unorderedDate } from '../../tables/times.ts';
-import type { Field } from './columns.ts';
+import { columnsFlag, type Field } from './columns.ts';
 
 /** Names under which people keep what a field holds, most telling first; capitals and dashes aside. */
 const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
@@ -45,8 +45,11 @@ export function guessColumns(
   for (const [field, usual] of USUAL_NAMES)
     if (guessed[field] === undefined)
       take(field, (name) => {
-        const word = name.toLowerCase().replaceAll(/[^a-z0-9]/g, '');
-        return usual.test(word) && (field !== 'id' || isUnique(name));
+        // Of a member inside others, its own name may tell as much as its path.
+        const words = [name, name.slice(name.lastIndexOf('.') + 1)].map((each) =>
+          each.toLowerCase().replaceAll(/[^a-z0-9]/g, ''),
+        );
+        return words.some((word) => usual.test(word)) && (field !== 'id' || isUnique(name));
       });
   if (guessed.submit === undefined && guessed.start === undefined && rows.length > 0)
     take('submit', (name) => valuesOf(name).every(isDate));
@@ -82,11 +85,9 @@ export function proposeColumns(header: Header, text: string): string {
     ['user', user],
     ['id', id],
   ];
-  const columns = fields
-    .flatMap(([field, column]) => (column === undefined ? [] : [`${field}=${column}`]))
-    .join(',');
+  const flag = columnsFlag(
+    fields.flatMap(([field, column]) => (column ? [[field, column] as const] : [])),
+  );
   const isWhole = !fields.some(([, column]) => column === '?');
-  const isPlain = isWhole && /^[\w=,.:-]+$/.test(columns);
-  const flag = `--columns ${isPlain ? columns : `'${columns.replaceAll("'", `'\\''`)}'`}`;
   return `If each row is a job, add${isWhole ? '' : ', with a column for each ?'}: ${flag}`;
 }

@@ -7,10 +7,11 @@ import {
   readHead,
   separatorOf,
 } from '../../tables/header.ts';
-import { jsonHeader } from '../../tables/json.ts';
+import { type JsonSearch, jsonHeader } from '../../tables/json.ts';
 import { isParquet, parquetColumns } from '../../tables/parquet.ts';
 import { type Columns, type Field, type FieldColumns, findColumns } from './columns.ts';
 import type { JobFormat } from './known.ts';
+import { asSacctPrints } from './slurm.ts';
 
 /** The lines of a file that may name its columns, with all that a format is told by. */
 export interface Head {
@@ -23,7 +24,7 @@ export interface Head {
 const CUT_TO_FIT = /^[^\n|,;\t]+\n *-{2,}( +-{2,})+ *\r?\n/;
 
 /** @throws NbosError as `readText`; trace-bad-header for a table that was printed for people */
-export async function headOf(path: string): Promise<Head> {
+export async function headOf(path: string, search: JsonSearch = {}): Promise<Head> {
   if (await isParquet(path)) {
     const names = await parquetColumns(path);
     return { headers: [{ line: 0, separator: ',', names, mark: '.' }], text: '' };
@@ -35,9 +36,11 @@ export async function headOf(path: string): Promise<Head> {
       `${path}:2: a table for people, whose fields are cut off to fit its columns`,
       "Export whole fields: Slurm's sacct does with --parsable2.",
     );
-  const json = await jsonHeader(path, text);
+  const json = await jsonHeader(path, text, search);
   if (json !== undefined) return { headers: [json], text: '' };
-  return { headers: headersIn(text), text };
+  const lines = text.split('\n');
+  const headers = headersIn(text).map((header) => asSacctPrints(header, lines[header.line - 1]!));
+  return { headers, text };
 }
 
 /** The header of a table of this format, as the file or the format names it; else undefined. */
@@ -88,7 +91,7 @@ export function headerWith(columns: Columns, { headers }: Head): Header | undefi
   const named = headers.find(fits);
   if (named !== undefined) return named;
   const [first] = headers;
-  if (first === undefined) return undefined;
+  if (first === undefined || first.json !== undefined) return first;
   const names = first.names.map((_, at) => String(at + 1));
   const counted = { ...first, line: first.line - 1, names };
   return fits(counted) ? counted : widest(headers);

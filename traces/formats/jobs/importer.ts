@@ -4,15 +4,18 @@ import type { TraceFormat } from '../import-options.ts';
 import type { ImportContext, Imported, Importer } from '../importer.ts';
 import { checkColumns, findColumns, parseColumns } from './columns.ts';
 import { headerFor, headerWith, headOf, missingColumns, widest } from './headers.ts';
+import type { Jobs } from './jobs.ts';
 import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known.ts';
-import { type Jobs, readJobs } from './read.ts';
+import { readJobs } from './read.ts';
 import { buildSessions, isGrouped, RULE_MEANINGS, type SessionRule } from './sessions.ts';
 import { settleUnits } from './units.ts';
+
+const MINUTE_MS = 60_000;
 
 /** What reads a known kind of table whose rows are jobs. */
 export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat): Importer<F> {
   const read = async (context: ImportContext): Promise<Imported> => {
-    const head = await headOf(context.path);
+    const head = await headOf(context.path, { list: context.options.jsonList });
     const header = headerFor(known, head) ?? widest(head.headers);
     return importJobs(context, known, header);
   };
@@ -38,10 +41,21 @@ export const columns: Importer<'columns'> = {
   title: 'any table of jobs, with --columns',
   async read(context) {
     const given = parseColumns(context.options.columns);
-    const header = headerWith(given, await headOf(context.path));
+    const search = { list: context.options.jsonList };
+    let header = headerWith(given, await headOf(context.path, search));
+    const lacks = (found: Header): boolean =>
+      Object.keys(findColumns(given, found.names)).length < Object.keys(given).length;
+    // The first objects of a JSON list need not have all members.
+    if (header?.json !== undefined && lacks(header))
+      header = headerWith(given, await headOf(context.path, { ...search, isThorough: true }));
     const where = `${context.path}:${header?.line}`;
     if (header !== undefined) checkColumns(given, header.names, where);
-    const format = { title: 'the columns given', columns: given, isPart: isStep };
+    const format = {
+      title: 'the columns given',
+      columns: given,
+      isPart: isStep,
+      mayRepeat: header?.rejoin !== undefined,
+    };
     return importJobs(context, format, header);
   },
 };
@@ -56,7 +70,7 @@ function isStep(id: string, before: string): boolean {
  * content, and notes say what was assumed.
  * @throws NbosError as `readTable`
  */
-async function importJobs(
+export async function importJobs(
   context: ImportContext,
   format: JobFormat,
   header: Header | undefined,
@@ -73,6 +87,11 @@ async function importJobs(
       `Expected ${format.title}.`,
     );
   const table = await readJobs(context, format, found, header);
+  if (header.list !== undefined && options.jsonList === '' && options.columns !== '')
+    notes.assume(
+      'list-assumed',
+      `the jobs are the list "${header.list}" (--json-list names another)`,
+    );
   if (format.assumed !== undefined) notes.assume('format-assumed', format.assumed);
   if (found.end !== undefined && found.start === undefined && found.duration === undefined)
     notes.assume(
@@ -83,7 +102,12 @@ async function importJobs(
     notes.assume('gpus-assumed', 'no column says how many GPUs a job needs: taken as 1 each');
   if (format.gpuHours !== undefined)
     notes.assume('durations-assumed', 'run times are not given: estimated from the application');
-  const inMinutes = await settleUnits(context, format, table, header);
+  for (const code of ['waiting-included', 'gpus-assumed', 'durations-assumed', 'format-assumed'])
+    notes.concerns(code, 'estimated', 'all');
+  if (table.allZero) table.jobs.models.clear((name) => name !== '');
+  const reading = await settleUnits(context, format, { ...table, header, found });
+  table.openEnds.report(notes, table.jobs, reading);
+  const inMinutes = table.submit.isOpen && reading.submitMs === MINUTE_MS;
   const rule = ruleFor(context, format, table.jobs);
   const builder = buildSessions(table.jobs, rule, options, inMinutes);
   notes.assume('sessions', RULE_MEANINGS[rule]);

@@ -1,4 +1,5 @@
 import type { Columns } from './columns.ts';
+import { isSlurmStep, SACCT_GPU_COLUMNS, sacctGpus } from './slurm.ts';
 
 /** How to read one published kind of table whose rows are jobs. */
 export interface JobFormat {
@@ -10,11 +11,17 @@ export interface JobFormat {
   readonly telling?: readonly string[];
   /** fields may be empty: without times a job never ran or ended, and is left out and counted */
   readonly mayLack?: boolean;
+  /** a job without an end outlived the log, one without any start is older: both are cut at its ends */
+  readonly hasOpenEnds?: boolean;
+  /** a job that was started again has a row for each attempt, all with its id */
+  readonly mayRepeat?: boolean;
+  /** reads the GPUs of a row, where no single column holds them */
+  readonly gpusOf?: typeof sacctGpus;
   /** whether a row is a part of a job listed above it (`before` was the last one): left out, counted */
   readonly isPart?: (id: string, before: string) => boolean;
   /** for files without a header: what their rows look like, and the names of their columns */
   readonly bare?: { readonly row: RegExp; readonly names: string; readonly comment?: string };
-  /** times are minutes where these columns hold nothing but 0, else seconds */
+  /** where these columns hold nothing but 0, times are minutes and the models are made up */
   readonly minutesWhenZero?: readonly string[];
   /** GPU-hours of a job by its `model`, for files that do not say how long jobs run */
   readonly gpuHours?: Readonly<Record<string, number>>;
@@ -130,6 +137,7 @@ export const JOB_FORMATS = {
       memory: 'memory_request:GiB',
     },
     mayLack: true,
+    hasOpenEnds: true,
   },
   'alibaba-2026': {
     title: 'Alibaba 2026, spot GPUs: job_info_df.csv',
@@ -162,17 +170,50 @@ export const JOB_FORMATS = {
   sacct: {
     title: "Slurm's accounting: sacct --allusers --parsable2 --format=…",
     columns: {
-      id: 'JobID',
+      id: ['JobID', 'JobIDRaw'],
       user: 'User',
       submit: ['Submit', 'Eligible', 'Start'],
       start: 'Start',
       end: 'End',
       duration: ['ElapsedRaw:s', 'Elapsed'],
-      gpus: ['AllocTRES:tres', 'ReqTRES:tres', 'AllocGRES:tres', 'ReqGRES:tres'],
+      gpus: SACCT_GPU_COLUMNS.map((name) => `${name}:tres`),
       cpus: ['AllocCPUS', 'NCPUS', 'ReqCPUS'],
+      priority: 'Priority',
     },
     mayLack: true,
-    isPart: (id) => /\.\w+$/.test(id),
+    mayRepeat: true,
+    isPart: isSlurmStep,
+    gpusOf: sacctGpus,
+  },
+  'sacct-json': {
+    title: "Slurm's accounting: sacct --allusers --json",
+    columns: {
+      id: 'job_id',
+      user: 'user',
+      submit: ['time.submission:s', 'time.submission.number:s'],
+      start: ['time.start:s', 'time.start.number:s'],
+      end: ['time.end:s', 'time.end.number:s'],
+      duration: 'time.elapsed:s',
+      gpus: 'tres.allocated:tres',
+      priority: ['priority.number', 'priority'],
+    },
+    mayLack: true,
+    mayRepeat: true,
+  },
+  'slurm-db': {
+    title: "the job table of Slurm's database, with --gpu-tres",
+    columns: {
+      id: 'id_job',
+      user: 'id_user',
+      submit: 'time_submit:s',
+      start: 'time_start:s',
+      end: 'time_end:s',
+      gpus: 'tres_alloc:tres',
+      priority: 'priority',
+    },
+    mayLack: true,
+    hasOpenEnds: true,
+    mayRepeat: true,
   },
   swf: {
     title: 'the Standard Workload Format; a processor is taken as a GPU',
@@ -196,8 +237,15 @@ export const JOB_FORMATS = {
     title: "Pollux' and Sia's workloads: name,time,application,num_replicas,batch_size",
     columns: { id: 'name', submit: 'time:s', gpus: 'num_replicas', model: 'application' },
     telling: ['application', 'batch_size'],
-    // The middle of the classes of size that their authors draw applications from.
-    gpuHours: { cifar10: 0.3, ncf: 0.3, deepspeech2: 3, bert: 3, yolov3: 30, imagenet: 300 },
+    // Means over workloads 1 to 4 in the simulator of Qiao et al. (OSDI 2021), under Tiresias.
+    gpuHours: {
+      cifar10: 1.9,
+      ncf: 0.013,
+      deepspeech2: 7.8,
+      bert: 5.4,
+      yolov3: 16.6,
+      imagenet: 235,
+    },
   },
   tiresias: {
     title: "job_id,num_gpu,submit_time,iterations,model_name,duration,interval: Tiresias' and ours",
@@ -207,6 +255,8 @@ export const JOB_FORMATS = {
       submit: 'submit_time',
       duration: 'duration',
       gpus: 'num_gpu',
+      model: 'model_name',
+      deadline: 'ddl',
     },
     telling: ['job_id'],
     minutesWhenZero: ['iterations', 'interval'],

@@ -1,70 +1,22 @@
 import { vectorForGpus } from '../../../core/books/resources.ts';
-import { floats, words } from '../../files/growable.ts';
-import type { NumberedColumn } from '../../native/build.ts';
-import { NameList, SeenOnce, ShapeList } from '../../native/interning.ts';
+import { SeenOnce } from '../../native/interning.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
 import { type DateOrder, unorderedDate } from '../../tables/times.ts';
 import { gpuMillisOf, MOST_GPUS, noteEncoding } from '../fields.ts';
 import type { ImportContext } from '../importer.ts';
 import type { Field, FieldColumns } from './columns.ts';
+import { Jobs, type Names } from './jobs.ts';
 import type { JobFormat } from './known.ts';
+import { OpenEnds } from './open-ends.ts';
 import { isMissing, TimeColumn } from './times.ts';
 import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
 const MILLIS = 1_000;
 const HOUR_MS = 3_600_000;
-
-/** Distinct names and, for each job, the number of its own; 0 is none. */
-class Names {
-  readonly list: NameList;
-  readonly of = words();
-
-  constructor(what: string, most: number) {
-    this.list = new NameList(what, most);
-  }
-
-  name(job: number): string {
-    return this.list.names[this.of.data[job] ?? 0]!;
-  }
-
-  /** Takes away names; returns from how many jobs. */
-  clear(isUnwanted: (name: string) => boolean): number {
-    const unwanted = this.list.names.map(isUnwanted);
-    if (!unwanted.includes(true)) return 0;
-    let count = 0;
-    for (let job = 0; job < this.of.length; job++) {
-      if (!unwanted[this.of.data[job]!]) continue;
-      this.of.data[job] = 0;
-      count++;
-    }
-    return count;
-  }
-
-  column(): NumberedColumn<string> {
-    return { values: this.list.names, numbers: this.of.data };
-  }
-}
-
-/** The jobs of a table as columns, in the order of its rows. */
-export class Jobs {
-  /** as the table names them; empty where it does not */
-  readonly ids: string[] = [];
-  /** ms, or numbers of a unit that is still open: `submitColumn` tells */
-  readonly submit = floats();
-  readonly duration = floats();
-  readonly users = new Names('users', 0xffffffff);
-  /** the table's own notebook sessions */
-  readonly sessions = new Names('sessions', 0xffffffff);
-  readonly gpuTypes = new Names('GPU types', 0xffff);
-  readonly models = new Names('models', 0xffff);
-  readonly shapes = new ShapeList();
-  readonly shape = words();
-
-  get count(): number {
-    return this.submit.length;
-  }
-}
+/** Beside a submission from here on, a start or end of 0 means that there was none. */
+const SURELY_A_DATE = 1e9;
+const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
 export interface TableOfJobs {
   readonly jobs: Jobs;
@@ -73,6 +25,7 @@ export interface TableOfJobs {
   readonly duration: TimeColumn | undefined;
   /** whether the columns that tell minutes from seconds hold nothing but 0 */
   readonly allZero: boolean;
+  readonly openEnds: OpenEnds;
 }
 
 /** Reads a table whose rows are jobs. @throws NbosError as `readTable` */
@@ -127,7 +80,9 @@ class JobReader {
   readonly #duration: TimeColumn | undefined;
   /** position of the end of jobs whose run time is given: nothing there means that they still ran */
   readonly #endGiven: number | undefined;
-  readonly #gpus: AmountColumns | undefined;
+  readonly #deadline: TimeColumn | undefined;
+  readonly #priority: number | undefined;
+  readonly #gpus: Pick<AmountColumns, 'read' | 'where'> | undefined;
   readonly #cpus: AmountColumns | undefined;
   readonly #memory: AmountColumns | undefined;
   readonly #id: TextColumns | undefined;
@@ -136,6 +91,10 @@ class JobReader {
   readonly #zeroes: readonly number[];
   #allZero: boolean;
   readonly #seen = new SeenOnce();
+  readonly #seenStarts = new SeenOnce();
+  /** of jobs that have several */
+  readonly #attempts = new Map<string, number>();
+  readonly #openEnds = new OpenEnds();
   #lastId = '';
   #gpuMillis = -1;
   /** numbers of the usual shares of so many GPUs */
@@ -151,15 +110,22 @@ class JobReader {
     const { columns } = this;
     this.#context = context;
     this.#format = format;
-    const time = (field: 'submit' | 'start' | 'end' | 'duration'): TimeColumn | undefined => {
+    // The moments of a table are compared with each other, so a unit given for one holds for all.
+    const shared = MOMENTS.map((field) => found[field]?.[0]?.unit).find(Boolean) ?? order ?? '';
+    const time = (field: (typeof MOMENTS)[number] | 'duration'): TimeColumn | undefined => {
       const [factor] = found[field] ?? [];
       if (factor === undefined) return undefined;
-      const unit = factor.unit || (field === 'duration' ? '' : (order ?? ''));
-      const kind = { isLength: field === 'duration', mayLack: format.mayLack === true };
+      const unit = factor.unit || (field === 'duration' ? '' : shared);
+      const isNeeded = field === 'duration' || field === (found.submit ? 'submit' : 'start');
+      const kind = {
+        isLength: field === 'duration',
+        mayLack: format.mayLack === true || !isNeeded,
+      };
       return new TimeColumn(columns.positionOf(factor), { ...factor, unit }, kind);
     };
-    const amount = (field: Field, mayLack: boolean, most?: number): AmountColumns | undefined =>
-      found[field] && new AmountColumns(columns, field, found[field], mayLack, most);
+    const gpuIds = context.options.gpuTres.split(',').filter(Boolean);
+    const amount = (field: Field, mayLack: boolean): AmountColumns | undefined =>
+      found[field] && new AmountColumns(columns, field, found[field], mayLack, gpuIds);
     this.#submit = time('submit');
     this.#start = time('start');
     this.#duration = time('duration');
@@ -167,7 +133,11 @@ class JobReader {
     const [end] = found.end ?? [];
     if (this.#duration !== undefined && format.mayLack === true && end !== undefined)
       this.#endGiven = columns.positionOf(end);
-    this.#gpus = amount('gpus', format.mayLack === true, MOST_GPUS);
+    this.#deadline = time('deadline');
+    this.#priority = found.priority && columns.positionOf(found.priority[0]!);
+    const gpus = amount('gpus', format.mayLack === true);
+    const own = format.gpusOf?.(header, (column) => columns.positionOf({ column }), gpuIds);
+    this.#gpus = own === undefined ? gpus : { read: own, where: (row) => gpus!.where(row) };
     this.#cpus = amount('cpus', true);
     this.#memory = amount('memory', true);
     this.#id = found.id && new TextColumns(columns, found.id);
@@ -185,60 +155,113 @@ class JobReader {
 
   /** Reads a row whole before it adds anything, so that a faulty one leaves no trace. */
   read(row: TableRow): void {
-    const id = this.#id?.read(row) ?? '';
-    if (this.#format.isPart?.(id, this.#lastId)) {
-      this.#leaveOut(row, 'job-parts', 'parts of other jobs');
+    const format = this.#format;
+    const name = this.#id?.read(row) ?? '';
+    if (format.isPart?.(name, this.#lastId)) {
+      this.#note(row, 'job-parts', 'left out: parts of other jobs');
       return;
     }
-    this.#lastId = id;
-    const start = this.#start?.read(row);
-    const submit = this.#submit?.read(row) ?? start!;
+    this.#lastId = name;
+    let start = this.#start?.read(row);
+    let submit = this.#submit?.read(row) ?? start!;
+    const isOlder = format.hasOpenEnds === true && Number.isNaN(submit);
+    if (isOlder) submit = start = start || 0;
+    else if (start === 0 && submit >= SURELY_A_DATE) start = Number.NaN;
     if (start! < submit) row.fail(this.#start!.c, `a time not before ${this.#submit!.name}`);
     const shape = this.#shapeOf(row);
-    const duration = this.#durationOf(row, start ?? submit);
-    const never = this.#format.mayLack === true && start === undefined && duration === 0;
-    if (never || !(submit + duration + (start ?? 0) >= 0)) {
-      this.#leaveOut(row, 'jobs-without-times', 'jobs that never started or never ended');
+    const began = start ?? submit;
+    const duration = this.#durationOf(row, began);
+    const priority = this.#priority === undefined ? 0 : this.#priorityOf(row, this.#priority);
+    const deadline = this.#deadline?.read(row);
+    const openEnds = this.#openEnds;
+    const last = (this.#end === undefined ? 0 : duration || 0) + (began || submit);
+    if (last > openEnds.latest) openEnds.latest = last;
+    const never = format.mayLack === true && start === undefined && duration === 0;
+    const outlives = format.hasOpenEnds === true && began >= 0 && Number.isNaN(duration);
+    if (never || !(outlives || submit + duration + began >= 0)) {
+      this.#note(row, 'jobs-without-times', 'jobs that never started or never ended');
+      openEnds.leaveOut(this.#gpuMillis, began, duration);
       return;
     }
-    if (this.#id !== undefined) this.#refuseTwice(row, id);
-    if (this.#endGiven !== undefined && isMissing(row.text(this.#endGiven))) {
-      const message = 'jobs that had not ended: counted with their run time so far';
-      this.#context.notes.at('jobs-unfinished', message, row, this.#endGiven);
-    }
+    const id = this.#id === undefined ? '' : this.#distinctId(row, name, began);
+    if (id === undefined) return;
     const jobs = this.#jobs;
+    if (outlives || isOlder || this.#isRunning(row, submit)) {
+      this.#note(
+        row,
+        'jobs-unfinished',
+        'jobs that began before the trace or had not ended, cut at its ends',
+      );
+      if (outlives) openEnds.keepToEnd(jobs.count);
+      else openEnds.keep(jobs.count);
+    }
     if (this.#id !== undefined) jobs.ids.push(id);
     jobs.submit.push(submit);
-    jobs.duration.push(duration);
+    jobs.duration.push(outlives ? began : duration);
     jobs.shape.push(shape);
+    if (this.#priority !== undefined) jobs.priority.push(priority);
+    if (deadline !== undefined) jobs.dueIn.push(deadline >= submit ? deadline - submit : -1);
+    if (deadline! < submit) this.#note(row, 'deadline-ignored', 'deadlines before the submission');
     for (const [names, column] of this.#texts) names.of.push(column.numberIn(row, names.list));
     for (const c of this.#zeroes) if (row.numberOrNaN(c) !== 0) this.#allZero = false;
   }
 
-  #leaveOut(row: TableRow, code: string, what: string): void {
-    this.#context.notes.at(code, `left out: ${what}`, row, this.#id?.c ?? 0);
+  #note(row: TableRow, code: string, message: string): void {
+    this.#context.notes.at(code, message, row, this.#id?.c ?? 0);
   }
 
-  #refuseTwice(row: TableRow, id: string): void {
+  #isRunning(row: TableRow, submit: number): boolean {
+    if (this.#endGiven === undefined) return false;
+    const end = row.text(this.#endGiven);
+    return isMissing(end) || (end === '0' && submit >= SURELY_A_DATE);
+  }
+
+  #priorityOf(row: TableRow, c: number): number {
+    return row.numberOrNaN(c) || (isMissing(row.text(c)) ? 0 : row.number(c));
+  }
+
+  /** The id of a job; later attempts get a number. Undefined for a row that repeats another. */
+  #distinctId(row: TableRow, id: string, began: number): string | undefined {
     const c = this.#id!.c;
     if (id === '') row.fail(c, 'an id');
-    if (!this.#seen.seen(id)) return;
-    const isNamed = this.#context.options.columns !== '';
-    const advice = isNamed ? '; if such names repeat, leave id= out of --columns' : '';
-    row.refuse('trace-duplicate', c, `job "${id}" exists twice${advice}`, 'jobs that exist twice');
+    const mayRepeat = this.#format.mayRepeat === true;
+    if (mayRepeat && this.#seenStarts.seen(`${id}@${began}`)) {
+      this.#note(row, 'jobs-repeated', 'counted once: jobs listed again with the same start');
+      return undefined;
+    }
+    if (!this.#seen.seen(id)) return id;
+    if (!mayRepeat) {
+      const isNamed = this.#context.options.columns !== '';
+      const advice = isNamed ? '; if such names repeat, leave id= out of --columns' : '';
+      row.refuse(
+        'trace-duplicate',
+        c,
+        `job "${id}" exists twice${advice}`,
+        'jobs that exist twice',
+      );
+    }
+    this.#note(
+      row,
+      'jobs-requeued',
+      'jobs that were started again: each attempt is a job, ID#2 and so on',
+    );
+    const attempt = (this.#attempts.get(id) ?? 1) + 1;
+    this.#attempts.set(id, attempt);
+    return this.#distinctId(row, `${id}#${attempt}`, began);
   }
 
   #durationOf(row: TableRow, start: number): number {
     const { gpuHours } = this.#format;
     if (gpuHours !== undefined) {
       const model = this.#model!.read(row);
-      const hours = gpuHours[model];
+      const hours = Object.hasOwn(gpuHours, model) ? gpuHours[model] : undefined;
       if (hours === undefined)
         row.fail(this.#model!.c, `one of ${Object.keys(gpuHours).join(', ')}`);
       return (hours * HOUR_MS * MILLIS) / Math.max(MILLIS, this.#gpuMillis);
     }
     if (this.#duration !== undefined) return this.#duration.read(row);
     const end = this.#end!.read(row);
+    if (end === 0 && (start >= SURELY_A_DATE || Number.isNaN(start))) return Number.NaN;
     if (end < start)
       row.fail(this.#end!.c, `a time not before ${(this.#start ?? this.#submit)!.name}`);
     return end - start;
@@ -247,6 +270,13 @@ class JobReader {
   /** The number of the job's resources; a missing dimension is the usual share of its GPUs. */
   #shapeOf(row: TableRow): number {
     const gpus = this.#gpus === undefined ? 1 : this.#gpus.read(row) || 0;
+    if (gpus > MOST_GPUS)
+      row.refuse(
+        'trace-bad-value',
+        0,
+        `found ${gpus} GPUs; expected at most ${MOST_GPUS}`,
+        'too many GPUs',
+      );
     const isWhole = gpus === Math.floor(gpus);
     const { notes } = this.#context;
     const gpuMillis = isWhole
@@ -269,8 +299,10 @@ class JobReader {
   table(): TableOfJobs {
     const { submit: all } = this.#jobs;
     const submit = (this.#submit ?? this.#start)!;
+    this.#openEnds.close(this.#jobs);
     return {
       jobs: this.#jobs,
+      openEnds: this.#openEnds,
       submit,
       duration: this.#duration,
       allZero: this.#allZero && all.length > 0,

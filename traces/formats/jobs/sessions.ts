@@ -1,7 +1,7 @@
 import { hash4 } from '../../../core/hash.ts';
 import { TraceBuilder } from '../../native/build.ts';
 import type { ImportOptions } from '../import-options.ts';
-import type { Jobs } from './read.ts';
+import type { Jobs } from './jobs.ts';
 
 export type SessionRule = 'jobs' | 'users' | 'gaps' | 'given';
 
@@ -64,6 +64,8 @@ function addAlone(builder: TraceBuilder, jobs: Jobs, offsetOf: Offset): void {
     user: users.column(),
     gpuType: gpuTypes.column(),
     model: models.column(),
+    priority: jobs.priority,
+    dueInMs: jobs.dueIn,
   });
 }
 
@@ -102,6 +104,8 @@ function addJoined(
       shape: shapes.shapes[shape.data[job]!]!,
       model: models.name(job),
       job: ids[job] ?? '',
+      priority: jobs.priority[job],
+      dueInMs: jobs.dueIn[job],
     });
   }
 }

@@ -6,6 +6,7 @@ const MISSING = new Set([
   '',
   '-',
   'none',
+  '<none>',
   'nan',
   'null',
   'nil',
@@ -47,7 +48,6 @@ export class TimeColumn {
   #isText: boolean | undefined;
   /** whether they are dates that name no time zone, as the first one tells */
   #isZoneless = false;
-  largest = 0;
 
   constructor(
     c: number,
@@ -87,7 +87,6 @@ export class TimeColumn {
       const value = row.numberOrNaN(c);
       if (value >= 0 && value < MOST) {
         this.#isText = false;
-        if (value > this.largest) this.largest = value;
         return value * (this.#unitMs ?? 1);
       }
     }
@@ -111,15 +110,4 @@ export class TimeColumn {
       return `a date that means one day: add :dmy or :mdy to ${this.name} in --columns`;
     return 'a time such as 2017-10-09 07:01:55, or a number of at least 0';
   }
-}
-
-const MS_FROM = 1e11;
-const US_FROM = 1e14;
-const NS_FROM = 1e17;
-
-/** Ms of the unit of plain numbers since 1970 or since the trace began, by the largest one. */
-export function unitByLargest(largest: number): number {
-  if (largest >= NS_FROM) return 1e-6;
-  if (largest >= US_FROM) return 1e-3;
-  return largest >= MS_FROM ? 1 : 1_000;
 }

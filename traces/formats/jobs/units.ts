@@ -1,57 +1,170 @@
+import { NbosError } from '../../../core/errors.ts';
 import type { Header } from '../../tables/header.ts';
 import { readTable } from '../../tables/table.ts';
 import type { ImportContext } from '../importer.ts';
-import { FIELDS } from './columns.ts';
+import { columnsFlag, type FieldColumns, TIME_UNITS } from './columns.ts';
 import { guessColumns } from './guess.ts';
+import type { Jobs } from './jobs.ts';
 import type { JobFormat } from './known.ts';
-import type { Jobs, TableOfJobs } from './read.ts';
-import { TimeColumn, unitByLargest } from './times.ts';
+import type { TableOfJobs } from './read.ts';
+import {
+  areSerialDates,
+  DAY_MS,
+  epochUnit,
+  type Figures,
+  LONGEST_MEDIAN_MS,
+  LONGEST_SPAN_MS,
+  plausibleReadings,
+  type Reading,
+} from './readings.ts';
+import { TimeColumn } from './times.ts';
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60_000;
-const DAY_MS = 86_400_000;
+/** A spreadsheet's number for 1 January 1970. */
+const SERIAL_1970 = 25_569;
 const ROWS_COMPARED = 200;
+const SAMPLED_JOBS = 2_000;
 /** run times are rounded, and clocks are read a moment apart */
 const TOLERANCE = 0.1;
+const TOLD_UNITS: Readonly<Record<string, number>> = {
+  ...TIME_UNITS,
+  seconds: SECOND_MS,
+  minutes: MINUTE_MS,
+};
+
+export interface Table extends TableOfJobs {
+  readonly header: Header;
+  readonly found: FieldColumns;
+}
 
 /**
- * Turns all times into whole ms. Units that the columns do not name are told by their content, and
- * a note says how each column was read.
- * @returns whether the times are in minutes
+ * Turns all times into whole ms. Units that the columns do not name are guessed together from their
+ * content, and a note says how each column was read.
+ * @throws NbosError usage where several readings make sense, with the flag for each
  */
 export async function settleUnits(
   context: ImportContext,
   format: JobFormat,
-  table: TableOfJobs,
-  header: Header,
-): Promise<boolean> {
+  table: Table,
+): Promise<Reading> {
   const { jobs, submit, duration, allZero } = table;
-  const { timeUnit } = context.options;
-  const told = timeUnit === 'auto' ? undefined : timeUnit === 'minutes' ? MINUTE_MS : SECOND_MS;
+  const told = TOLD_UNITS[context.options.timeUnit];
   const isOurs = told === undefined && allZero;
   const common = told ?? (isOurs ? MINUTE_MS : undefined);
-  const submitMs = submit.isOpen ? (common ?? unitByLargest(submit.largest)) : 1;
-  let durationMs = duration === undefined ? submitMs : 1;
-  if (duration?.isOpen)
-    durationMs =
-      common ??
-      (await unitByEnds(context.path, header, duration.name)) ??
-      unitByLength(jobs, submit.isOpen && submitMs < SECOND_MS);
-  scale(jobs, submitMs, durationMs);
+  const figures = figuresOf(jobs);
+  const isSerial = submit.isOpen && common === undefined && areSerialDates(figures);
+  const reading = await readingOf(context, table, figures, common, isSerial);
+  scale(jobs, reading, isSerial ? SERIAL_1970 : 0);
   const columns = duration === undefined ? [submit] : [submit, duration];
   const readings = columns
     .filter(({ isOpen }) => !isOpen || told === undefined)
-    .map((column) => [column.name, column.meaning(column === submit ? submitMs : durationMs)]);
+    .map((column): [string, string] => {
+      if (column !== submit) return [column.name, column.meaning(reading.durationMs)];
+      return [
+        column.name,
+        isSerial ? "is taken as a spreadsheet's dates" : column.meaning(reading.submitMs),
+      ];
+    });
   const why = isOurs ? `, because ${format.minutesWhenZero!.join(' and ')} are always 0` : '';
   const other = format.minutesWhenZero ? '--time-unit' : 'a unit in --columns';
   const isGuess = told === undefined && columns.some(({ isOpen }) => isOpen);
-  const said = sentence(readings as [string, string][]);
+  const said = sentence(readings);
   if (said !== '')
     context.notes.assume(
       'times-assumed',
       `${said}${why}${isGuess ? ` (${other} says otherwise)` : ''}`,
     );
-  return submit.isOpen && submitMs === MINUTE_MS;
+  const isTooLong =
+    figures.span * reading.submitMs > LONGEST_SPAN_MS ||
+    figures.median * reading.durationMs > LONGEST_MEDIAN_MS;
+  if (isTooLong)
+    context.notes.add(
+      'times-odd',
+      `${inWords(figures, reading)}: are the units right?`,
+      context.path,
+    );
+  return reading;
+}
+
+async function readingOf(
+  { path }: ImportContext,
+  table: Table,
+  figures: Figures,
+  common: number | undefined,
+  isSerial: boolean,
+): Promise<Reading> {
+  const { submit, duration, header } = table;
+  const since1970 = submit.isOpen ? epochUnit(figures.first) : undefined;
+  const submitMs = submit.isOpen ? (common ?? since1970 ?? (isSerial ? DAY_MS : undefined)) : 1;
+  let durationMs: number | 'same' | undefined = duration === undefined ? 'same' : 1;
+  if (duration?.isOpen) durationMs = common ?? (await unitByEnds(path, header, duration.name));
+  const isFine = since1970 !== undefined && since1970 < SECOND_MS;
+  const readings = plausibleReadings(figures, { submitMs, durationMs, isFine });
+  if (readings.length === 1) return readings[0]!;
+  const open = [
+    submitMs === undefined ? submit : undefined,
+    duration?.isOpen ? duration : undefined,
+  ];
+  const names = open.flatMap((column) => column?.name ?? []);
+  const choices = readings.map(
+    (each) => `\n  ${flagOf(table, each)}\n    ${inWords(figures, each)}`,
+  );
+  throw new NbosError(
+    'usage',
+    `${path}: the numbers in ${names.join(' and ')} make sense in more than one unit`,
+    `Add the flag that is right:${choices.join('')}`,
+  );
+}
+
+function figuresOf({ submit, duration, count }: Jobs): Figures {
+  let [first, last, sum] = [Number.POSITIVE_INFINITY, 0, 0];
+  let hasFractions = false;
+  for (let job = 0; job < count; job++) {
+    const at = submit.data[job]!;
+    if (at < first) first = at;
+    if (at > last) last = at;
+    hasFractions ||= at !== Math.floor(at);
+    sum += duration.data[job]!;
+  }
+  const step = Math.ceil(count / SAMPLED_JOBS);
+  const sample = Float64Array.from(
+    { length: count === 0 ? 0 : Math.ceil(count / step) },
+    (_, at) => duration.data[at * step]!,
+  );
+  const median = sample.sort()[(sample.length - 1) >> 1] ?? 0;
+  return { count, first, span: Math.max(0, last - first), median, sum, hasFractions };
+}
+
+function flagOf({ submit, duration, found }: Table, { submitMs, durationMs }: Reading): string {
+  const nameOf = (ms: number): string => Object.entries(TIME_UNITS).find(([, of]) => of === ms)![0];
+  if (!duration?.isOpen) return `--time-unit ${nameOf(submitMs)}`;
+  if (!submit.isOpen || submitMs === durationMs) return `--time-unit ${nameOf(durationMs)}`;
+  const units = { [submit.name]: nameOf(submitMs), [duration.name]: nameOf(durationMs) };
+  const sources = Object.entries(found).map(([field, factors]): [string, string] => [
+    field,
+    factors
+      .map(({ column, unit }) => [column, units[column] ?? unit].filter(Boolean).join(':'))
+      .join('*'),
+  ]);
+  return columnsFlag(sources);
+}
+
+function inWords({ span, median }: Figures, { submitMs, durationMs }: Reading): string {
+  const [over, run] = [timeText(span * submitMs), timeText(median * durationMs)];
+  return `jobs are submitted over ${over}, and half of them run for ${run} or longer`;
+}
+
+const TIME_WORDS = [
+  [365.25 * DAY_MS, 'years'],
+  [DAY_MS, 'days'],
+  [3_600_000, 'h'],
+  [MINUTE_MS, 'min'],
+] as const;
+
+function timeText(ms: number): string {
+  const [unitMs, word] = TIME_WORDS.find(([each]) => ms >= 2 * each) ?? [SECOND_MS, 's'];
+  return `${Number((ms / unitMs).toPrecision(3))} ${word}`;
 }
 
 /** Names with what is said of each; two of which the same is said are named together. */
@@ -65,23 +178,13 @@ function sentence(readings: readonly (readonly [name: string, meaning: string])[
     .join('; ');
 }
 
-function scale({ submit, duration, count }: Jobs, submitMs: number, durationMs: number): void {
+function scale(jobs: Jobs, { submitMs, durationMs }: Reading, origin: number): void {
+  const { submit, duration, dueIn, count } = jobs;
   for (let job = 0; job < count; job++) {
-    submit.data[job] = Math.round(submit.data[job]! * submitMs);
+    submit.data[job] = Math.round((submit.data[job]! - origin) * submitMs);
     duration.data[job] = Math.round(duration.data[job]! * durationMs);
   }
-}
-
-/**
- * Seconds, unless half of the jobs would then run for very long. Programs that write moments in ms
- * often write run times in ms too, so less is needed to believe it of them.
- */
-function unitByLength({ duration, count }: Jobs, withMs: boolean): number {
-  const step = Math.ceil(count / ROWS_COMPARED);
-  const sample = duration.data.subarray(0, count).filter((_, job) => job % step === 0);
-  const median = sample.sort()[sample.length >> 1] ?? 0;
-  const longest = withMs ? DAY_MS : 30 * DAY_MS;
-  return [SECOND_MS, 1, 1e-3].find((unitMs) => median * unitMs <= longest) ?? 1e-6;
+  for (const [job, due] of dueIn.entries()) if (due !== -1) dueIn[job] = Math.round(due * submitMs);
 }
 
 /** The unit in which run times agree with the starts and ends of the jobs, if the file has both. */
@@ -103,10 +206,9 @@ async function unitByEnds(
     await readTable(path, { required, header }, (row) => {
       if (rows++ === ROWS_COMPARED) throw enough;
       const [startMs, endMs] = columns.map((column) => column.read(row)) as [number, number];
-      const lasted = columns[0]!.isOpen
-        ? (endMs - startMs) * unitByLargest(endMs)
-        : endMs - startMs;
-      const unit = Object.values(FIELDS.duration.units).find((ms) => {
+      // Moments that count from the log's start tell no unit.
+      const lasted = (endMs - startMs) * (columns[0]!.isOpen ? (epochUnit(startMs) ?? 0) : 1);
+      const unit = Object.values(TIME_UNITS).find((ms) => {
         const ratio = (row.numberOrNaN(2) * ms) / lasted;
         return ratio > 1 - TOLERANCE && ratio < 1 + TOLERANCE;
       });

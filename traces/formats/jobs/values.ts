@@ -1,6 +1,8 @@
 import type { NameList } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
+import { MOST_GPUS } from '../fields.ts';
 import { type Factor, FIELDS, type Field } from './columns.ts';
+import { rowTresGpus } from './slurm.ts';
 import { isMissing } from './times.ts';
 
 const MOST_AMOUNT = 1e12;
@@ -20,14 +22,16 @@ export class ColumnList {
 export class AmountColumns {
   readonly #factors: readonly { readonly c: number; readonly scale: number }[];
   readonly #mayLack: boolean;
+  readonly #field: Field;
   readonly #most: number;
+  readonly #gpuIds: readonly string[];
 
   constructor(
     columns: ColumnList,
     field: Field,
     factors: readonly Factor[],
     mayLack: boolean,
-    most = MOST_AMOUNT,
+    gpuIds: readonly string[],
   ) {
     const units: Readonly<Record<string, number>> = FIELDS[field].units;
     this.#factors = factors.map((factor) => ({
@@ -35,21 +39,34 @@ export class AmountColumns {
       scale: factor.unit === TRES ? 0 : (units[factor.unit] ?? 1),
     }));
     this.#mayLack = mayLack;
-    this.#most = most;
+    this.#field = field;
+    this.#most = field === 'gpus' ? MOST_GPUS : MOST_AMOUNT;
+    this.#gpuIds = gpuIds;
   }
 
   /** NaN for an empty field where these are allowed. @throws RowFault trace-bad-value */
   read(row: TableRow): number {
     let product = 1;
     for (const { c, scale } of this.#factors) {
-      const value = scale === 0 ? tresGpus(row.text(c)) : row.numberOrNaN(c) * scale;
+      let value = scale === 0 ? rowTresGpus(row, c, this.#gpuIds) : row.numberOrNaN(c) * scale;
+      if (Number.isNaN(value)) value = this.#withSuffix(row.text(c));
       if (!(value >= 0 && value <= this.#most)) {
-        if (this.#mayLack && isMissing(row.text(c))) return Number.NaN;
+        // kubectl prints <none> for a resource that a pod does not ask for.
+        if (row.text(c) === '<none>' || (this.#mayLack && isMissing(row.text(c))))
+          return Number.NaN;
         row.fail(c, `a number from 0 to ${this.#most}`);
       }
       product *= value;
     }
+    if (product > this.#most) row.fail(this.#factors[0]!.c, `a product of at most ${this.#most}`);
     return product;
+  }
+
+  /** `500m` of cores, and `16Gi` or `16G` of memory. */
+  #withSuffix(text: string): number {
+    if (this.#field === 'memory')
+      return /[A-Z]i?$/.test(text) ? quantityOf(text) / 1e6 : Number.NaN;
+    return text.endsWith('m') ? quantityOf(text) : Number.NaN;
   }
 
   where(row: TableRow): string {
@@ -80,17 +97,12 @@ export class TextColumns {
   }
 }
 
-/**
- * The GPUs in Slurm's list of resources, such as `cpu=8,gres/gpu=2,gres/gpu:a100=2` or `gpu:2`; types
- * are listed again beside the sum.
- */
-export function tresGpus(text: string): number {
-  let typed = 0;
-  for (const entry of text.split(',')) {
-    const match = /^(?:gres[/:])?gpu(:[^=:]+)?[=:](\d+)(?:\(.*)?$/.exec(entry.trim());
-    if (match === null) continue;
-    if (match[1] === undefined) return Number(match[2]);
-    typed += Number(match[2]);
-  }
-  return typed;
+const SUFFIXES = ['m', '', 'k', 'M', 'G', 'T', 'P'];
+
+/** An amount as Kubernetes writes it: `500m`, `16Gi`, `2`. NaN for anything else. */
+export function quantityOf(text: string): number {
+  const match = /^(\d+(?:\.\d+)?(?:e\d+)?)(?:([mkKMGTP])(i)?)?$/.exec(text.trim());
+  if (match === null) return Number.NaN;
+  const power = SUFFIXES.indexOf((match[2] ?? '').replace('K', 'k')) - 1;
+  return Number(match[1]) * (match[3] === undefined ? 1_000 : 1_024) ** power;
 }

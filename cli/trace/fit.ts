@@ -1,0 +1,25 @@
+import type { HostType, PartialConfig } from '../../core/config/options.ts';
+import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { fitToCluster } from '../../sim/fit.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import type { CheckedCluster } from '../../traces/inspect/check.ts';
+import { type Arguments, textOf } from '../arguments.ts';
+import { configLayers } from '../run-flags.ts';
+
+/** Options of the hosts that a trace was recorded on, all of which may be up at once. */
+export function recordedHosts(hostTypes: readonly HostType[] | undefined): PartialConfig {
+  if (hostTypes === undefined) return {};
+  return { hostTypes, hosts: hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) };
+}
+
+/**
+ * What `simulate` would do to a trace with these flags. Without --policy it takes one that spreads
+ * jobs over hosts, so that it refuses only what no policy can run.
+ */
+export async function fitAsInRun(given: Arguments): Promise<NonNullable<CheckedCluster['fit']>> {
+  const name = textOf(given, 'policy');
+  const policy = name === undefined ? batchFcfs : (await resolvePolicy(name)).policy;
+  const layers = await configLayers(given);
+  return ({ trace, hostTypes }, notes) =>
+    fitToCluster(trace, policy, configFor(policy, recordedHosts(hostTypes), ...layers), notes);
+}

@@ -1,0 +1,96 @@
+import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
+import { fact, type State } from '../books/state.ts';
+import { provisionType } from '../hosts/demand.ts';
+import {
+  endExecutionReservations,
+  mostReserved,
+  reserveForExecution,
+} from '../hosts/reservations.ts';
+import {
+  fewestHostsOf,
+  hostsWanted,
+  idleRoom,
+  pack,
+  type Room,
+  wholeRoom,
+} from '../hosts/spread.ts';
+import { noteReason } from './answer.ts';
+
+/** What is done for gangs that wait: hosts are asked for, and after a long wait reserved. */
+
+/** Asks for the hosts that waiting gangs lack, oldest first. */
+export function askForGangHosts(state: State): void {
+  const { gangs } = state.queue;
+  if (gangs.length === 0 || state.config.scaling === 'none') return;
+  /** hosts that older gangs count on */
+  const claimed = new Set<number>();
+  for (const gang of gangs) {
+    const taken = roomWithNewHosts(state, gang, claimed);
+    for (const { host } of taken ?? []) claimed.add(host.id);
+    const isComing = taken?.some(({ host }) => host.state === 'pending') ?? false;
+    if (isComing) noteReason(gang, 'scaled-out');
+    const step = isComing ? STEP.provisioning : STEP.queue;
+    if (gang.step !== step && !gang.started) enterStep(gang, step, state.now);
+    // The cluster cannot grow enough for this one, and younger ones must not take its places.
+    if (taken === undefined) return;
+  }
+}
+
+function roomWithNewHosts(
+  state: State,
+  gang: Execution,
+  claimed: ReadonlySet<number>,
+): Room[] | undefined {
+  const rooms = [...state.up, ...state.pending]
+    .filter((id) => !claimed.has(id))
+    .map((id) => idleRoom(state, gang, state.hosts[id]!));
+  let taken = pack(state, gang, rooms);
+  const plan = fewestHostsOf(state, gang)!;
+  for (const type of plan) {
+    if (taken !== undefined) break;
+    if (state.hostsOfType[type]! >= hostsWanted(plan, type)) continue;
+    const host = provisionType(state, type);
+    if (host === undefined) continue;
+    rooms.push(idleRoom(state, gang, host));
+    taken = pack(state, gang, rooms);
+  }
+  return taken;
+}
+
+/**
+ * Only the oldest execution may keep hosts for a gang, and a gang that is oldest takes over all
+ * reservations: two that each kept a part of what they need would wait for each other for ever.
+ */
+export function withdrawRivalReservations(state: State, oldest: Execution): void {
+  if (state.reservations === oldest.reserved.length) return;
+  const rivals = oldest.parts === undefined ? state.queue.gangs : state.executions.slots;
+  for (const rival of rivals) if (rival !== oldest) endExecutionReservations(state, rival);
+}
+
+/**
+ * After a long wait, reserves hosts that together hold the gang, those with most idle GPUs first.
+ * A gang that the present hosts cannot hold reserves none, since they would idle in vain.
+ */
+export function reserveForGang(state: State, gang: Execution): void {
+  const most = mostReserved(state, gang);
+  if (most === 0) return;
+  const candidates = state.up
+    .map((id) => wholeRoom(gang, state.hosts[id]!))
+    .filter(({ gpus }) => gpus > 0);
+  if (pack(state, gang, candidates) === undefined) {
+    endExecutionReservations(state, gang);
+    return;
+  }
+  const kept = candidates.filter(({ host }) => host.reservedFor === gang.id);
+  const busyOf = ({ host }: Room): number => host.allocated.gpuMillis;
+  const others = candidates
+    .filter(({ host }) => host.reservedFor === -1)
+    .sort((a, b) => b.gpus - a.gpus || busyOf(a) - busyOf(b) || a.host.id - b.host.id);
+  for (const room of others) {
+    const needed = pack(state, gang, kept)?.length ?? Number.POSITIVE_INFINITY;
+    if (kept.length >= needed + most - 1) return;
+    kept.push(room);
+    reserveForExecution(state, room.host, gang);
+    fact(state, 'keep', room.host.id, gang.session, gang.cell, room.gpus * 1000, '');
+  }
+}

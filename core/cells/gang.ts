@@ -1,0 +1,54 @@
+import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
+import { allocateParts } from '../books/ledger.ts';
+import type { Session } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import type { Served } from '../books/wait-queue.ts';
+import { placeContainer, startContainer } from '../hosts/containers.ts';
+import { obtainContainer } from '../hosts/pool.ts';
+import { idleRoom, pack, shareOf } from '../hosts/spread.ts';
+import { noteReason } from './answer.ts';
+import { beginRun } from './run.ts';
+
+/** Keeps the draws of a gang's containers apart from each other and from later attempts. */
+const ATTEMPTS_PER_PART = 1 << 16;
+
+/**
+ * One attempt to give a gang its GPUs on several hosts, with a container on each. It gets all of them
+ * or none, so it never holds GPUs while it waits for others.
+ */
+export function serveGang(state: State, session: Session, gang: Execution): Served {
+  const rooms = state.up.map((id) => idleRoom(state, gang, state.hosts[id]!));
+  const taken = pack(state, gang, rooms);
+  if (taken === undefined) return session.avoided.length > 0 ? 'blocked-self' : 'blocked-class';
+  const parts = taken.map(({ host, gpus }) => {
+    const need = shareOf(gang.need, gpus);
+    return { host: host.id, need, container: -1, devices: 0, sharedDevice: -1 };
+  });
+  allocateParts(state, gang, parts);
+  let isStarting = false;
+  for (const [index, part] of parts.entries()) {
+    const host = state.hosts[part.host]!;
+    const { container, start } = obtainContainer(state, host, session.id, 'execution');
+    container.execution = gang.slot;
+    part.container = container.id;
+    placeContainer(state, host, container);
+    if (start === 'same') {
+      container.state = 'ready';
+      continue;
+    }
+    isStarting = true;
+    const attempt = gang.attempt + gang.suspensions + index * ATTEMPTS_PER_PART;
+    startContainer(state, container, start, gang.cell, attempt);
+    if (start === 'cold' || state.policy.container !== 'pool') gang.immediate = false;
+    noteReason(gang, start === 'cold' ? 'cold-start' : 'prewarmed');
+  }
+  gang.container = parts[0]!.container;
+  gang.replica = 0;
+  if (isStarting) {
+    gang.state = 'container-wait';
+    enterStep(gang, STEP.container_start, state.now);
+  } else {
+    beginRun(state, session, gang, 0, state.containers.get(gang.container)!);
+  }
+  return 'served';
+}

@@ -1,0 +1,146 @@
+import type { Execution } from '../books/execution-book.ts';
+import { excludedGpuMillis, type Host, wholeIdleGpus } from '../books/host-book.ts';
+import { copyVector, type ResourceVector, subtractFrom, vector } from '../books/resources.ts';
+import { isAvoided } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import { hostTypesOf } from '../config/config.ts';
+import type { Config } from '../config/options.ts';
+
+/**
+ * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has. Each of its parts
+ * takes whole GPUs of one host, and the same share of the job's cores and memory.
+ */
+
+type Need = Readonly<ResourceVector>;
+
+/** So many GPUs of a gang on one host. */
+export interface Room {
+  readonly host: Host;
+  readonly gpus: number;
+}
+
+/** The resources of `gpus` of a gang's GPUs. */
+export function shareOf(need: Need, gpus: number): ResourceVector {
+  const part = (amount: number): number => Math.floor((amount * gpus * 1000) / need.gpuMillis);
+  return vector(part(need.cpuMillis), part(need.memoryMb), gpus * 1000, part(need.vramMb));
+}
+
+/** How many of a gang's GPUs fit into `free`, with their cores and memory. */
+function gpusIn(free: Need, need: Need): number {
+  const by = (have: number, wanted: number): number =>
+    wanted === 0 ? Number.POSITIVE_INFINITY : (have * need.gpuMillis) / wanted / 1000;
+  return Math.floor(
+    Math.min(
+      free.gpuMillis / 1000,
+      by(free.cpuMillis, need.cpuMillis),
+      by(free.memoryMb, need.memoryMb),
+      by(free.vramMb, need.vramMb),
+    ),
+  );
+}
+
+function isOfType(gpuType: string, wanted: string): boolean {
+  return wanted === '' || wanted === gpuType;
+}
+
+/**
+ * The hosts that a gang takes of an empty cluster, as indexes of host types, roomiest first. Undefined
+ * for a job that is no gang, and for one that the cluster cannot hold.
+ */
+export function fewestHosts(config: Config, need: Need, gpuType: string): number[] | undefined {
+  const rooms: { type: number; gpus: number; hosts: number }[] = [];
+  let unfilled = config.hosts;
+  for (const [type, spec] of hostTypesOf(config).entries()) {
+    // A fixed cluster is filled with the first types.
+    const hosts = config.fixed ? Math.min(unfilled, spec.maxHosts) : spec.maxHosts;
+    unfilled -= hosts;
+    if (!isOfType(spec.gpuType, gpuType)) continue;
+    if (spec.gpus * 1000 >= need.gpuMillis) return undefined;
+    const free = vector(spec.cpuMillis, spec.memoryMb, spec.gpus * 1000, spec.vramMb);
+    rooms.push({ type, gpus: gpusIn(free, need), hosts });
+  }
+  const taken: number[] = [];
+  let left = need.gpuMillis / 1000;
+  for (const { type, gpus, hosts } of rooms.sort((a, b) => b.gpus - a.gpus)) {
+    for (let count = 0; count < hosts && left > 0 && gpus > 0; count++) {
+      if (taken.push(type) > config.hosts) return undefined;
+      left -= gpus;
+    }
+  }
+  return left > 0 ? undefined : taken;
+}
+
+export function fewestHostsOf(state: State, { need, gpuType }: Execution): number[] | undefined {
+  return fewestHosts(state.config, need, gpuType);
+}
+
+/** How many hosts of a type a gang has use for: any number where it needs that type alone. */
+export function hostsWanted(plan: readonly number[], type: number): number {
+  const count = plan.filter((each) => each === type).length;
+  return count === plan.length ? Number.POSITIVE_INFINITY : count;
+}
+
+/**
+ * The fewest of `rooms` that hold the gang: the largest ones, and for the rest the smallest that is
+ * enough, which leaves larger ones to other jobs. Undefined when they are too few or too scattered.
+ */
+export function pack(state: State, gang: Execution, rooms: readonly Room[]): Room[] | undefined {
+  const sorted = rooms
+    .filter(({ gpus }) => gpus > 0)
+    .sort((a, b) => b.gpus - a.gpus || a.host.id - b.host.id);
+  const taken: Room[] = [];
+  let left = gang.need.gpuMillis / 1000;
+  for (const [at, room] of sorted.entries()) {
+    if (room.gpus < left) {
+      taken.push(room);
+      left -= room.gpus;
+      continue;
+    }
+    let last = room;
+    for (const other of sorted.slice(at))
+      if (other.gpus >= left && other.gpus < last.gpus) last = other;
+    taken.push({ host: last.host, gpus: left });
+    const { spreadExtraHosts: extra } = state.config;
+    const isTight = extra === -1 || taken.length <= fewestHostsOf(state, gang)!.length + extra;
+    return isTight ? taken : undefined;
+  }
+  return undefined;
+}
+
+/** What the gang could have of a host now. Of a pending host: what no other work counts on. */
+export function idleRoom(state: State, gang: Execution, host: Host): Room {
+  const isOpen =
+    isOfType(host.gpuType, gang.gpuType) &&
+    !host.isSuspect &&
+    (host.reservedFor === -1 || host.reservedFor === gang.id) &&
+    !isAvoided(state.sessions[gang.session]!, host.id, state.now);
+  if (!isOpen) return { host, gpus: 0 };
+  const free = copyVector(host.idle);
+  if (host.state === 'pending') subtractFrom(free, host.nominated);
+  else if (state.config.deviceIds) free.gpuMillis = wholeIdleGpus(host) * 1000;
+  return { host, gpus: gpusIn(free, gang.need) };
+}
+
+/** What the gang could have of a host once nothing else runs there. */
+export function wholeRoom(gang: Execution, host: Host): Room {
+  if (!isOfType(host.gpuType, gang.gpuType) || host.isSuspect) return { host, gpus: 0 };
+  const free = { ...host.spec, gpuMillis: host.spec.gpuMillis - excludedGpuMillis(host) };
+  return { host, gpus: gpusIn(free, gang.need) };
+}
+
+/** An empty host whose place in a full cluster the oldest gang needs for one of another type. */
+export function hostInGangsWay(state: State): Host | undefined {
+  const gang = state.queue.gangs[0];
+  if (gang === undefined) return undefined;
+  const { config, hostTypes, hostsOfType, bounds, up } = state;
+  if (hostTypes.length === 1 || up.length < bounds.max) return undefined;
+  if (config.fixed || config.scaling === 'none') return undefined;
+  const plan = fewestHostsOf(state, gang)!;
+  const lacks = plan.some((type, at) => hostsOfType[type]! <= at - plan.indexOf(type));
+  if (!lacks) return undefined;
+  const hosts = up.map((id) => state.hosts[id]!);
+  return hosts.find(
+    ({ type, containers }) =>
+      containers.length === 0 && hostsOfType[type]! > hostsWanted(plan, type),
+  );
+}

@@ -1,0 +1,70 @@
+import { hostTypesOf } from '../core/config/config.ts';
+import type { Config } from '../core/config/options.ts';
+import { typeHolds } from '../core/hosts/admission.ts';
+import { fewestHosts } from '../core/hosts/spread.ts';
+import type { Policy } from '../core/policies/policy.ts';
+import { type NoteList, percentText, workOf } from '../traces/native/notes.ts';
+import { fitToHosts } from '../traces/native/oversize.ts';
+import type { Trace } from '../traces/native/trace.ts';
+
+/** What becomes of the sessions of one size and GPU type. */
+type Fate = 'fits' | 'spread' | 'rejected';
+
+/**
+ * The trace as a run under this policy and configuration takes it. Notes say what was dropped or
+ * clipped, what is spread over several hosts, and what asks for GPUs that no host has.
+ * @throws NbosError trace-oversize
+ */
+export function fitToCluster(
+  whole: Trace,
+  { container }: Pick<Policy, 'container'>,
+  config: Config,
+  notes: NoteList,
+): Trace {
+  const types = hostTypesOf(config);
+  const spreads = (need: Trace['shapes'][number], gpuType = ''): boolean =>
+    container !== 'session' && fewestHosts(config, need, gpuType) !== undefined;
+  const trace = fitToHosts(whole, types, config.oversize, notes, spreads);
+  const { sessions, cells, shapes, gpuTypes } = trace;
+  const fates = new Map<number, Fate>();
+  const fateOf = (shape: number, gpuType: number): Fate => {
+    const key = shape * gpuTypes.length + gpuType;
+    let fate = fates.get(key);
+    if (fate !== undefined) return fate;
+    const [need, name] = [shapes[shape]!, gpuTypes[gpuType]!];
+    if (types.some((type) => typeHolds(type, need, name))) fate = 'fits';
+    else fate = spreads(need, name) ? 'spread' : 'rejected';
+    fates.set(key, fate);
+    return fate;
+  };
+  const found = {
+    spread: { count: 0, work: 0, session: -1 },
+    rejected: { count: 0, work: 0, session: -1 },
+  };
+  for (let s = 0; s < sessions.count; s++) {
+    if (fateOf(sessions.shape[s]!, sessions.gpuType[s]!) === 'fits') continue;
+    for (let c = sessions.firstCell[s]!; c < sessions.firstCell[s + 1]!; c++) {
+      // A kernel needs room for the largest cell of its session.
+      const shape = container === 'session' ? sessions.shape[s]! : cells.shape[c]!;
+      const fate = fateOf(shape, sessions.gpuType[s]!);
+      if (fate === 'fits') continue;
+      if (found[fate].count++ === 0) found[fate].session = s;
+      found[fate].work += shapes[cells.shape[c]!]!.gpuMillis * cells.durationMs[c]!;
+    }
+  }
+  const { spread, rejected } = found;
+  const place = (session: number): string => `session "${sessions.ids[session]}"`;
+  if (spread.count > 0) {
+    const share = percentText(spread.work / Math.max(1, workOf(trace)));
+    const message = `jobs with more GPUs than a host has, ${share} of the GPU-hours, run on several hosts; only policies with a container for each cell, such as batch-fcfs, can do that`;
+    notes.add('spread', message, place(spread.session), spread.count);
+  }
+  if (rejected.count > 0) {
+    const name = gpuTypes[sessions.gpuType[rejected.session]!];
+    const message = `cells that ask for GPUs of a type, such as "${name}", that no host large enough has (set hostTypes)`;
+    notes.add('gpu-type-missing', message, place(rejected.session), rejected.count);
+    notes.concerns('gpu-type-missing', 'rejected', rejected.work);
+    notes.weigh(trace);
+  }
+  return trace;
+}

@@ -1,0 +1,19 @@
+/** Objects and lists inside each other. Real files have about ten levels. */
+export const MAX_JSON_DEPTH = 200;
+export const TOO_DEEP = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
+
+/**
+ * `JSON.parse` for files of users: code that walks the value by recursion cannot overflow the stack.
+ * @throws SyntaxError
+ */
+export function parseJson(text: string): unknown {
+  const value: unknown = JSON.parse(text);
+  if (text.length > 2 * MAX_JSON_DEPTH && isDeeperThan(value, MAX_JSON_DEPTH))
+    throw new SyntaxError(TOO_DEEP);
+  return value;
+}
+
+function isDeeperThan(value: unknown, levels: number): boolean {
+  if (typeof value !== 'object' || value === null) return false;
+  return levels === 0 || Object.values(value).some((inner) => isDeeperThan(inner, levels - 1));
+}

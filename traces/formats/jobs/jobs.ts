@@ -1,0 +1,58 @@
+import { floats, words } from '../../files/growable.ts';
+import type { NumberedColumn } from '../../native/build.ts';
+import { NameList, ShapeList } from '../../native/interning.ts';
+
+/** Distinct names and, for each job, the number of its own; 0 is none. */
+export class Names {
+  readonly list: NameList;
+  readonly of = words();
+
+  constructor(what: string, most: number) {
+    this.list = new NameList(what, most);
+  }
+
+  name(job: number): string {
+    return this.list.names[this.of.data[job] ?? 0]!;
+  }
+
+  /** Takes away names; returns from how many jobs. */
+  clear(isUnwanted: (name: string) => boolean): number {
+    const unwanted = this.list.names.map(isUnwanted);
+    if (!unwanted.includes(true)) return 0;
+    let count = 0;
+    for (let job = 0; job < this.of.length; job++) {
+      if (!unwanted[this.of.data[job]!]) continue;
+      this.of.data[job] = 0;
+      count++;
+    }
+    return count;
+  }
+
+  column(): NumberedColumn<string> {
+    return { values: this.list.names, numbers: this.of.data };
+  }
+}
+
+/** The jobs of a table as columns, in the order of its rows. */
+export class Jobs {
+  /** as the table names them; empty where it does not */
+  readonly ids: string[] = [];
+  /** ms, or numbers of a unit that is still open: `submitColumn` tells */
+  readonly submit = floats();
+  readonly duration = floats();
+  readonly users = new Names('users', 0xffffffff);
+  /** the table's own notebook sessions */
+  readonly sessions = new Names('sessions', 0xffffffff);
+  readonly gpuTypes = new Names('GPU types', 0xffff);
+  readonly models = new Names('models', 0xffff);
+  readonly shapes = new ShapeList();
+  readonly shape = words();
+  /** empty where the table has no such column */
+  readonly priority: number[] = [];
+  /** from submission to deadline, in the unit of `submit`; -1 for none */
+  readonly dueIn: number[] = [];
+
+  get count(): number {
+    return this.submit.length;
+  }
+}

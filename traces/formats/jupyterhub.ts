@@ -1,0 +1,220 @@
+import { vectorForGpus } from '../../core/books/resources.ts';
+import { NbosError } from '../../core/errors.ts';
+import { hash4 } from '../../core/hash.ts';
+import { TraceBuilder } from '../native/build.ts';
+import { percentText } from '../native/notes.ts';
+import { PROFILES } from '../synthesize/profiles.ts';
+import { valueAt } from '../synthesize/tables.ts';
+import { readTable, type TableRow } from '../tables/table.ts';
+import { parseInstant } from '../tables/times.ts';
+import { ownerFinder, readUtilisation } from './dcgm.ts';
+import type { ImportContext, Imported, Importer } from './importer.ts';
+import { type Head, headOf } from './jobs/headers.ts';
+import { addSampledSession, intervalOf } from './samples.ts';
+
+const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
+const MINUTE_MS = 60_000;
+/** keeps these draws apart from others with the same seed */
+const CELL_STREAM = 0x68756273;
+/** Beyond so many hours of servers, estimated cells would not fit into memory. */
+const MOST_ESTIMATED_HOURS = 1e7;
+
+interface ServerEvent {
+  readonly atMs: number;
+  readonly isStart: boolean;
+  readonly user: string;
+  readonly server: string;
+  readonly where: string;
+}
+
+/** One life of a user's server. */
+interface Visit {
+  readonly id: string;
+  readonly user: string;
+  readonly server: string;
+  readonly startMs: number;
+  endMs: number;
+  /** the log lacks its start or its stop */
+  isCut: boolean;
+}
+
+/**
+ * JupyterHub's event log: each server, from its start to its stop, is a session. Its cells are the
+ * times in which its GPUs were busy by --gpu-metrics; without these they are estimated.
+ */
+async function read(context: ImportContext): Promise<Imported> {
+  const visits = visitsOf(await readEvents(context), context);
+  const builder = new TraceBuilder();
+  if (context.options.gpuMetrics === '') addEstimated(context, builder, visits);
+  else await addMeasured(context, builder, visits);
+  const { name, source, licence } = context;
+  return { trace: builder.build({ name, source, licence, rebase: true }) };
+}
+
+async function readEvents({
+  path,
+  notes,
+  faults,
+  onProgress,
+}: ImportContext): Promise<ServerEvent[]> {
+  const [header] = (await headOf(path)).headers;
+  const events: ServerEvent[] = [];
+  const onRow = (row: TableRow): void => {
+    const action = row.text(1);
+    if (action !== 'start' && action !== 'stop') {
+      notes.at('events-ignored', 'events that neither start nor stop a server', row, 1);
+      return;
+    }
+    // Some versions write the time zone twice, as +00:00Z.
+    const atMs = parseInstant(row.text(0).replace(/(\+00:00)Z$/, '$1'));
+    if (!(atMs >= 0)) row.fail(0, 'a time such as 2024-03-04T09:00:00Z');
+    if (row.isEmpty(2)) row.fail(2, 'a name');
+    const [user, server] = [row.text(2), row.text(3)];
+    events.push({ atMs, isStart: action === 'start', user, server, where: row.where(1) });
+  };
+  const columns = { required: COLUMNS, optional: ['servername'], header };
+  await readTable(path, columns, onRow, { faults, onProgress });
+  return events.sort((a, b) => a.atMs - b.atMs);
+}
+
+function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Visit[] {
+  const visits: Visit[] = [];
+  const servers = new Map<string, { count: number; open: Visit | undefined }>();
+  for (const { atMs, isStart, user, server, where } of events) {
+    const name = server === '' ? user : `${user}/${server}`;
+    const known = servers.get(name) ?? { count: 0, open: undefined };
+    servers.set(name, known);
+    if (known.open !== undefined) {
+      // A start where a stop was due: the hub has missed the end of a server.
+      known.open.endMs = atMs;
+      known.open.isCut = isStart;
+      known.open = undefined;
+      if (!isStart) continue;
+    } else if (!isStart && known.count > 0) {
+      notes.add('stop-without-start', 'ignored: stops of servers that were not running', where);
+      continue;
+    }
+    const [startMs, endMs] = isStart ? [atMs, events.at(-1)!.atMs] : [events[0]!.atMs, atMs];
+    const visit = { id: `${name}#${++known.count}`, user, server, startMs, endMs, isCut: true };
+    visits.push(visit);
+    if (isStart) known.open = visit;
+  }
+  const message =
+    'servers whose start or stop the log lacks: they reach to its ends, or to their next start';
+  for (const { id, isCut } of visits) if (isCut) notes.add('servers-cut', message, `"${id}"`);
+  return visits;
+}
+
+/** Cells as long as those of a published notebook trace, which fill --busy-share of each session. */
+function addEstimated(
+  context: ImportContext,
+  builder: TraceBuilder,
+  visits: readonly Visit[],
+): void {
+  const { notes, options, path } = context;
+  const { busyShare, serverGpus, seed } = options;
+  const { durationMin, thinkMin } = PROFILES['adobe-15s'];
+  const shape = vectorForGpus(serverGpus * 1_000);
+  const hours = visits.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0) / 3_600_000;
+  if (hours > MOST_ESTIMATED_HOURS)
+    throw new NbosError(
+      'trace-bad-value',
+      `${path}: its servers ran for ${Math.round(hours)} hours; expected at most ${MOST_ESTIMATED_HOURS}`,
+      'Check its times, or take a part of the log.',
+    );
+  for (const [index, { id, user, startMs, endMs }] of visits.entries()) {
+    const session = builder.addSession({ id, user, startMs, endMs, shape });
+    const rank = (draw: number): number => hash4(seed, CELL_STREAM, index, draw) / 2 ** 32;
+    const runs: number[] = [];
+    const busyMs = Math.round(busyShare * (endMs - startMs));
+    for (let left = busyMs; left > 0; left -= runs.at(-1)!)
+      runs.push(
+        Math.min(left, Math.max(1, valueAt(durationMin, rank(2 * runs.length))) * MINUTE_MS),
+      );
+    // The idle time is divided among the pauses before, between and after the cells.
+    const pauses = Array.from(
+      { length: runs.length + 1 },
+      (_, at) => 1 + valueAt(thinkMin, rank(2 * at + 1)),
+    );
+    const stretch = (endMs - startMs - busyMs) / pauses.reduce((sum, pause) => sum + pause);
+    let submitMs = startMs;
+    for (const [at, durationMs] of runs.entries()) {
+      submitMs += Math.floor(pauses[at]! * stretch);
+      builder.addCell({ session, submitMs, durationMs, shape });
+      submitMs += durationMs;
+    }
+  }
+  notes.assume(
+    'cells-assumed',
+    `the log has no GPU use, so each server is taken to have ${serverGpus} GPU${serverGpus === 1 ? '' : 's'} (--server-gpus), busy ` +
+      `for ${percentText(busyShare)} of its time (--busy-share); --gpu-metrics gives the real use`,
+  );
+  notes.concerns('cells-assumed', 'estimated', 'all');
+}
+
+async function addMeasured(
+  context: ImportContext,
+  builder: TraceBuilder,
+  visits: readonly Visit[],
+): Promise<void> {
+  const { notes, options } = context;
+  const { samples, owners } = await readUtilisation(options.gpuMetrics);
+  const orders = samples.byPod(owners.length).map((order) => samples.distinct(order));
+  const intervalMs = intervalOf({ ...context, path: options.gpuMetrics }, samples, orders);
+  const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
+  const fromMs = time.reduce((a, b) => Math.min(a, b));
+  const toMs = time.reduce((a, b) => Math.max(a, b)) + intervalMs;
+  const ownerOf = ownerFinder(owners);
+  const isUsed = new Uint8Array(time.length);
+  for (const visit of visits) {
+    const [startMs, endMs] = [Math.max(fromMs, visit.startMs), Math.min(toMs, visit.endMs)];
+    const place = `"${visit.id}"`;
+    if (startMs > visit.startMs + intervalMs || endMs < visit.endMs - intervalMs)
+      notes.add(
+        'servers-unmeasured',
+        'cut or left out: servers outside the time of the metrics',
+        place,
+      );
+    if (startMs >= endMs) continue;
+    const order = orders[ownerOf(visit.user, visit.server) ?? -1] ?? new Uint32Array();
+    const own = samples.between(order, startMs, endMs).filter((i) => isUsed[i] === 0);
+    for (const i of own) isUsed[i] = 1;
+    if (own.length === 0)
+      notes.add('servers-without-gpus', 'left out: servers with no GPU in the metrics', place);
+    else
+      addSampledSession(
+        builder,
+        options,
+        { samples, own, intervalMs },
+        { ...visit, startMs, endMs },
+      );
+  }
+  if (builder.sessionCount === 0)
+    throw new NbosError(
+      'trace-empty',
+      `${options.gpuMetrics}: no sample belongs to a server of ${context.path}; found GPUs of ` +
+        (owners.slice(1, 4).join(', ') || 'no pod or user'),
+      'Expected the same days in both files, and a label pod="jupyter-NAME" or username="NAME".',
+    );
+  let strays = 0;
+  for (const [owner, order] of orders.entries()) {
+    const busy = order.filter(
+      (i) => isUsed[i] === 0 && samples.value.data[i]! > options.rawThresholdPct,
+    );
+    strays += busy.length;
+    if (busy.length > 0)
+      notes.add('work-of-others', 'GPU use outside the servers of the log', `"${owners[owner]}"`);
+  }
+  notes.concerns('work-of-others', 'dropped', strays * intervalMs * 1_000);
+}
+
+function isEventLog({ headers: [header] }: Head): boolean {
+  return header?.json !== undefined && COLUMNS.every((name) => header.names.includes(name));
+}
+
+export const jupyterhub: Importer = {
+  format: 'jupyterhub',
+  title: "JupyterHub's event log, alone or with --gpu-metrics",
+  tells: isEventLog,
+  read,
+};

@@ -1,0 +1,151 @@
+import { vectorForGpus } from '../../core/books/resources.ts';
+import { NbosError } from '../../core/errors.ts';
+import { floats, shorts, words } from '../files/growable.ts';
+import type { SessionInput, TraceBuilder } from '../native/build.ts';
+import { MS_PER_S } from './fields.ts';
+import type { ImportOptions } from './import-options.ts';
+import type { ImportContext } from './importer.ts';
+
+/** Samples of GPU utilisation, and the cells that they show. */
+
+/** Samples of one kind, as columns, in file order. */
+export class Samples {
+  readonly pod = words();
+  readonly timeMs = floats();
+  readonly gpu = shorts();
+  readonly value = floats();
+
+  /** For each pod the positions of its samples, in order of time and GPU. */
+  byPod(pods: number): Uint32Array[] {
+    const count = this.pod.length;
+    const first = new Uint32Array(pods + 1);
+    for (let i = 0; i < count; i++) first[this.pod.data[i]! + 1]!++;
+    for (let p = 0; p < pods; p++) first[p + 1]! += first[p]!;
+    const next = first.slice(0, pods);
+    const order = new Uint32Array(count);
+    for (let i = 0; i < count; i++) order[next[this.pod.data[i]!]!++] = i;
+    const time = this.timeMs.data;
+    const gpu = this.gpu.data;
+    return Array.from({ length: pods }, (_, p) => {
+      const own = order.subarray(first[p], first[p + 1]);
+      return own.sort((a, b) => time[a]! - time[b]! || gpu[a]! - gpu[b]!);
+    });
+  }
+
+  /** Of positions in order of time and GPU: without those that repeat the one before. */
+  distinct(order: Uint32Array): Uint32Array {
+    const [time, gpu] = [this.timeMs.data, this.gpu.data];
+    return order.filter(
+      (i, at) => time[i] !== time[order[at - 1]!] || gpu[i] !== gpu[order[at - 1]!],
+    );
+  }
+
+  /** Of positions in order of time: those from `fromMs` to before `toMs`. */
+  between(order: Uint32Array, fromMs: number, toMs: number): Uint32Array {
+    const firstAt = (ms: number): number => {
+      let [low, high] = [0, order.length];
+      while (low < high) {
+        const middle = (low + high) >>> 1;
+        if (this.timeMs.data[order[middle]!]! < ms) low = middle + 1;
+        else high = middle;
+      }
+      return low;
+    };
+    return order.subarray(firstAt(fromMs), firstAt(toMs));
+  }
+}
+
+/** The time between samples, ms: as told, else the most common step of one GPU's samples. */
+export function intervalOf(
+  context: ImportContext,
+  samples: Samples,
+  orders: Uint32Array[],
+): number {
+  const told = context.options.rawIntervalS * MS_PER_S;
+  if (told > 0) return told;
+  const counts = new Map<number, number>();
+  for (const order of orders) {
+    const last = new Map<number, number>();
+    for (const i of order) {
+      const gpu = samples.gpu.data[i]!;
+      const time = samples.timeMs.data[i]!;
+      const before = last.get(gpu);
+      if (before !== undefined) counts.set(time - before, (counts.get(time - before) ?? 0) + 1);
+      last.set(gpu, time);
+    }
+  }
+  counts.delete(0);
+  const [step] = [...counts].sort((a, b) => b[1] - a[1] || a[0] - b[0])[0] ?? [];
+  if (step === undefined)
+    throw new NbosError(
+      'trace-bad-value',
+      `${context.path}: too few samples to tell the time between them`,
+      'Name it with --raw-interval.',
+    );
+  context.notes.add(
+    'interval-inferred',
+    `the time between samples is taken as ${step / MS_PER_S} s (--raw-interval sets it)`,
+    context.path,
+  );
+  return step;
+}
+
+export interface Sampled {
+  readonly samples: Samples;
+  /** positions of the session's GPU samples, in order of time */
+  readonly own: Uint32Array;
+  readonly intervalMs: number;
+}
+
+/**
+ * Adds a session with as many GPUs as it was seen with. A cell is a run of samples above the
+ * threshold, with short idle gaps bridged, and ends at the first idle sample.
+ */
+export function addSampledSession(
+  builder: TraceBuilder,
+  options: ImportOptions,
+  { samples, own, intervalMs }: Sampled,
+  span: Omit<SessionInput, 'shape'>,
+): void {
+  const { timeMs, gpu, value } = samples;
+  const seen = new Set<number>();
+  for (const i of own) seen.add(gpu.data[i]!);
+  const session = builder.addSession({ ...span, shape: vectorForGpus(seen.size * 1_000) });
+  const bridge = (options.rawBridgeSamples + 1.5) * intervalMs;
+  let submitMs = -1;
+  let lastActive = -1;
+  let busy = new Set<number>();
+  let sum = 0;
+  let count = 0;
+  const close = (endMs: number): void => {
+    builder.addCell({
+      session,
+      submitMs,
+      durationMs: Math.min(endMs, span.endMs) - submitMs,
+      shape: vectorForGpus(busy.size * 1_000),
+      utilizationPct: Math.round(sum / count),
+    });
+    submitMs = -1;
+    busy = new Set();
+    sum = count = 0;
+  };
+  /** first sample after the last active one; the end, should the gap prove long */
+  let firstIdle = -1;
+  const endOf = (): number => {
+    const due = lastActive + Math.round(intervalMs);
+    return firstIdle >= 0 && firstIdle < lastActive + 1.5 * intervalMs ? firstIdle : due;
+  };
+  for (const i of own) {
+    const time = timeMs.data[i]!;
+    if (submitMs >= 0 && time > lastActive && firstIdle < 0) firstIdle = time;
+    if (value.data[i]! <= options.rawThresholdPct) continue;
+    if (submitMs >= 0 && time - lastActive >= bridge) close(endOf());
+    if (submitMs < 0) submitMs = time;
+    lastActive = time;
+    firstIdle = -1;
+    busy.add(gpu.data[i]!);
+    sum += value.data[i]!;
+    count++;
+  }
+  if (submitMs >= 0) close(endOf());
+}

@@ -1,0 +1,206 @@
+import { NbosError } from '../../core/errors.ts';
+import type { OnProgress } from '../files/input.ts';
+import { MAX_JSON_DEPTH, TOO_DEEP } from '../files/json.ts';
+import { readText } from './text.ts';
+
+/** Longest element, and longest text outside the array, in UTF-16 units. */
+export const MAX_JSON_TEXT = 1 << 26;
+const LONGEST_KEY = 256;
+const QUOTE = 34;
+const BACKSLASH = 92;
+const COMMA = 44;
+const OPEN_ARRAY = 91;
+const CLOSE_ARRAY = 93;
+const OPEN_OBJECT = 123;
+const CLOSE_OBJECT = 125;
+
+type Json = Record<string, unknown>;
+
+export interface JsonLists {
+  /** dotted path of the list; '' for a file that is one; undefined for all lists outside others */
+  readonly list: string | undefined;
+  /** the file may hold several documents, one after the other */
+  readonly many?: boolean;
+  readonly onElement: (element: Json, position: number, list: string) => void;
+  readonly onProgress?: OnProgress | undefined;
+}
+
+/**
+ * Reads one large array of objects inside a JSON file, element by element: the whole file when
+ * `key` is null, else the member at that dotted path of the object that the file is.
+ * @returns the other members of the object ({} when `key` is null)
+ * @throws NbosError as `streamJsonLists`
+ */
+export function streamJsonArray(
+  path: string,
+  key: string | null,
+  onElement: (element: Json, position: number) => void,
+  onProgress?: OnProgress,
+): Promise<Json> {
+  return streamJsonLists(path, { list: key ?? '', onElement, onProgress });
+}
+
+/**
+ * @returns what stands outside the lists of the last document
+ * @throws NbosError file-corrupt for text that is not JSON, ends early or nests too deep;
+ * trace-bad-header when a list that was named is not there
+ */
+export async function streamJsonLists(path: string, lists: JsonLists): Promise<Json> {
+  const splitter = new Splitter(path, lists);
+  const decoder = new TextDecoder();
+  for await (const chunk of readText(path, { onProgress: lists.onProgress }))
+    splitter.push(decoder.decode(chunk, { stream: true }));
+  return splitter.finish();
+}
+
+class Splitter {
+  readonly #path: string;
+  readonly #lists: JsonLists;
+  /** text outside the lists, which are left out as [] */
+  #outside = '';
+  /** begun element */
+  #element = '';
+  /** names of the open objects and arrays outside the lists */
+  readonly #keys: string[] = [];
+  /** the last string outside the lists: before a bracket, that is the name of a member */
+  #lastString = '';
+  #depth = 0;
+  #inString = false;
+  #escaped = false;
+  /** depth of the elements of the list that is being read; 0 outside */
+  #listDepth = 0;
+  #list = '';
+  #found = false;
+  #position = 0;
+  #document: unknown;
+
+  constructor(path: string, lists: JsonLists) {
+    this.#path = path;
+    this.#lists = lists;
+  }
+
+  push(text: string): void {
+    // Text from here to the current character is not yet copied to `#outside` or `#element`.
+    let from = 0;
+    for (let at = 0; at < text.length; at++) {
+      const code = text.charCodeAt(at);
+      if (this.#inString) {
+        if (this.#escaped) this.#escaped = false;
+        else if (code === BACKSLASH) this.#escaped = true;
+        else if (code === QUOTE) this.#inString = false;
+        if (this.#listDepth === 0 && this.#inString && this.#lastString.length < LONGEST_KEY)
+          this.#lastString += text[at];
+      } else if (code === QUOTE) {
+        this.#inString = true;
+        this.#lastString = '';
+      } else if (code === OPEN_OBJECT || code === OPEN_ARRAY) {
+        if (++this.#depth > MAX_JSON_DEPTH) throw corrupt(this.#path, TOO_DEEP);
+        if (this.#listDepth === 0) from = this.#open(text, from, at);
+      } else if (code === CLOSE_OBJECT || code === CLOSE_ARRAY || code === COMMA) {
+        if (code !== COMMA) this.#depth--;
+        if (this.#depth <= this.#listDepth) from = this.#boundary(text, from, at, code);
+        if (this.#listDepth === 0 && code !== COMMA) from = this.#close(text, from, at);
+      }
+    }
+    this.#keep(text, from, text.length);
+  }
+
+  finish(): Json {
+    if (this.#depth !== 0 || this.#inString) throw corrupt(this.#path, 'it ends in the middle');
+    if (this.#outside.trim() !== '') this.#endDocument();
+    if (this.#document === undefined) throw corrupt(this.#path, 'it is empty');
+    const { list } = this.#lists;
+    if (!this.#found && list !== undefined)
+      throw new NbosError(
+        'trace-bad-header',
+        `${this.#path}: no ${list === '' ? 'array' : `array "${list}"`}`,
+        'Check that the right file and format were named.',
+      );
+    return list === '' ? {} : (this.#document as Json);
+  }
+
+  /** At a bracket that opens outside the lists. */
+  #open(text: string, from: number, at: number): number {
+    const isArray = text.charCodeAt(at) === OPEN_ARRAY;
+    this.#keys.push(this.#lastString);
+    if (!isArray) return from;
+    const name = this.#keys.slice(1).join('.');
+    // No path leads into an array that is passed over.
+    this.#keys[this.#keys.length - 1] += '[]';
+    const isInArray = this.#keys[0]!.endsWith('[]') && this.#depth > 1;
+    if (isInArray || name !== (this.#lists.list ?? name)) return from;
+    this.#keep(text, from, at + 1);
+    this.#found = true;
+    this.#listDepth = this.#depth;
+    this.#list = name;
+    this.#position = 0;
+    return at + 1;
+  }
+
+  /** At a bracket that closes outside the lists. */
+  #close(text: string, from: number, at: number): number {
+    this.#keys.pop();
+    if (this.#depth > 0) return from;
+    this.#keep(text, from, at + 1);
+    this.#endDocument();
+    return at + 1;
+  }
+
+  #endDocument(): void {
+    if (this.#document !== undefined && this.#lists.many !== true)
+      throw corrupt(this.#path, 'not JSON: more text follows its end');
+    this.#document = this.#parse(this.#outside, 'outside the array');
+    this.#outside = '';
+  }
+
+  /** At a comma or a closing bracket that may end an element or the list. */
+  #boundary(text: string, from: number, at: number, code: number): number {
+    if (this.#listDepth === 0) return from;
+    if (this.#depth < this.#listDepth) {
+      this.#keep(text, from, at);
+      this.#between();
+      this.#listDepth = 0;
+      return at;
+    }
+    if (code === CLOSE_ARRAY) return from;
+    this.#keep(text, from, code === COMMA ? at : at + 1);
+    if (code === COMMA) this.#between();
+    else this.#emit();
+    return at + 1;
+  }
+
+  #keep(text: string, from: number, to: number): void {
+    if (this.#listDepth > 0) this.#element += text.slice(from, to);
+    else this.#outside += text.slice(from, to);
+    if (this.#element.length > MAX_JSON_TEXT || this.#outside.length > MAX_JSON_TEXT)
+      throw corrupt(this.#path, `one element is longer than ${MAX_JSON_TEXT} characters`);
+  }
+
+  #emit(): void {
+    const element = this.#parse(this.#element, `in element ${this.#position}`);
+    this.#element = '';
+    this.#lists.onElement(element as Json, this.#position++, this.#list);
+  }
+
+  /** What lies between the elements of a list that was named must be blank. */
+  #between(): void {
+    if (this.#lists.list !== undefined && this.#element.trim() !== '')
+      throw corrupt(
+        this.#path,
+        `element ${this.#position} of the array is not an object: ${this.#element.trim().slice(0, 40)}`,
+      );
+    this.#element = '';
+  }
+
+  #parse(text: string, place: string): unknown {
+    try {
+      return JSON.parse(text);
+    } catch (error) {
+      throw corrupt(this.#path, `not JSON ${place}: ${(error as Error).message}`);
+    }
+  }
+}
+
+function corrupt(path: string, why: string): NbosError {
+  return new NbosError('file-corrupt', `${path}: ${why}`, 'Get the file again or correct it.');
+}
