@@ -101,7 +101,9 @@ export class NoteList {
       const amount = amountOf(code, work);
       const note = this.#notes.get(code)!;
       if (amount === 0) {
-        Object.assign(note, { message: `${work.what}, with no GPU-hours, ${CHANGES[work.change].words}` });
+        Object.assign(note, {
+          message: `${work.what}, with no GPU-hours, ${CHANGES[work.change].words}`,
+        });
         continue;
       }
       const share = amount / total;

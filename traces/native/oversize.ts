@@ -81,7 +81,9 @@ function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosEr
   return new NbosError(
     'trace-oversize',
     `${trace.name}: ${place}; the largest host has ${describe(largest)}` +
-      (count > 1 ? ` (${count} such cells, ${percentText(work / Math.max(1, workOf(trace)))} of the GPU-hours)` : ''),
+      (count > 1
+        ? ` (${count} such cells, ${percentText(work / Math.max(1, workOf(trace)))} of the GPU-hours)`
+        : ''),
     `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
   );
 }
