@@ -44,8 +44,8 @@ function isOfType(gpuType: string, wanted: string): boolean {
 }
 
 /**
- * The hosts that a gang takes of an empty cluster, as indexes of host types, roomiest first. Undefined
- * for a job that is no gang, and for one that the cluster cannot hold.
+ * The hosts that a gang takes of an empty cluster, as indexes of host types, roomiest first.
+ * Undefined for a job that is no gang, and for one that the cluster cannot hold.
  */
 export function fewestHosts(config: Config, need: Need, gpuType: string): number[] | undefined {
   const rooms: { type: number; gpus: number; hosts: number }[] = [];

@@ -47,7 +47,7 @@ test('sessions that name GPUs which no host has are warned of, and refused', asy
   for (const policy of Object.values(POLICIES)) {
     const config = configFor(policy, { hosts: 6 });
     const { summary, warnings } = await simulate({ trace, policy, config, check: true });
-    assert.match(warnings.join(), /1 sessions ask for GPUs of a type/);
+    assert.match(warnings.join(), /cells ask for GPUs of a type/);
     assert.is(summary['rejected'], 1);
   }
 });

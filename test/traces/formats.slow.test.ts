@@ -190,7 +190,7 @@ test('oversized cells are refused, dropped or clipped, with counts and GPU-hours
   await refuses(
     () => loadTrace(path, options),
     'trace-oversize',
-    /cell 0 of session "s00001" needs 16 GPUs.*largest host has 8 GPUs.*\(2 such cells\)/,
+    /cell 0 of session "s00001" needs 16 GPUs.*largest host has 8 GPUs.*\(2 such cells, /,
   );
   const dropped = await loadTrace(path, { ...options, oversize: 'drop' });
   assert.equal(rowsOf(dropped.trace), [

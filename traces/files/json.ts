@@ -3,7 +3,7 @@ export const MAX_JSON_DEPTH = 200;
 export const TOO_DEEP = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
 
 /**
- * `JSON.parse` for files of users: code that walks the value by recursion cannot overflow the stack.
+ * `JSON.parse` for files of users: walking the value by recursion cannot overflow the stack.
  * @throws SyntaxError
  */
 export function parseJson(text: string): unknown {

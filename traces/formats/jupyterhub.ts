@@ -100,7 +100,7 @@ function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Vis
     if (isStart) known.open = visit;
   }
   const message =
-    'servers whose start or stop the log lacks: they reach to its ends, or to their next start';
+    'servers whose start or stop the log lacks: they last as their GPU samples do, or else to the next start or the end of the log';
   for (const { id, isCut } of visits) if (isCut) notes.add('servers-cut', message, `"${id}"`);
   return visits;
 }
@@ -179,15 +179,17 @@ async function addMeasured(
     const order = orders[ownerOf(visit.user, visit.server) ?? -1] ?? new Uint32Array();
     const own = samples.between(order, startMs, endMs).filter((i) => isUsed[i] === 0);
     for (const i of own) isUsed[i] = 1;
-    if (own.length === 0)
+    if (own.length === 0) {
       notes.add('servers-without-gpus', 'left out: servers with no GPU in the metrics', place);
-    else
-      addSampledSession(
-        builder,
-        options,
-        { samples, own, intervalMs },
-        { ...visit, startMs, endMs },
-      );
+      continue;
+    }
+    // Where the log lacks a start or a stop, the samples show when the pod was there.
+    const seen = {
+      startMs: time[own[0]!]!,
+      endMs: Math.min(endMs, time[own.at(-1)!]! + intervalMs),
+    };
+    const span = { ...visit, ...(visit.isCut ? seen : { startMs, endMs }) };
+    addSampledSession(builder, options, { samples, own, intervalMs }, span);
   }
   if (builder.sessionCount === 0)
     throw new NbosError(

@@ -16,7 +16,7 @@ const FORMS: readonly (readonly [column: RegExp, field: RegExp])[] = [
 
 /**
  * The header as sacct means it: sacct never quotes a field, even one that holds a quote or the
- * separator. Other headers, and those that a program has written again with quotes, stay as they are.
+ * separator. Other headers, and those that a program has written again with quotes, stay.
  */
 export function asSacctPrints(header: Header, line: string): Header {
   const { names, separator } = header;
