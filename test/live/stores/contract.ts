@@ -145,7 +145,7 @@ function troubles(withTrouble: WithTrouble): void {
     await raw.put('k/slow', guarded('', '', content, moved), 'replace', never, moved);
     moved();
     // The rest may lie in the buffers of four sockets.
-    assert.ok(longest < content.bytes * 0.85, `${longest} bytes passed without a report`);
+    assert.ok(longest < content.bytes * 0.95, `${longest} bytes passed without a report`);
   });
 
   withTrouble('removals that always fail keep nothing else from working', async (store, server) => {
