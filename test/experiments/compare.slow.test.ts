@@ -129,7 +129,9 @@ test('cells that no host can hold are told where they were left out', async () =
   const { notes } = await compare({ ...small, config: { ...small.config, oversize: 'drop' } });
   assert.match(notes.join(), /^oversize-dropped: .* % of the GPU-hours .*\(\d+, first: cell /);
   assert.equal((await compare({ trace, policies: ['lcp'], config })).notes, []);
-  await refuses(() => compare(small), 'trace-oversize', /the largest host has 4 GPUs/);
+  assert.match((await compare(small)).notes.join(), /^spread: /);
+  const kernels = { ...small, policies: ['notebookos'] };
+  await refuses(() => compare(kernels), 'trace-oversize', /the largest host has 4 GPUs/);
 });
 
 test('options that differ between the policies are named', async () => {
