@@ -4,10 +4,10 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { isInteractive } from '../kernels/request.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Cells } from './cells.ts';
-import { isInteractive } from './request.ts';
 
 export interface CellLimitsOptions {
   loop: CoreLoop;

@@ -6,12 +6,12 @@ import { answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import { needOf, requestBytes } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Cells } from './cells.ts';
 import { answerAgain } from './replies.ts';
-import { needOf, requestBytes } from './request.ts';
 
 export interface IntakeOptions {
   table: KernelTable;

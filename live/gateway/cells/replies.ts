@@ -3,7 +3,7 @@ import { abortAnswer, answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
 import { cellKey, DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
-import { requestBytes } from './request.ts';
+import { requestBytes } from '../kernels/request.ts';
 
 /** Reply, then idle. */
 export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): void {

@@ -8,8 +8,8 @@ import {
   type Line,
   type QueueEnding,
 } from '../kernels/cell.ts';
+import { isCounted, isFailure, stopsOnError } from '../kernels/request.ts';
 import { stepsOf } from './core-terms.ts';
-import { isCounted, isFailure, stopsOnError } from './request.ts';
 
 /** What happens to a cell. */
 export type CellEvent =

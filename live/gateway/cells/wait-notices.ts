@@ -4,7 +4,7 @@ import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isCounted, isInteractive } from './request.ts';
+import { isCounted, isInteractive } from '../kernels/request.ts';
 
 const LOOK_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';

@@ -6,13 +6,13 @@ import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import { OpenQuestions } from '../../open-questions.ts';
 import type { Cells } from '../cells/cells.ts';
-import { needOfGpus } from '../cells/request.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import type { Locate } from '../kernels/notebook.ts';
+import { needOfGpus } from '../kernels/request.ts';
 import type {
   Attachment,
   CreateKernel,

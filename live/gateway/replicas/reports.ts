@@ -1,6 +1,6 @@
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
-import { isFailure } from '../cells/request.ts';
 import { LiveKernel, type Member } from '../kernels/kernel.ts';
+import { isFailure } from '../kernels/request.ts';
 import type { Life } from '../lifecycle/life.ts';
 
 /** What can be told from the reports of one kernel's hosts. */
