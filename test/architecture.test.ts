@@ -118,27 +118,34 @@ test('core is pure: no async, clock, chance, output, or import from elsewhere', 
 
 const LIFECYCLE = 'live/gateway/lifecycle/';
 
-test('the state machine of a kernel is pure, and imports no part of the gateway', () => {
-  const files = ALL.filter(({ path }) => path.startsWith(LIFECYCLE));
-  assert.ok(files.length > 0);
-  const isAllowed = (target: string): boolean =>
-    target.startsWith(LIFECYCLE) || target === 'live/log/delta.ts';
+/** Files outside the state machine whose pure functions and constants it uses. */
+const PURE_HELPERS =
+  /^(core\/errors|live\/(exit-diagnosis|log\/(delta|entries|patience)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
+
+test('the state machine of a kernel does no I/O, and calls no other part of the gateway', () => {
+  const isInside = (path: string): boolean => path.startsWith(LIFECYCLE);
+  const files = ALL.filter(
+    ({ path }) => isInside(path) || /gateway\/kernels\/(kernel|life)\.ts$/.test(path),
+  );
+  assert.ok(files.length > 10);
   const wrong = files.flatMap((source) => [
     // A replica's position has a field that is called `process`.
     ...uses(source, IMPURE).filter((use) => !use.endsWith(' process')),
     ...uses(source, /(?<!\.)\bprocess\./),
     ...importsOf(source)
-      .filter(
-        ({ target, typeOnly }) =>
-          !isAllowed(target) && !(typeOnly && /^live\/(log|wire)\//.test(target)),
-      )
+      .filter(({ typeOnly }) => isInside(source.path) && !typeOnly)
+      .filter(({ target }) => !isInside(target) && !PURE_HELPERS.test(target))
       .map(({ target }) => `${source.path} imports ${target}`),
   ]);
   assert.equal(wrong, []);
 });
 
-test('only its state machine writes the life of a kernel', () => {
-  const writes = /\b(life|rest)(\.\w+)+ (\|\||&&|\?\?)?= |Object\.assign\([\w.]*\b(life|rest)\b/;
+test('only its state machine writes the life and the replicas of a kernel', () => {
+  const owners = String.raw`\b(life|rest|replica|member)`;
+  const writes = new RegExp(
+    String.raw`${owners}(\.\w+)+ (\|\||&&|\?\?)?= |Object\.assign\([\w.]*${owners}\b|` +
+      String.raw`\b(members|life\.\w+)\.(set|delete|clear|push|shift|splice)\(`,
+  );
   const others = ALL.filter(
     ({ path }) => path.startsWith('live/gateway/') && !path.startsWith(LIFECYCLE),
   );

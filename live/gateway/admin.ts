@@ -25,7 +25,8 @@ import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
-import type { LiveKernel, Member } from './kernels/kernel.ts';
+import type { LiveKernel } from './kernels/kernel.ts';
+import type { Member } from './kernels/life.ts';
 import { isFailure, sourceOf } from './kernels/request.ts';
 import type { User } from './kernels/service.ts';
 import { totalsOf } from './kernels/totals.ts';
@@ -48,7 +49,6 @@ export interface AdminOptions {
   parts: Parts;
 }
 
-const LOOK_MS = 50;
 const SIGHT_MS = 10_000;
 const SHORT_ID = 8;
 
@@ -246,12 +246,10 @@ export class Admin implements AdminService {
   async #moved(kernel: LiveKernel, from: Member, index: number): Promise<MigrateAnswer> {
     const session = this.#options.brain.loop.core.state.sessions[kernel.session]!;
     const { moveMs } = this.#options.limits;
-    const until = performance.now() + moveMs;
-    while (session.migrations.some(({ replica }) => replica === index)) {
-      if (performance.now() > until || kernel.isOver)
-        throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
-      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
-    }
+    const isOver = (): boolean => !session.migrations.some(({ replica }) => replica === index);
+    await this.#options.brain.lifecycle.until(kernel, isOver, moveMs);
+    if (!isOver())
+      throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
     const now = kernel.memberOfContainer(session.replicas[index]?.container ?? -1);
     if (now === undefined || now === from)
       throw new NbosError('migrate-refused', `the replica could not start: ${kernel.lastFailure}`);
@@ -338,11 +336,9 @@ export class Admin implements AdminService {
   async drain(): Promise<DrainAnswer> {
     const { brain, limits } = this.#options;
     brain.draining = true;
-    const until = performance.now() + limits.drainMs;
     const running = (): number =>
       [...brain.table].filter((kernel) => kernel.running !== undefined).length;
-    while (running() > 0 && performance.now() < until)
-      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+    await brain.waiters.until(() => running() === 0, limits.drainMs);
     return { running: running() };
   }
 

@@ -1,10 +1,10 @@
 import type { Logger } from 'pino';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
+import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
-import type { Patience } from '../log/patience.ts';
 import type { AgentHello, AgentNotice } from '../wire/messages.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
@@ -16,7 +16,6 @@ import { Forgotten, type ForgottenFile } from './control/forgotten.ts';
 import { Kernels } from './control/kernels.ts';
 import { LifecycleRunner } from './control/lifecycle-runner.ts';
 import { Router } from './control/router.ts';
-import { Visits } from './control/visits.ts';
 import { WithoutProcess } from './control/without-process.ts';
 import { CoreLoop } from './core-loop.ts';
 import { Delivery } from './delivery/delivery.ts';
@@ -26,10 +25,12 @@ import { type HostEvents, Hosts } from './hosts/hosts.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { Silence } from './hosts/silence.ts';
-import type { LiveKernel, Member } from './kernels/kernel.ts';
+import type { LiveKernel } from './kernels/kernel.ts';
+import type { Member } from './kernels/life.ts';
 import type { Locate } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import { KernelTable } from './kernels/table.ts';
+import type { LifeEvent } from './lifecycle/events.ts';
 import { type GatewayLimits, patienceOf } from './limits.ts';
 import type { Agents } from './links.ts';
 import { Notices } from './notices.ts';
@@ -38,8 +39,7 @@ import { RecoverKernel } from './recovery/recover-kernel.ts';
 import { Recovery } from './recovery/recovery.ts';
 import { Pools } from './replicas/pools.ts';
 import { Reconciler } from './replicas/reconcile.ts';
-import { Replicas, type ReplicasOptions } from './replicas/replicas.ts';
-import { Restorer } from './replicas/restore-kernel.ts';
+import { Waiters } from './waiters.ts';
 
 export interface BrainOptions {
   policy: Policy;
@@ -107,113 +107,112 @@ export class Brain {
   readonly #cells: Cells;
   readonly #cellLimits: CellLimits;
   readonly #driver: Driver;
-  readonly #replicas: Replicas;
+  readonly #savedFirst: SavedFirst;
   readonly #notices: Notices;
-  readonly #visits: Visits | undefined;
   readonly #forgotten: Forgotten;
   readonly quotas: Quotas;
   readonly lifecycle: LifecycleRunner;
+  readonly waiters = new Waiters();
   readonly #witness: Witness;
 
+  /** Each part takes from `parts` what its options name. Later parts use earlier ones. */
   constructor(options: BrainOptions) {
-    const { links, log, limits, config, specs } = options;
+    const { links, log, limits, config, specs, files, hosts: expected } = options;
     [this.config, this.limits] = [config, limits];
     const table = new KernelTable((id) => this.#witness.removed(id));
     this.table = table;
     const loop = new CoreLoop({
-      ...{ core: Core.create(config, options.policy), clock: options.clock, log },
+      core: Core.create(config, options.policy),
+      clock: options.clock,
+      log,
       perform: (event, effects) => this.#perform(event, effects, log),
       onBroken: options.onBroken,
     });
     this.loop = loop;
-    this.quotas = new Quotas({ table, limits, log, file: options.files?.quotas });
+    const base = {
+      ...{ loop, table, links, log, limits, specs, expected },
+      waiters: this.waiters,
+      isVisiting: options.policy.container !== 'session',
+      isUp: (host: string) => this.hosts.isUp(host),
+      isHeard: (host: string) => this.hosts.isHeard(host),
+      isDraining: () => this.draining,
+      onNamed: (kernel: LiveKernel) => this.#witness.named(kernel),
+      tellLife: (kernel: LiveKernel, event: LifeEvent) => this.lifecycle.step(kernel, event),
+    };
+    const quotas = new Quotas({ ...base, file: files?.quotas });
     const hosts = new Hosts({
-      ...{ ...limits, loop, links, log },
-      expected: options.hosts,
+      ...limits,
+      ...base,
       monotone: () => performance.now(),
       revoked: options.revoked,
-      events: this.#hostEvents(patienceOf(limits)),
+      events: this.#hostEvents(),
     });
-    this.hosts = hosts;
-    this.drains = new Drains(loop, (ids) => this.#witness.drained(ids));
-    this.provisioning = this.#forHosts(options);
-    const { startMs, restoreMs, changeMs } = limits;
-    const pools = new Pools({ loop, hosts, links, specs, log, startMs });
-    const ofCells = this.#forCells(options);
-    this.#cells = ofCells.cells;
-    this.delivery = ofCells.delivery;
-    this.waiting = ofCells.waiting;
-    this.#cellLimits = ofCells.cellLimits;
-    const onNamed = (kernel: LiveKernel): void => this.#witness.named(kernel);
-    const parts = { ...ofCells, loop, links, log, table, hosts, pools, onNamed };
-    const reconciler = new Reconciler({ ...parts, isHeard: (host) => hosts.isHeard(host) });
-    const onBegun = (kernel: LiveKernel): void => {
-      this.#forgotten.strike(kernel);
-      this.lifecycle.step(kernel, { kind: 'restored' });
-    };
-    const restorer = new Restorer({ ...parts, reconciler, restoreMs, onBegun });
-    const replicas = this.#forReplicas({ ...parts, restorer, startMs, changeMs }, parts);
-    this.#replicas = replicas;
-    const all = { ...parts, reconciler, restorer, replicas, startMs };
-    const visits = options.policy.container === 'session' ? undefined : new Visits(all);
-    this.#visits = visits;
-    const forgotten = new Forgotten({ loop, table, log, onNamed, file: options.files?.forgotten });
-    this.#forgotten = forgotten;
-    const { cells, delivery, proposals, savedFirst, router, isUp, quotas } = ofCells;
-    const lifecycle = new LifecycleRunner({
-      loop,
-      links,
+    const drains = new Drains(loop, (ids) => this.#witness.drained(ids));
+    const provisioning = new Provisioning({
+      ...base,
       hosts,
-      table,
-      pools,
-      replicas,
-      visits,
-      cells,
-      delivery,
-      proposals,
-      savedFirst,
-      forgotten,
-      log,
-      limits,
+      drains,
+      provisioner: options.provisioner,
+      most: config.hosts,
+      recovered: () => this.recovery.done,
+      isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
-    this.lifecycle = lifecycle;
-    const driver = new Driver({ ...all, visits, provisioning: this.provisioning });
-    this.#driver = driver;
-    this.recover = new RecoverKernel({
-      ...all,
-      isVisiting: visits !== undefined,
-      recovery: () => this.recovery,
-    });
-    this.recovery = new Recovery({
-      ...{ ...all, driver, visits, forgotten, lifecycle, patience: patienceOf(limits) },
-      expected: options.hosts,
-      waitMs: limits.recoveryMs,
-      majorityMs: limits.majorityMs,
-      onNotice: (host, notice) => this.notice(host, notice, []),
-    });
-    this.#notices = new Notices({ ...all, lifecycle, recovery: this.recovery });
-    this.kernels = new Kernels({
-      loop,
-      table,
-      cells,
-      delivery,
-      router,
-      visits,
-      isUp,
-      log,
-      specs,
-      startMs,
+    [this.quotas, this.hosts, this.drains, this.provisioning] = [
       quotas,
-      lifecycle,
-      onNamed,
-      recovered: this.recovery.done,
-      isDraining: () => this.draining,
+      hosts,
+      drains,
+      provisioning,
+    ];
+    const pools = new Pools({ ...base, hosts, startMs: limits.startMs });
+    const proposals = new Proposals({ ...base, timeoutMs: limits.proposeMs });
+    const delivery = new Delivery({ ...limits, ...base });
+    this.delivery = delivery;
+    this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
+    const savedFirst = new SavedFirst({
+      ...base,
+      delivery,
+      saveMs: limits.saveMs,
+      wholeMs: limits.restoreMs,
+    });
+    this.#savedFirst = savedFirst;
+    const forgotten = new Forgotten({ ...base, file: files?.forgotten });
+    this.#forgotten = forgotten;
+    const low = { ...base, quotas, hosts, pools, proposals, delivery, savedFirst, forgotten };
+    const cells = new Cells({
+      ...low,
+      notices: this.waiting,
+      moveEveryCell: () => this.moveEveryCell,
+      patience: patienceOf(limits),
+    });
+    this.#cells = cells;
+    const { kernelQueue: queueLimit, kernelQueueBytes: queueBytes } = limits;
+    const router = new Router({
+      ...low,
+      cells,
+      intake: new Intake({ ...limits, ...low, cells, queueLimit, queueBytes }),
+      withoutProcess: new WithoutProcess(delivery),
+      onShutdown: async ({ id }, restart) => {
+        await (restart ? this.kernels.restart(id) : this.kernels.remove(id));
+      },
+    });
+    this.#cellLimits = new CellLimits({ ...low, cells });
+    const reconciler = new Reconciler({ ...low, cells });
+    this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
+    const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
+    this.#driver = new Driver({ ...parts, provisioning });
+    const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
+    const recovery = new Recovery({ ...parts, onNotice });
+    this.recovery = recovery;
+    this.recover = new RecoverKernel({ ...parts, recovery });
+    this.#notices = new Notices({ ...parts, recovery, cellLimits: this.#cellLimits });
+    this.kernels = new Kernels({
+      ...limits,
+      ...parts,
+      recovered: recovery.done,
       locate: options.locate,
       defaultGpus: options.defaultGpus,
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
-      hostsMs: limits.hostsMs,
-      proposeMs: limits.proposeMs,
     });
     this.#witness = { ...NOBODY, ...options.witness?.(this) };
   }
@@ -226,83 +225,16 @@ export class Brain {
         log.error({ err: error, event: event.kind }, 'an event was not written down');
       }
     this.#driver.perform(event, effects);
+    this.waiters.changed();
   }
 
-  #forReplicas(
-    parts: Omit<ReplicasOptions, 'pooledName' | `on${string}`>,
-    { pools, router, cells }: { pools: Pools; router: Router; cells: Cells },
-  ): Replicas {
-    return new Replicas({
-      ...parts,
-      pooledName: (container) => pools.take(container),
-      onReady: (kernel, member) => {
-        router.ready(kernel, member);
-        this.kernels.ready(kernel);
-        this.#visits?.ready(kernel, member);
-      },
-      onFailed: (kernel) => this.kernels.failed(kernel),
-      onLeft: (kernel, { member }) => {
-        // The log of a visiting kernel goes with its only member, and begins anew.
-        if (!kernel.visits) cells.lost(kernel, member);
-        else if (kernel.members.size === 0) cells.logGone(kernel);
-      },
-      onVisitLost: (kernel, container) => this.#visits?.lost(kernel, container),
-      onVisit: (kernel, member) => this.#visits?.heard(kernel, member),
+  #hostEvents(): HostEvents {
+    const silence = new Silence({
+      loop: this.loop,
+      table: this.table,
+      patience: patienceOf(this.limits),
+      giveUp: (kernel, member) => this.#memberLost(kernel, member, 'given-up'),
     });
-  }
-
-  /** How hosts come and go. */
-  #forHosts({ provisioner, log, limits }: BrainOptions): Provisioning {
-    const { loop, hosts, table, drains } = this;
-    const { recoveryMs, provisionMs, releaseMs, backoffMs, mostBackoffMs } = limits;
-    return new Provisioning({
-      ...{ loop, hosts, table, drains, log, provisioner },
-      most: this.config.hosts,
-      recovered: () => this.recovery.done,
-      // Agents need a moment to find the gateway, and others to be waited for after the first.
-      ...{ recoveryMs: 2 * recoveryMs, provisionMs, releaseMs, backoffMs, mostBackoffMs },
-    });
-  }
-
-  /** What a cell goes through, from its request to its reply. */
-  #forCells({ links, log, limits }: BrainOptions) {
-    const { loop, hosts, table } = this;
-    const isUp = (host: string): boolean => hosts.isUp(host);
-    const isHeard = (host: string): boolean => hosts.isHeard(host);
-    const proposals = new Proposals({ links, isUp, isHeard, log, timeoutMs: limits.proposeMs });
-    const delivery = new Delivery({ ...limits, links, isUp, log });
-    const waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
-    const { saveMs, restoreMs: wholeMs } = limits;
-    const savedFirst = new SavedFirst({ links, delivery, log, saveMs, wholeMs });
-    const { quotas } = this;
-    const parts = { loop, links, table, quotas, proposals, delivery, savedFirst, log, isUp };
-    const moveEveryCell = (): boolean => this.moveEveryCell;
-    const patience = patienceOf(limits);
-    const cells = new Cells({ ...parts, notices: waiting, moveEveryCell, patience });
-    const isDraining = (): boolean => this.draining;
-    const { kernelQueue: queueLimit, kernelQueueBytes: queueBytes } = limits;
-    const intake = new Intake({ ...limits, ...parts, cells, queueLimit, queueBytes, isDraining });
-    const router = new Router({
-      ...{ ...parts, cells, intake, limits, withoutProcess: new WithoutProcess(delivery) },
-      onNeeded: (kernel) => this.lifecycle.step(kernel, { kind: 'needed' }),
-      onShutdown: async (kernel, restart) => {
-        if (restart) await this.kernels.restart(kernel.id);
-        else await this.kernels.remove(kernel.id);
-      },
-    });
-    const cellLimits = new CellLimits({ ...parts, cells, limits });
-    return { isUp, quotas, cells, cellLimits, router, delivery, waiting, proposals, savedFirst };
-  }
-
-  #hostEvents(patience: Patience): HostEvents {
-    const { loop, table } = this;
-    const giveUp = (kernel: LiveKernel, member: Member): void => {
-      const { container } = member;
-      member.givenUp = true;
-      if (container !== -1) loop.post({ kind: 'container-lost', container });
-      this.#memberLost(kernel, member);
-    };
-    const silence = new Silence({ loop, table, patience, giveUp });
     return {
       awaits: (host, silentMs) => silence.awaits(host, silentMs),
       accepts: (host) => this.provisioning.accepts(host),
@@ -312,14 +244,12 @@ export class Brain {
         if (this.recovery.isDone) this.drains.cameUp(host);
       },
       positions: (host, positions) => {
-        this.#replicas.purgeThrough(host.id);
+        this.lifecycle.purgeThrough(host.id);
         for (const position of positions) {
           const kernel = this.table.get(position.kernel);
-          const member = kernel?.members.get(position.member);
-          if (kernel !== undefined && member?.host === host.id)
-            this.#replicas.position(kernel, member, position);
-          else if (kernel?.visits === true && member === undefined)
-            this.#visits?.stranger(host.id, kernel, position.member);
+          if (kernel) this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
+          else if (this.table.wasRemoved(position.kernel))
+            this.lifecycle.discard(host.id, position.kernel, position.member, true);
         }
       },
       idle: (host, hello) => {
@@ -329,16 +259,16 @@ export class Brain {
       lost: (host) => {
         for (const kernel of this.table) {
           for (const member of [...kernel.members.values()])
-            if (member.host === host.id && !member.givenUp) this.#memberLost(kernel, member);
+            if (member.host === host.id && !member.givenUp)
+              this.#memberLost(kernel, member, 'host-lost');
         }
       },
     };
   }
 
-  /** Core knows that the replica is lost with its host, or given up. */
-  #memberLost(kernel: LiveKernel, member: Member): void {
-    if (kernel.visits) this.#visits?.hostLost(kernel, member);
-    else this.#replicas.hostLost(kernel, member);
+  #memberLost(kernel: LiveKernel, member: Member, kind: 'host-lost' | 'given-up'): void {
+    this.lifecycle.step(kernel, { kind, replica: member });
+    this.#savedFirst.lost(member, new NbosError('link-lost', `host ${member.host} was lost`));
     this.delivery.hostLost(kernel, member.member);
     this.#cells.lost(kernel, member.member);
   }
@@ -357,11 +287,13 @@ export class Brain {
     const known = this.hosts.get(hello.host);
     if (known !== undefined) this.drains.returns(known);
     this.hosts.hello(hello);
+    this.waiters.changed();
   }
 
   notice(host: string, notice: AgentNotice, frames: readonly Uint8Array[]): void {
     this.hosts.heard(host);
     this.#notices.take(host, notice, frames);
+    this.waiters.changed();
     const known = this.hosts.get(host);
     if (notice.t === 'agent-beat' && notice.leaves && known !== undefined)
       this.drains.leaves(known);
@@ -382,6 +314,6 @@ export class Brain {
     // What proposes or waits for agents in the background ends by itself.
     for (const kernel of this.table) kernel.isHandedOver = true;
     this.lifecycle.close();
-    this.kernels.close();
+    this.waiters.changed();
   }
 }

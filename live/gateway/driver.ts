@@ -1,52 +1,48 @@
-import type { Effect, StartContainer, StopContainer } from '../../core/effects.ts';
+import type { Effect, Execute, StartContainer, StopContainer } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
-import type { Visits } from './control/visits.ts';
+import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { CoreLoop } from './core-loop.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
 import { lossOf } from './hosts/unfit-gpus.ts';
+import { isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
+import type { Start } from './kernels/life.ts';
 import type { KernelTable } from './kernels/table.ts';
+import { isOnItsWay } from './lifecycle/status.ts';
 import type { Pools } from './replicas/pools.ts';
-import type { Replicas } from './replicas/replicas.ts';
 
 export interface DriverOptions {
   loop: CoreLoop;
   hosts: Hosts;
   provisioning: Provisioning;
-  replicas: Replicas;
+  lifecycle: LifecycleRunner;
   cells: Cells;
   table: KernelTable;
   pools: Pools;
-  /** where containers are for cells, not for kernels */
-  visits: Visits | undefined;
 }
+
+const LOSSES: ReadonlySet<string> = new Set(['container-lost', 'host-lost', 'session-closed']);
 
 /** Has core's effects performed by those whose business they are, in order. */
 export class Driver {
   readonly #options: DriverOptions;
-  /** kernel of each container, also after core has closed its session */
-  readonly #kernels = new Map<number, LiveKernel>();
+  /** containers of visits, by core's number of the execution in them */
+  readonly #runs = new Map<number, number>();
 
   constructor(options: DriverOptions) {
     this.#options = options;
   }
 
-  /** A container that was there before core was. */
-  adopted(container: number, kernel: LiveKernel): void {
-    this.#kernels.set(container, kernel);
-  }
-
   perform(event: Event, effects: readonly Effect[]): void {
-    const { loop, provisioning, cells, visits } = this.#options;
-    if (event.kind === 'execution-released' || event.kind === 'execution-failed')
-      visits?.served(event.execution);
+    const { loop, provisioning, cells, table, pools, lifecycle } = this.#options;
+    this.#before(event);
     const started = new Set<number>();
     for (const effect of effects) {
       switch (effect.kind) {
         case 'execute':
-          (visits ?? cells).execute(effect);
+          this.#execute(effect);
           break;
         case 'abort':
           cells.aborted(effect, this.#lossOf(event));
@@ -55,20 +51,16 @@ export class Driver {
           cells.replied(effect);
           break;
         case 'start-container':
-          if (effect.session === -1) this.#options.pools.start(effect);
-          else if (visits !== undefined) visits.start(effect);
-          else if (!started.has(effect.session)) {
-            started.add(effect.session);
-            this.#start(effect.session, effects);
-          }
+          if (effect.session === -1) pools.start(effect);
+          else if (!started.has(effect.session)) this.#start(effect.session, effects);
+          started.add(effect.session);
           break;
         case 'stop-container':
-          if (visits === undefined) this.#stop(effect);
-          else visits.stop(effect);
+          this.#stop(effect);
           break;
         case 'join-replica': {
-          const kernel = this.#options.table.bySession(effect.session);
-          if (kernel !== undefined) this.#options.replicas.join(kernel, effect);
+          const kernel = table.bySession(effect.session);
+          if (kernel) lifecycle.step(kernel, { kind: 'join', container: effect.container });
           break;
         }
         case 'set-timer':
@@ -83,14 +75,32 @@ export class Driver {
         default: // rates, suspensions and checkpoints are not asked for by policies that run here
       }
     }
-    if (event.kind === 'session-closed') this.#forgetLost(event.session);
+    // A prewarmed process has failed to start after core had given its container to a visit.
+    if (event.kind === 'container-failed' && !loop.core.state.containers.has(event.container))
+      this.#takeBack(event.container);
+    if (LOSSES.has(event.kind)) this.#forgetLost();
   }
 
   /** Core never stops a container that it has lost, which would keep its kernel in memory. */
-  #forgetLost(session: number): void {
-    const { containers } = this.#options.loop.core.state;
-    for (const [container, kernel] of this.#kernels)
-      if (kernel.session === session && !containers.has(container)) this.#kernels.delete(container);
+  #forgetLost(): void {
+    const { table, loop } = this.#options;
+    for (const [container, kernel] of table.owners)
+      if (kernel.isOver || !loop.core.state.containers.has(container))
+        table.owners.delete(container);
+  }
+
+  #before(event: Event): void {
+    const { loop, table, pools } = this.#options;
+    if (event.kind === 'session-adopted' || event.kind === 'execution-adopted') {
+      const kernel = table.bySession(event.session)!;
+      for (const { container } of kernel.members.values())
+        if (container !== -1) table.owners.set(container, kernel);
+    } else if (event.kind === 'execution-released' || event.kind === 'execution-failed') {
+      // A container that has come back to core's pool is to be warm for any kernel.
+      const known = loop.core.state.containers.get(this.#runs.get(event.execution) ?? -1);
+      this.#runs.delete(event.execution);
+      if (known?.role === 'pool') pools.startSpare(known);
+    }
   }
 
   /** What the event has taken from a cell, '' for its host. */
@@ -100,33 +110,71 @@ export class Driver {
     return host === undefined ? '' : lossOf(host, event.device);
   }
 
+  /** Core runs a visit in a container that it has started for it, or that is warm in its books. */
+  #execute(run: Execute): void {
+    const { cells, table, pools, lifecycle } = this.#options;
+    const { container, execution, ticket } = run;
+    const kernel = table.bySession(run.session);
+    if (kernel?.visits) this.#runs.set(execution, container);
+    cells.bind(run);
+    const cell = kernel?.cells.get(run.cell);
+    if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
+      return;
+    // It may be on its way elsewhere, for a cell that was taken back since.
+    const isHere = kernel.memberOfContainer(container)?.ready === true && !isOnItsWay(kernel);
+    if (isHere || !kernel.visits) cells.place(run);
+    else {
+      const starts = [this.#give(kernel, run, pools.has(container))];
+      // Effects are the books' own: copies outlive the step.
+      lifecycle.step(kernel, { kind: 'start', starts, run: { ...run } });
+    }
+  }
+
   /** All containers of the session that this step starts: the first replicas know of each other. */
   #start(session: number, effects: readonly Effect[]): void {
-    const kernel = this.#options.table.bySession(session);
+    const { table, loop, lifecycle } = this.#options;
+    const kernel = table.bySession(session);
     const own = effects.filter(
       (effect): effect is StartContainer =>
         effect.kind === 'start-container' && effect.session === session,
     );
     if (kernel === undefined || kernel.isOver) {
-      for (const { container } of own)
-        this.#options.loop.post({ kind: 'container-failed', container });
+      for (const { container } of own) loop.post({ kind: 'container-failed', container });
       return;
     }
-    for (const { container } of own) this.#kernels.set(container, kernel);
-    // Effects are the books' own: copies outlive the step.
-    this.#options.replicas.start(
-      kernel,
-      own.map((effect) => ({ ...effect })),
-    );
+    const starts = own.map((effect) => this.#give(kernel, effect, effect.start === 'prewarmed'));
+    lifecycle.step(kernel, { kind: 'start', starts });
+  }
+
+  /** The container is this kernel's now. The process of the kernel that visited it before ends. */
+  #give(kernel: LiveKernel, effect: Execute | StartContainer, isPrewarmed: boolean): Start {
+    const { table, hosts, pools, lifecycle } = this.#options;
+    const { container } = effect;
+    const host = hosts.byNumber(effect.host)?.id ?? '';
+    const pooled = isPrewarmed ? pools.nameOf(container) : '';
+    const former = table.owners.get(container) ?? kernel;
+    const rest = former === kernel ? undefined : former.memberOfContainer(container)?.rest;
+    if (former !== kernel) this.#takeBack(container);
+    table.owners.set(container, kernel);
+    const isFree = (): boolean => rest?.endingSince === undefined;
+    const start = { container, host, pooled, isOccupied: !isFree() };
+    if (start.isOccupied)
+      void lifecycle
+        .until(former, isFree)
+        .then(() => lifecycle.step(kernel, { kind: 'vacated', start }));
+    return start;
   }
 
   #stop(effect: StopContainer): void {
-    const kernel = this.#kernels.get(effect.container);
-    if (kernel === undefined) {
-      this.#options.pools.stop(effect);
-      return;
-    }
-    this.#kernels.delete(effect.container);
-    this.#options.replicas.stop(kernel, effect);
+    const { table, pools } = this.#options;
+    if (!table.owners.has(effect.container) || pools.has(effect.container)) pools.stop(effect);
+    this.#takeBack(effect.container);
+  }
+
+  #takeBack(container: number): void {
+    const { table, lifecycle } = this.#options;
+    const kernel = table.owners.get(container);
+    table.owners.delete(container);
+    if (kernel !== undefined) lifecycle.step(kernel, { kind: 'stop', container });
   }
 }

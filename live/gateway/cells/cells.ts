@@ -9,7 +9,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import { noteLog } from '../lifecycle/facts.ts';
+import type { LifeEvent } from '../lifecycle/events.ts';
 import type { Agents } from '../links.ts';
 import { devicesOf, submittedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
@@ -31,6 +31,7 @@ export interface CellsOptions {
   patience: Patience;
   /** each cell runs elsewhere than the one before */
   moveEveryCell: () => boolean;
+  tellLife: (kernel: LiveKernel, event: LifeEvent) => void;
 }
 
 type Of<T extends AppliedEntry['type']> = Extract<AppliedEntry, { type: T }>;
@@ -55,6 +56,7 @@ export class Cells {
     if (kernel.isOver) return;
     for (const effect of step(kernel, cell, event, this.#options.loop.now()))
       this.#perform(kernel, cell, effect);
+    if (cell.state === 'answered') this.#options.tellLife(kernel, { kind: 'cell-answered' });
   }
 
   /**
@@ -105,8 +107,7 @@ export class Cells {
         break;
       }
       case 'leave-host':
-        kernel.members.delete(cell.executor);
-        noteLog(kernel, 'lost');
+        this.#options.tellLife(kernel, { kind: 'executor-gone', member: cell.executor });
         break;
       case 'reply':
         this.#reply(kernel, cell);
@@ -175,12 +176,6 @@ export class Cells {
     return kernel.visits ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
   }
 
-  /** Core has bound GPUs for a cell whose kernel is there to run it. */
-  execute(effect: Execute): void {
-    this.bind(effect);
-    this.place(effect);
-  }
-
   /** Core has bound GPUs for a cell. */
   bind({ session, cell: number, execution, ticket }: Execute): void {
     const { loop, table } = this.#options;
@@ -206,11 +201,10 @@ export class Cells {
    * run that an earlier gateway began, when the log accepted its START after this gateway had asked
    * the hosts what they run.
    */
-  lost(kernel: LiveKernel, member: number): void {
+  lost(kernel: LiveKernel, member: number, isAlone = kernel.visits && !this.#hasLog(kernel)): void {
     const cell = kernel.running;
     if (cell?.executor !== member || cell.ticket > 0) return;
     const message = 'its host was lost while the cell ran, and its variables with what it did';
-    const isAlone = kernel.visits && !this.#hasLog(kernel);
     this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
   }
 

@@ -1,7 +1,8 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { LogEntry } from '../../log/entries.ts';
-import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import type { Agents } from '../links.ts';
 
 export interface ProposalOptions {

@@ -5,8 +5,9 @@ import { streamNote } from '../../jupyter/headers.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
-import type { LiveKernel, Member } from '../kernels/kernel.ts';
-import { wakeRequest } from '../kernels/wake-request.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import { startRequest } from '../kernels/wake-request.ts';
 import type { Agents } from '../links.ts';
 
 export interface SavedFirstOptions {
@@ -89,7 +90,7 @@ export class SavedFirst {
           const isOver = isLost || kernel.isOver || !PASSING.has(code);
           if (isOver || performance.now() > until) throw error;
           if (code === OUTDONE) {
-            const again = links.request(member.host, wakeRequest(kernel, member, ''), wholeMs);
+            const again = links.request(member.host, startRequest(kernel, member), wholeMs);
             await Promise.race([again, lost]);
           }
           await Promise.race([sleep(AGAIN_MS), lost]);

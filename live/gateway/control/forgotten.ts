@@ -5,8 +5,8 @@ import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { Life } from '../kernels/life.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import { newLife } from '../lifecycle/life.ts';
 import { kernelOf } from '../replicas/reports.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
@@ -40,7 +40,7 @@ export class Forgotten {
     const { table, loop, file, onNamed } = this.#options;
     for (const stored of file?.read()?.kernels ?? []) {
       if (table.wasRemoved(stored.meta.kernel)) continue;
-      const life = newLife('archived', stored.beginsEmpty);
+      const life = new Life('archived', stored.beginsEmpty);
       const kernel = kernelOf(stored, table.newSession(), life);
       this.#kernels.set(kernel.id, stored);
       kernel.everReady = true;

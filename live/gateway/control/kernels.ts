@@ -4,7 +4,6 @@ import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
-import { OpenQuestions } from '../../open-questions.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -37,7 +36,6 @@ import {
   unwanted,
 } from './not-started.ts';
 import type { Router } from './router.ts';
-import type { Visits } from './visits.ts';
 
 export interface KernelsOptions {
   loop: CoreLoop;
@@ -45,8 +43,8 @@ export interface KernelsOptions {
   cells: Cells;
   delivery: Delivery;
   router: Router;
-  /** where kernels have a process for their cells only */
-  visits: Visits | undefined;
+  /** kernels have a process for their cells only */
+  isVisiting: boolean;
   isUp: (host: string) => boolean;
   log: Logger;
   specs: () => Promise<KernelSpecs>;
@@ -87,7 +85,6 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 /** The kernels that clients see; what the Jupyter API asks for. */
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
-  readonly #waiters = new OpenQuestions<LiveKernel, void>();
 
   constructor(options: KernelsOptions) {
     this.#options = options;
@@ -119,28 +116,17 @@ export class Kernels implements KernelService {
     this.#options.onNamed(kernel);
     const { session } = kernel;
     const { need, gpuType, replicas } = meta;
-    const started = kernel.visits ? Promise.resolve() : this.#whenReady(kernel);
     loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
-    const { signal } = request;
-    const giveUp = (): void => this.#settle(kernel, unwanted(kernel));
-    signal?.addEventListener('abort', giveUp, { once: true });
     try {
       const { state } = loop.core;
       const isPlaced = state.sessions[session]?.kernel === 'placed';
       if (!(kernel.visits ? couldEverFit(state, need, gpuType) : isPlaced))
         throw tooLarge(loop, meta);
-      await this.#unlessHostsLack(kernel, started);
-      if (signal?.aborted) throw unwanted(kernel);
-      // There is nothing to start before its first cell.
-      if (kernel.visits) this.ready(kernel);
+      await this.#started(kernel, request.signal);
     } catch (error) {
       log.warn({ err: error, kernel: kernel.id }, 'a kernel did not start');
-      this.#settle(kernel, error as NbosError);
-      started.catch(() => undefined);
       await this.remove(kernel.id);
       throw error;
-    } finally {
-      signal?.removeEventListener('abort', giveUp);
     }
     kernel.claimedUntil = performance.now() + CLAIM_MS;
     return this.#model(kernel);
@@ -158,20 +144,26 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
-  /** As `started`, but without hosts nobody waits for all the time that a start may take. */
-  async #unlessHostsLack(kernel: LiveKernel, started: Promise<void>): Promise<void> {
-    const { loop, hostsMs } = this.#options;
-    const timer = setTimeout(() => {
-      if (lacksHosts(loop, kernel)) this.#settle(kernel, tooFewHosts(loop, kernel));
-    }, hostsMs);
-    await started.finally(() => clearTimeout(timer));
+  /** Waits for a usable process. As many failures as replicas, and none that runs, are the end. */
+  async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
+    const { loop, lifecycle, hostsMs, startMs } = this.#options;
+    const isSettled = (): boolean =>
+      kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
+    // Without hosts, nobody waits for all the time that a start may take.
+    const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
+    if (!isEarly && !signal?.aborted && lacksHosts(loop, kernel)) throw tooFewHosts(loop, kernel);
+    await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
+    if (signal?.aborted) throw unwanted(kernel);
+    if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (kernel.everReady) return;
+    throw isSettled() ? new NbosError('kernel-failed', kernel.lastFailure) : late(kernel, startMs);
   }
 
   async #metaOf(
     request: CreateKernel,
     place: Pick<KernelMeta, 'cwd' | 'folders'>,
   ): Promise<KernelMeta> {
-    const { table, replicas, defaultGpus, visits } = this.#options;
+    const { table, replicas, defaultGpus, isVisiting } = this.#options;
     const { user, env } = request;
     const { specs, default: usual } = await this.#options.specs();
     const name = request.spec === '' ? usual : request.spec;
@@ -204,13 +196,13 @@ export class Kernels implements KernelService {
       need: needOfGpus(gpus),
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
       // State of other languages cannot be carried.
-      replicas: language === 'python' && visits === undefined ? replicas : 1,
+      replicas: language === 'python' && !isVisiting ? replicas : 1,
       hashSeed:
         this.#options.isPooled && name === usual ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
       createdAt: Date.now(),
       session: table.newSession(),
-      ...(visits === undefined ? {} : { visits: true as const }),
+      ...(isVisiting ? { visits: true as const } : {}),
     };
   }
 
@@ -247,7 +239,6 @@ export class Kernels implements KernelService {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
-    this.#settle(kernel, shutDown(kernel));
     await this.#note(kernel, { kind: 'shut-down', isFinal });
   }
 
@@ -266,7 +257,7 @@ export class Kernels implements KernelService {
   }
 
   /** Waits until the next gateway would know the names too, but not for a majority that is away. */
-  #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<void> {
+  #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<unknown> {
     const { lifecycle, onNamed, isUp } = this.#options;
     lifecycle.step(kernel, event);
     if (!kernel.isDeleted) onNamed(kernel);
@@ -322,41 +313,6 @@ export class Kernels implements KernelService {
     const cell = [...kernel.known.values()].find(({ submit }) => submit.msgId === msgId);
     if (cell === undefined) return undefined;
     return outputsOfCell(kernel, cell);
-  }
-
-  /** A replica can be used. */
-  ready(kernel: LiveKernel): void {
-    const first = !kernel.everReady;
-    if (first && !kernel.visits && !kernel.isFounded) return;
-    kernel.everReady = true;
-    if (first && !kernel.restarting) this.#options.delivery.status(kernel, kernel.state);
-    this.#options.lifecycle.step(kernel, { kind: 'process-ready' });
-    this.#settle(kernel);
-  }
-
-  /** Nobody waits for a kernel any more: the gateway ends. */
-  close(): void {
-    for (const { reject } of this.#waiters.takeAll()) reject(gatewayEnded());
-  }
-
-  /** A replica did not start: as many failures as replicas, and none that runs, are the end. */
-  failed(kernel: LiveKernel): void {
-    kernel.failedStarts++;
-    if (kernel.everReady || kernel.failedStarts < kernel.meta.replicas) return;
-    this.#settle(kernel, new NbosError('kernel-failed', kernel.lastFailure));
-  }
-
-  /** Resolves with the next replica that gets ready. */
-  #whenReady(kernel: LiveKernel): Promise<void> {
-    const { startMs } = this.#options;
-    return this.#waiters.expect(kernel, Symbol(), startMs, () => late(kernel, startMs));
-  }
-
-  #settle(kernel: LiveKernel, error?: NbosError): void {
-    for (const waiter of this.#waiters.takeAll(kernel)) {
-      if (error === undefined) waiter.resolve();
-      else waiter.reject(error);
-    }
   }
 }
 

@@ -1,24 +1,26 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { annotationOf } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
-import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import type { LifeEffect, LifeEvent } from '../lifecycle/events.ts';
-import type { View } from '../lifecycle/life.ts';
+import type { LifeEffect, LifeEvent, Outcome } from '../lifecycle/events.ts';
 import { whyAwake } from '../lifecycle/status.ts';
 import { step } from '../lifecycle/step.ts';
+import type { View } from '../lifecycle/turn.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 import type { Pools } from '../replicas/pools.ts';
-import type { Replicas } from '../replicas/replicas.ts';
+import type { Reconciler } from '../replicas/reconcile.ts';
+import type { Waiters } from '../waiters.ts';
 import type { Forgotten } from './forgotten.ts';
-import type { Visits } from './visits.ts';
+import type { Router } from './router.ts';
 
 export interface LifecycleRunnerOptions {
   loop: CoreLoop;
@@ -26,13 +28,14 @@ export interface LifecycleRunnerOptions {
   hosts: Hosts;
   table: KernelTable;
   pools: Pools;
-  replicas: Replicas;
-  visits: Visits | undefined;
   cells: Cells;
+  router: Router;
   delivery: Delivery;
   proposals: Proposals;
   savedFirst: SavedFirst;
+  reconciler: Reconciler;
   forgotten: Forgotten;
+  waiters: Waiters;
   log: Logger;
   limits: GatewayLimits;
 }
@@ -43,21 +46,38 @@ const RESTARTED = 'kernel-restarted';
 /** Gives the state machine in `lifecycle/` its events, and carries out its effects. */
 export class LifecycleRunner {
   readonly #options: LifecycleRunnerOptions;
-  /** replicas whose process is still ending, with their hosts' answers */
-  readonly #ending = new Map<Member, Promise<unknown>>();
-  /** by kernel: asks each waiter whether its condition holds */
-  readonly #waiters = new Map<LiveKernel, Set<() => void>>();
+  readonly #view: View;
+  /** replicas whose hosts are being asked to end their processes */
+  readonly #ending = new Set<Member>();
+  /** ids of deleted kernels that the store may still have */
+  readonly #unpurged = new Set<string>();
+  /** requests to remove a replica that are not answered yet */
+  readonly #discards = new Set<{ host: string }>();
   readonly #timer = setInterval(() => this.tick(), TICK_MS).unref();
-  readonly #startedMs = Date.now();
 
   constructor(options: LifecycleRunnerOptions) {
     this.#options = options;
+    const { hosts, loop, table, pools, limits } = options;
+    const core = loop.core.state;
+    this.#view = {
+      startedMs: Date.now(),
+      limits,
+      core,
+      isUp: (host) => hosts.isUp(host),
+      isHeard: (host) => hosts.isHeard(host),
+      numberOf: (host) => hosts.get(host)?.number ?? -1,
+      holds: (kernel, container) =>
+        table.owners.get(container) === kernel && core.containers.has(container),
+      prewarmedOn: (host) => pools.freeOn(host),
+      endingOn: (host, since) =>
+        [...this.#ending].filter(
+          (each) => each.host === host && (each.rest.endingSince ?? since) > since,
+        ).length,
+    };
   }
 
-  /** All kernels are handed over by now, so nobody waits any longer. */
   close(): void {
     clearInterval(this.#timer);
-    for (const kernel of this.#waiters.keys()) this.#askWaiters(kernel);
   }
 
   tick(): void {
@@ -66,31 +86,17 @@ export class LifecycleRunner {
 
   /** @throws NbosError file-unwritable when the list of archived kernels cannot be updated */
   step(kernel: LiveKernel, event: LifeEvent): void {
-    for (const effect of step(kernel, event, this.#view(kernel))) this.#perform(kernel, effect);
-    this.#askWaiters(kernel);
+    const { loop, waiters } = this.#options;
+    const times = { dateMs: Date.now(), now: performance.now(), coreMs: loop.now() };
+    waiters.changed();
+    for (const effect of step({ kernel, view: this.#view, effects: [], ...times }, event))
+      if (effect.outcome === undefined) this.#perform(kernel, effect);
+      else this.#follow(kernel, effect, effect.outcome);
   }
 
-  /** Resolves after the first step that makes `holds` true or ends the kernel, or after `ms`. */
-  until(kernel: LiveKernel, holds: () => boolean, ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const waiters = this.#waiters.get(kernel) ?? new Set();
-      const end = (): void => {
-        clearTimeout(timer);
-        waiters.delete(ask);
-        if (waiters.size === 0) this.#waiters.delete(kernel);
-        resolve();
-      };
-      const ask = (): void => {
-        if (kernel.isOver || holds()) end();
-      };
-      const timer = setTimeout(end, ms);
-      this.#waiters.set(kernel, waiters.add(ask));
-      ask();
-    });
-  }
-
-  #askWaiters(kernel: LiveKernel): void {
-    for (const ask of this.#waiters.get(kernel) ?? []) ask();
+  /** Resolves once `holds` or the kernel is over, and at the latest after `ms`. */
+  until(kernel: LiveKernel, holds: () => boolean, ms?: number, signal?: AbortSignal) {
+    return this.#options.waiters.until(() => kernel.isOver || holds(), ms, signal);
   }
 
   /**
@@ -98,7 +104,7 @@ export class LifecycleRunner {
    * back. Resolves once the executor's process has ended, and rejects with its host's refusal.
    * @throws NbosError change-refused
    */
-  hibernate(kernel: LiveKernel, force: boolean): Promise<unknown> {
+  hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
     if (kernel.holds !== '' && !force)
@@ -108,64 +114,92 @@ export class LifecycleRunner {
         'Ask for it with force (nbos sleep --force) if that may be lost.',
       );
     this.step(kernel, { kind: 'sleep-asked', force });
-    const executor = kernel.members.get(kernel.executor);
-    return (executor && this.#ending.get(executor)) ?? Promise.resolve();
+    const rest = kernel.members.get(kernel.executor)?.rest;
+    if (rest?.endingSince === undefined) return Promise.resolve();
+    return this.until(kernel, () => rest.endingSince === undefined).then(() => {
+      if (rest.refusal !== undefined) throw rest.refusal;
+    });
   }
 
-  #view({ session }: LiveKernel): View {
-    const { hosts, loop, limits } = this.#options;
-    const { state } = loop.core;
-    return {
-      dateMs: Date.now(),
-      now: performance.now(),
-      startedMs: this.#startedMs,
-      limits,
-      isUp: (host) => hosts.isUp(host),
-      isHeard: (host) => hosts.isHeard(host),
-      idleGpuMillis: (host) => state.hosts[hosts.get(host)?.number ?? -1]?.idle.gpuMillis ?? -1,
-      endingOn: (host, since) =>
-        [...this.#ending.keys()].filter(
-          (each) => each.host === host && (each.rest.endingSince ?? since) > since,
-        ).length,
-      isMigrating: () => (state.sessions[session]?.migrations.length ?? 0) > 0,
+  /** Performs an effect, and gives its outcome back to the state machine. */
+  #follow(kernel: LiveKernel, effect: LifeEffect, outcome: Outcome): void {
+    const { log } = this.#options;
+    const ended = (result: Pick<Outcome, 'error' | 'answer'>): void => {
+      if (outcome.kind === 'rest-ended') this.#ending.delete(outcome.replica);
+      this.step(kernel, { ...outcome, ...result });
     };
+    const failed = (error: NbosError): void => {
+      const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;
+      // A change of members is asked for until some host makes it.
+      const level = outcome.kind === 'changed' || kernel.isOver ? 'debug' : 'warn';
+      log[level]({ err: error, kernel: kernel.id }, `${what} failed`);
+      ended({ error });
+    };
+    if (outcome.kind === 'rest-ended') this.#ending.add(outcome.replica);
+    let work: Promise<unknown> | undefined;
+    try {
+      work = this.#perform(kernel, effect);
+    } catch (error) {
+      failed(error as NbosError);
+      return;
+    }
+    // No other event may come between a change of the list of archived kernels and its outcome.
+    if (work === undefined) ended({});
+    else
+      work
+        .then((answer) => ended({ answer }), failed)
+        .catch((error) => log.error({ err: error, kernel: kernel.id }, `${outcome.kind} failed`));
   }
 
-  #perform(kernel: LiveKernel, effect: LifeEffect): void {
-    const { loop, replicas, cells, delivery, forgotten, log } = this.#options;
-    const { session } = kernel;
+  #perform(kernel: LiveKernel, effect: LifeEffect): Promise<unknown> | undefined {
+    const { loop, cells, router, delivery, proposals, forgotten, log } = this.#options;
     switch (effect.kind) {
-      case 'rest':
-        this.#rest(kernel, effect.replica as Member, effect.force);
-        break;
-      case 'wake':
-        this.#wake(kernel, effect.replica as Member);
-        break;
+      case 'ask':
+        return this.#ask(kernel, effect);
+      case 'wait':
+        return sleep(effect.ms, undefined, { ref: false });
+      case 'propose':
+        return proposals.commit(kernel, effect.entry);
       case 'save':
-        void this.#save(kernel, effect.replica as Member, effect.op);
+        return this.#options.savedFirst.save(kernel, effect.replica);
+      case 'tell-core':
+        loop.post(effect.event);
+        break;
+      case 'discard':
+        this.discard(effect.host, kernel.id, effect.member, kernel.isDeleted);
+        proposals.wake(kernel);
         break;
       case 'list':
-        this.#list(kernel, effect.op);
+        forgotten.add(kernel);
         break;
       case 'update-list':
         forgotten.update(kernel);
         break;
-      case 'leave-hosts':
-        loop.post({ kind: 'kernel-stored', session, on: true });
-        for (const member of [...kernel.members.values()]) replicas.leave(kernel, member);
-        log.info({ kernel: kernel.id }, 'a kernel that nobody used is in the store only');
+      case 'unlist':
+        forgotten.strike(kernel);
         break;
-      case 'find-hosts':
-        loop.post({ kind: 'kernel-stored', session, on: false });
+      case 'use':
+        router.ready(kernel, effect.replica);
+        proposals.wake(kernel);
         break;
-      case 'propose-annotation':
-        this.#propose(kernel, annotationOf(kernel.meta), { kind: 'annotation-ended' });
+      case 'place':
+        cells.place(effect.run);
         break;
-      case 'propose-reset': {
-        const { epoch } = effect;
-        this.#propose(kernel, { v: 1, type: 'reset', epoch }, { kind: 'reset-committed', epoch });
+      case 'yield':
+        cells.yielded(kernel, effect.cell, effect.attempt);
         break;
-      }
+      case 'executor-lost':
+        cells.lost(kernel, effect.member, false);
+        break;
+      case 'log-gone':
+        cells.logGone(kernel);
+        break;
+      case 'log-begun':
+        cells.logBegun(kernel);
+        break;
+      case 'restored':
+        this.#options.reconciler.restored(kernel, effect.answer);
+        break;
       case 'withdraw-cells': {
         const message = 'the kernel was restarted';
         cells.withdraw(kernel, { first: RESTARTED, behind: RESTARTED, message });
@@ -174,85 +208,55 @@ export class LifecycleRunner {
       case 'tell-state':
         delivery.status(kernel, effect.state ?? kernel.state);
         break;
+      case 'log':
+        log[effect.level]({ kernel: kernel.id }, effect.text);
+        break;
       case 'dismiss':
         this.#dismiss(kernel);
         break;
       case 'delete':
         this.#delete(kernel);
     }
+    return undefined;
   }
 
-  /** `ended` also follows a refusal, since no later try could change that. */
-  #propose(kernel: LiveKernel, entry: Parameters<Proposals['propose']>[1], ended: LifeEvent): void {
-    const { proposals, log } = this.#options;
-    const refused = (error: NbosError): void => {
-      if (!kernel.isOver) log.error({ err: error, kernel: kernel.id }, `${entry.type} was refused`);
-      this.step(kernel, ended);
-    };
-    proposals.propose(kernel, entry, refused, () => this.step(kernel, ended));
+  async #ask(kernel: LiveKernel, { host, request, withinMs }: LifeEffect & { kind: 'ask' }) {
+    const { links, pools, delivery } = this.#options;
+    const isStart = request.t === 'start-replica' || request.t === 'restore-replica';
+    if (isStart) pools.taken(request.pooled);
+    const answer = await links.request(host, request, withinMs);
+    if (isStart) delivery.tellReplied(kernel, host);
+    return answer;
   }
 
-  /** Core goes on counting the replica's log, but lets no cell run there. */
-  #rest(kernel: LiveKernel, replica: Member, force: boolean): void {
-    const { links, replicas, log, limits } = this.#options;
-    replicas.recovering(kernel, replica);
-    const request = {
-      t: 'rest-replica' as const,
-      kernel: kernel.id,
-      member: replica.member,
-      force,
-    };
-    const answer = links.request(replica.host, request, limits.startMs);
-    this.#ending.set(replica, answer);
-    const ended = (outcome: 'ended' | 'refused' | 'unknown'): void => {
-      this.#ending.delete(replica);
-      this.step(kernel, { kind: 'rest-ended', replica, outcome });
-    };
-    answer.then(
-      () => ended('ended'),
-      (error: NbosError) => {
-        log.warn({ err: error, kernel: kernel.id }, 'a process was not ended');
-        ended(error.code === 'link-lost' ? 'unknown' : 'refused');
-      },
-    );
+  /** Removes a replica that nobody needs. `closed`: also the kernel's copy in the store. */
+  discard(host: string, kernel: string, member: number, closed = false): void {
+    const { links, log, limits, waiters } = this.#options;
+    const pending = { host };
+    this.#discards.add(pending);
+    const request = { t: 'stop-replica' as const, kernel, member, ...(closed ? { closed } : {}) };
+    const ask = () => links.request(host, request, limits.startMs);
+    ask()
+      // Ask again: after a short gap in the link, no report of the host would show the leftover.
+      .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
+      .catch((error) => {
+        log.warn({ err: error, kernel, host }, 'not removed');
+        if (closed) this.#unpurged.add(kernel);
+      })
+      .finally(() => {
+        this.#discards.delete(pending);
+        waiters.changed();
+      });
   }
 
-  #wake(kernel: LiveKernel, replica: Member): void {
-    const { replicas, pools, log } = this.#options;
-    replicas.wake(kernel, replica, pools.takeOn(replica.host)).catch((error) => {
-      log.warn({ err: error, kernel: kernel.id, host: replica.host }, 'a process did not wake');
-      this.step(kernel, { kind: 'wake-failed', replica });
-    });
+  isDiscardingOn(host: string): boolean {
+    return [...this.#discards].some((each) => each.host === host);
   }
 
-  async #save(kernel: LiveKernel, leader: Member, op: number): Promise<void> {
-    try {
-      const answer = await this.#options.savedFirst.save(kernel, leader);
-      if (answer?.checked !== 'read-back')
-        throw new NbosError(
-          'change-refused',
-          `the agent of ${leader.host} does not read the store's copy back`,
-          'Upgrade it, so that kernels can be archived.',
-        );
-      this.step(kernel, { kind: 'read-back', op });
-    } catch (error) {
-      this.#notArchived(kernel, op, error);
-    }
-  }
-
-  #list(kernel: LiveKernel, op: number): void {
-    try {
-      this.#options.forgotten.add(kernel);
-    } catch (error) {
-      this.#notArchived(kernel, op, error);
-      return;
-    }
-    this.step(kernel, { kind: 'listed', op });
-  }
-
-  #notArchived(kernel: LiveKernel, op: number, error: unknown): void {
-    this.#options.log.warn({ err: error, kernel: kernel.id }, 'a kernel stays on its hosts');
-    this.step(kernel, { kind: 'archiving-failed', op });
+  /** The host is heard, so it can remove from the store what no other host could. */
+  purgeThrough(host: string): void {
+    for (const kernel of this.#unpurged) this.discard(host, kernel, 0, true);
+    this.#unpurged.clear();
   }
 
   #dismiss(kernel: LiveKernel): void {
@@ -267,14 +271,14 @@ export class LifecycleRunner {
   }
 
   #delete(kernel: LiveKernel): void {
-    const { table, cells, delivery, loop, replicas, visits, forgotten } = this.#options;
+    const { table, cells, delivery, loop, hosts, forgotten } = this.#options;
     cells.close(kernel);
-    kernel.isDeleted = true;
+    const isTold = [...kernel.members.values()].some(({ host }) => hosts.isUp(host));
+    if (kernel.created && !isTold) this.#unpurged.add(kernel.id);
+    this.step(kernel, { kind: 'deleted' });
     delivery.status(kernel, 'dead');
-    replicas.deleted(kernel);
     forgotten.remove(kernel);
     loop.post({ kind: 'session-closed', session: kernel.session });
-    visits?.closed(kernel);
     delivery.forget(kernel);
     table.delete(kernel);
   }

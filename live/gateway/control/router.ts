@@ -10,7 +10,8 @@ import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { GatewayLimits } from '../limits.ts';
@@ -29,8 +30,7 @@ export interface RouterOptions {
   withoutProcess: WithoutProcess;
   limits: GatewayLimits;
   log: Logger;
-  /** a message waits for the kernel's process, and there may be none */
-  onNeeded: (kernel: LiveKernel) => void;
+  tellLife: (kernel: LiveKernel, event: { kind: 'needed' }) => void;
   /** the client ends or restarts the kernel by a message */
   onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
 }
@@ -71,7 +71,7 @@ export class Router {
       if (!isAlone) this.#forward(kernel, link, channel, message);
     } else if (channel === 'shell' && type === 'execute_request') {
       this.#options.intake.submit(kernel, link, message);
-      this.#options.onNeeded(kernel);
+      this.#options.tellLife(kernel, { kind: 'needed' });
     } else if (
       type === 'kernel_info_request' &&
       this.#answersInfo(kernel, link, channel, message)
@@ -152,7 +152,7 @@ export class Router {
       link.client.send(...refusalOf(channel, message, kernel.id));
     else if (member === undefined) kernel.held.push({ channel, message });
     else this.#send(kernel, member, channel, message);
-    if (member === undefined) this.#options.onNeeded(kernel);
+    if (member === undefined) this.#options.tellLife(kernel, { kind: 'needed' });
   }
 
   #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
@@ -164,7 +164,6 @@ export class Router {
 
   /** A replica can be spoken to: what waited for that is sent. */
   ready(kernel: LiveKernel, member: Member): void {
-    if (!member.joined) return;
     for (const { channel, message } of kernel.held.splice(0))
       this.#send(kernel, member, channel, message);
     if (kernel.info !== undefined || member !== kernel.front()) return;

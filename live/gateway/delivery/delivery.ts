@@ -171,17 +171,15 @@ export class Delivery {
     });
   }
 
+  /** A new replica or a restarted agent does not know which replies a next gateway must not repeat. */
+  tellReplied({ id, toldReplied: replied }: LiveKernel, host: string): void {
+    if (replied > 0)
+      this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
+  }
+
   /** An agent is back: asks for the outputs that it could not send while it had no link. */
   catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
-    // A restarted agent has forgotten which replies have left: a next gateway would repeat them.
-    const { id, toldReplied: replied } = kernel;
-    if (replied > Math.max(0, outputs.replied ?? 0))
-      this.#options.links.tell(host, {
-        t: 'outputs-seen',
-        kernel: id,
-        upTo: outputs.seen,
-        replied,
-      });
+    if (kernel.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
     if (member !== kernel.executor) return;
     const { streams } = kernel;
     const missed = Math.max(outputs.first, outputs.seen + 1, streams.first(member));

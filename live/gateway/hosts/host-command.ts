@@ -2,7 +2,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../within.ts';
@@ -19,7 +18,6 @@ export interface HostCommandOptions {
   runMs: number;
 }
 
-const LOOK_MS = 50;
 /** between being asked to end and being ended */
 const END_MS = 2_000;
 const MOST_LINES = 200;
@@ -76,22 +74,16 @@ export class HostCommand implements Provisioner {
   /** Waits for the hello of its agent; a machine that stays silent is given back. */
   async #heard(host: string, signal: AbortSignal): Promise<void> {
     const { hosts, log, path } = this.#options;
-    while (!hosts.isHeard(host)) {
-      if (signal.aborted) {
-        const isClosing = signal.reason === 'closing';
-        const down = AbortSignal.timeout(this.#options.runMs);
-        if (!isClosing)
-          await this.#run('down', host, down).catch((error) =>
-            log.warn({ err: error, host }, 'a host that stayed silent was not given back'),
-          );
-        throw new NbosError(
-          'provision-failed',
-          `${path} up ${host} has ended well, and no agent of ${host} has joined in time`,
-          'It must start: nbos agent --host HOST, with keys of this system.',
-        );
-      }
-      await sleep(LOOK_MS);
-    }
+    if (await hosts.until(() => hosts.isHeard(host), signal)) return;
+    if (signal.reason !== 'closing')
+      await this.#run('down', host, AbortSignal.timeout(this.#options.runMs)).catch((error) =>
+        log.warn({ err: error, host }, 'a host that stayed silent was not given back'),
+      );
+    throw new NbosError(
+      'provision-failed',
+      `${path} up ${host} has ended well, and no agent of ${host} has joined in time`,
+      'It must start: nbos agent --host HOST, with keys of this system.',
+    );
   }
 
   async disable(host: string, signal: AbortSignal): Promise<void> {

@@ -20,6 +20,8 @@ export interface KnownHosts {
   /** ids of hosts that are known, not heard, and not kept out of service */
   silent(): string[];
   isHeard(host: string): boolean;
+  /** Resolves with true once `holds`, and with false when the signal aborts before. */
+  until(holds: () => boolean, signal: AbortSignal): Promise<boolean>;
   /** one line about each host, for messages */
   described(): string;
 }

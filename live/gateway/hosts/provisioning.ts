@@ -2,6 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { CoreLoop } from '../core-loop.ts';
 import type { KernelTable } from '../kernels/table.ts';
+import type { GatewayLimits } from '../limits.ts';
+import type { Waiters } from '../waiters.ts';
 import type { Drains } from './drains.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
@@ -18,18 +20,11 @@ export interface ProvisioningOptions {
   most: number;
   /** resolves when it is known which hosts have kernels */
   recovered: () => Promise<void>;
-  /** ms for which that is waited for */
-  recoveryMs: number;
-  /** ms until a host that is asked for must be there */
-  provisionMs: number;
-  /** ms that a host that is given back may take to be rid of its replicas, and then to go */
-  releaseMs: number;
-  /** ms before the first attempt after one that failed; the next ones wait twice as long each */
-  backoffMs: number;
-  mostBackoffMs: number;
+  /** whether the host is still removing a replica */
+  isDiscardingOn: (host: string) => boolean;
+  waiters: Waiters;
+  limits: GatewayLimits;
 }
-
-const LOOK_MS = 50;
 
 /** Has hosts come when core asks for them and go when it gives them back. */
 export class Provisioning {
@@ -48,6 +43,7 @@ export class Provisioning {
       free: () => hosts.free().map(({ id }) => id),
       silent: () => this.#silent(),
       isHeard: (id) => hosts.isHeard(id),
+      until: (holds, signal) => options.waiters.until(holds, undefined, signal),
       described: () =>
         hosts
           .all()
@@ -88,15 +84,17 @@ export class Provisioning {
   }
 
   async #bring(number: number, provisioner: Provisioner): Promise<void> {
-    const { hosts, recovered, recoveryMs, provisionMs, backoffMs } = this.#options;
+    const { hosts, recovered, limits } = this.#options;
+    const { recoveryMs, provisionMs, backoffMs, mostBackoffMs } = limits;
     const closing = { signal: this.#closing.signal };
     // Hosts that a gateway before this one had are there already, and will say so.
-    this.#ready ??= Promise.race([recovered(), sleep(recoveryMs, undefined, closing)]);
+    // Agents need a moment to find the gateway, and others are waited for after the first.
+    this.#ready ??= Promise.race([recovered(), sleep(2 * recoveryMs, undefined, closing)]);
     await this.#ready;
     if (!hosts.isWanted(number)) return;
     if (this.#failures > 0)
       await sleep(
-        Math.min(this.#options.mostBackoffMs, backoffMs * 2 ** (this.#failures - 1)),
+        Math.min(mostBackoffMs, backoffMs * 2 ** (this.#failures - 1)),
         undefined,
         closing,
       );
@@ -124,10 +122,11 @@ export class Provisioning {
   }
 
   async #release(number: number, host: LiveHost): Promise<void> {
-    const { loop, hosts, log, releaseMs } = this.#options;
-    const until = performance.now() + releaseMs;
-    while (this.#kernelsOn(host).length > 0 && performance.now() < until)
-      await sleep(LOOK_MS, undefined, { signal: this.#closing.signal });
+    const { loop, hosts, log, waiters, isDiscardingOn } = this.#options;
+    const { releaseMs } = this.#options.limits;
+    const isEmpty = (): boolean => !isDiscardingOn(host.id) && this.#kernelsOn(host).length === 0;
+    await waiters.until(isEmpty, releaseMs, this.#closing.signal);
+    this.#closing.signal.throwIfAborted();
     // Lost meanwhile: core knows.
     if (host.number !== number) return;
     hosts.unbind(host);

@@ -1,6 +1,7 @@
 import { type Patience, patienceMs } from '../../log/patience.ts';
 import type { CoreLoop } from '../core-loop.ts';
-import type { LiveKernel, Member } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { LiveHost } from './hosts.ts';
 

@@ -1,48 +1,21 @@
-import type { StartContainer } from '../../../core/effects.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { heldBy } from '../../log/delta.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
-import type { KernelPosition, KernelReport, MemberAddress } from '../../wire/messages.ts';
-import { type Kernel, type Life, newLife, newRest, type Rest } from '../lifecycle/life.ts';
+import type { KernelReport } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from './cell.ts';
+import { Life, type Member } from './life.ts';
 import { OutputStreams } from './output-streams.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
 import type { ClientLink } from './service.ts';
 
 /** What the gateway keeps of one kernel. Plain data; the parts beside this file change it. */
 
-/** A replica: its Raft member, on a host, in a container of core's books. */
-export interface Member {
-  readonly member: number;
-  readonly host: string;
-  /** core's number; -1 when core does not count on it any more and it still belongs to the group */
-  container: number;
-  /** its process is usable, as far as we know */
-  ready: boolean;
-  /** the group knows it as a voter */
-  joined: boolean;
-  /** a change of members that takes it out may be under way: it is not to be relied on again */
-  leaving: boolean;
-  /** its host is silent and is not waited for any more, until it reports this replica again */
-  givenUp: boolean;
-  /** `ready` said by positions counts only from this index of the log on */
-  readyFrom: number;
-  readonly rest: Rest;
-  position: KernelPosition | undefined;
-  /** the first members of the log, while this is one of them and its host has not confirmed it */
-  founders?: readonly MemberAddress[] | undefined;
-  /** performance.now() of its start; `BEFORE` when a gateway before this one had it started */
-  startedAt: number;
-}
-
-export const BEFORE = Number.NEGATIVE_INFINITY;
-
 /** How many decided cells are remembered by kernel. */
 export const DECIDED_KEPT = 64;
 /** … unless their requests are longer than this together. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
-export class LiveKernel implements Line, Kernel {
+export class LiveKernel implements Line {
   readonly life: Life;
   meta: KernelMeta;
   readonly id: string;
@@ -55,14 +28,12 @@ export class LiveKernel implements Line, Kernel {
   isDeleted = false;
   /** this gateway exits, and leaves the kernel as it is to the next one */
   isHandedOver = false;
-  /** its log is being begun on another host: nothing goes into the old one meanwhile */
-  moving = false;
   /** up to this index its log is in the store for sure */
   savedIndex = 0;
   /** index of its last RESET, 0 for none */
   resetAt = 0;
-  /** a replica has been ready at least once */
-  everReady = false;
+  /** A replica has been ready at least once, or there is none to start before the first cell. */
+  everReady: boolean;
   failedStarts = 0;
   lastFailure = '';
   /** told under its first cell; '' for nothing */
@@ -129,34 +100,24 @@ export class LiveKernel implements Line, Kernel {
   hasSlept = false;
   /** by host: what it was taken over from while fewer than a majority had told of it */
   minority: Map<string, KernelReport> | undefined;
-  /** its cell runs on a host that had not reported when this gateway took the kernel over */
-  awaitsExecutor = false;
-  /** starts of replicas that wait until a majority has told, and until such a cell is over */
-  readonly heldStarts: StartContainer[] = [];
 
-  constructor(meta: KernelMeta, session: number, life = newLife('on-hosts')) {
+  constructor(meta: KernelMeta, session: number, life = new Life()) {
     this.life = life;
     this.meta = meta;
     this.id = meta.kernel;
     this.session = session;
     this.lastActivityMs = meta.createdAt;
-  }
-
-  /** A member that nothing is known of yet, with a number that none had. */
-  addMember(host: string, container: number, joined: boolean): Member {
-    const member: Member = {
-      ...{ member: this.nextMember++, host, container, joined },
-      ...{ leaving: false, givenUp: false, ready: false, readyFrom: 0, position: undefined },
-      rest: newRest(),
-      startedAt: performance.now(),
-    };
-    this.members.set(member.member, member);
-    return member;
+    this.everReady = this.visits;
   }
 
   /** It has a process for its cells only. */
   get visits(): boolean {
     return this.meta.visits === true;
+  }
+
+  /** Its log is being begun on another host: nothing goes into the old one meanwhile. */
+  get moving(): boolean {
+    return this.life.log.is === 'restoring';
   }
 
   /** Members whose logs take entries: now, or once their silent host is heard again. */

@@ -6,6 +6,8 @@ const REMOVED_KEPT = 100_000;
 export class KernelTable {
   readonly #byId = new Map<string, LiveKernel>();
   readonly #bySession = new Map<number, LiveKernel>();
+  /** the kernel that each of core's containers was given to last */
+  readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
   /** ids of kernels that were shut down, the latest ones */
   readonly #removed = new Set<string>();

@@ -1,56 +1,106 @@
-import type { Annotation, KernelMeta } from '../../log/entries.ts';
-import type { Replica } from './life.ts';
+import type { Execute } from '../../../core/effects.ts';
+import type { NbosError } from '../../../core/errors.ts';
+import type { Annotation, LogEntry } from '../../log/entries.ts';
+import type {
+  AgentNotice,
+  GatewayRequest,
+  KernelPosition,
+  KernelReport,
+  RestoreAnswer,
+} from '../../wire/messages.ts';
+import type { Occurrence } from '../core-loop.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { Change, Member, Start } from '../kernels/life.ts';
 
-/** What a client, an agent or the timer says of a kernel, or the outcome of an effect. */
-export type LifeEvent =
+export type ReplicaNotice = Extract<
+  AgentNotice,
+  { t: 'replica-ready' | 'replica-failed' | 'process-died' | 'lost-quorum' | 'kernel-state' }
+>;
+
+/** An effect is over. The runner adds its error, or the host's answer. */
+export type Outcome = { error?: NbosError; answer?: unknown } & (
+  | { kind: 'founded' | 'started' | 'rest-ended'; replica: Member }
+  | { kind: 'woken'; replica: Member; container: number }
+  | { kind: 'changed' | 'change-due'; change: Change }
+  | { kind: 'read-back' | 'listed'; op: number }
+  | { kind: 'old-log-saved' | 'store-read' | 'restore-ended'; replica: Member }
+  | { kind: 'annotation-ended' }
+  | { kind: 'reset-committed'; epoch: number }
   | { kind: 'tick' }
+);
+
+export type LifeEvent =
+  | Outcome
+  // From clients and operators.
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
   | { kind: 'shut-down'; isFinal: boolean }
   /** The kernel has other names. With `removedAt: 0`, its notebook has it back. */
   | { kind: 'annotated'; fields: Annotation }
-  | { kind: 'annotation-ended' }
-  /** The log has applied names, which may come from a gateway before this one. */
-  | { kind: 'annotation-applied'; meta: KernelMeta }
   | { kind: 'restart-asked' }
-  | { kind: 'reset-committed'; epoch: number }
-  | { kind: 'reset-applied'; epoch: number }
-  | { kind: 'process-ready' }
-  /** The process of a kernel whose variables are not in its log has died. */
-  | { kind: 'state-died' }
-  /** `unknown`: the link failed, so the host may or may not have ended the process. */
-  | { kind: 'rest-ended'; replica: Replica; outcome: 'ended' | 'refused' | 'unknown' }
-  | { kind: 'wake-failed'; replica: Replica }
-  | { kind: 'read-back'; op: number }
-  | { kind: 'listed'; op: number }
-  | { kind: 'archiving-failed'; op: number }
-  /** A host has the log that it began from the store. */
-  | { kind: 'restored' };
+  /** The operator gives up the logs on hosts. With `host`, only once that has restored the kernel. */
+  | { kind: 'restore-asked'; host: string | undefined }
+  /** The kernel is to go on from `replica` alone. `report`: its host has done that. */
+  | { kind: 'recovery-began'; replica: Member }
+  | { kind: 'recovery-ended'; replica: Member; report: KernelReport | undefined }
+  // From core. `run`: it has begun that run in the container.
+  | { kind: 'start'; starts: readonly Start[]; run?: Execute }
+  | { kind: 'stop' | 'join'; container: number }
+  /** The process of another kernel has left the container. */
+  | { kind: 'vacated'; start: Start }
+  // From agents.
+  | { kind: 'notice'; notice: ReplicaNotice }
+  | { kind: 'applied'; notice: Extract<AgentNotice, { t: 'applied' }> }
+  | { kind: 'position'; host: string; position: KernelPosition }
+  | { kind: 'reported'; host: string; report: KernelReport }
+  /** The host's report does not name the replica. */
+  | { kind: 'missing'; replica: Member }
+  /** Core knows of a lost host, but not that a silent one is `given-up` for this kernel. */
+  | { kind: 'host-lost' | 'given-up'; replica: Member }
+  // From the gateway that takes the kernel over. Its cells are added between these two.
+  | { kind: 'adoption-began' | 'adoption-ended'; reports: ReadonlyMap<string, KernelReport> }
+  | { kind: 'run-adopted'; cell: Cell; submittedAt: number }
+  // From the kernel's cells.
+  | { kind: 'cell-answered' }
+  /** The only replica was lost while it ran a cell. */
+  | { kind: 'executor-gone'; member: number }
+  /** The effect `delete` has ended all cells. */
+  | { kind: 'deleted' };
 
-/** What has to be done, in order. */
-export type LifeEffect =
-  /** Ends the process; `rest-ended` follows. */
-  | { kind: 'rest'; replica: Replica; force: boolean }
-  | { kind: 'wake'; replica: Replica }
-  /** Saves the kernel and reads it back; `read-back` or `archiving-failed` follows. */
-  | { kind: 'save'; replica: Replica; op: number }
-  /** Adds the kernel to the list of archived kernels; `listed` or `archiving-failed` follows. */
-  | { kind: 'list'; op: number }
-  | { kind: 'update-list' }
-  /** Removes the logs of an archived kernel, and has core free its hosts. */
-  | { kind: 'leave-hosts' }
-  /** Has core find hosts for an archived kernel. */
-  | { kind: 'find-hosts' }
-  /** Proposes the names as they are now; `annotation-ended` follows. */
-  | { kind: 'propose-annotation' }
-  /** Proposes RESET; `reset-committed` follows. */
-  | { kind: 'propose-reset'; epoch: number }
+export type Of<Kind extends LifeEvent['kind']> = LifeEvent & { kind: Kind };
+
+/** What has to be done, in order. When an effect is over, its `outcome` comes back as an event. */
+export type LifeEffect = { outcome?: Outcome } & (
+  | { kind: 'ask'; host: string; request: GatewayRequest; withinMs: number }
+  | { kind: 'wait'; ms: number }
+  | { kind: 'propose'; entry: LogEntry }
+  | { kind: 'tell-core'; event: Occurrence }
+  /** Saves the replica's log to the store, and reads it back. */
+  | { kind: 'save'; replica: Member }
+  /** Removes a replica from its host; for a deleted kernel, also the copy in the store. */
+  | { kind: 'discard'; host: string; member: number }
+  /** Change the list of archived kernels. */
+  | { kind: 'list' | 'update-list' | 'unlist' }
+  /** Sends the replica the messages and entries that have waited for a process. */
+  | { kind: 'use'; replica: Member }
+  /** Lets a run begin. */
+  | { kind: 'place'; run: Execute }
+  /** Gives a run back to core. */
+  | { kind: 'yield'; cell: number; attempt: number }
+  /** Ends the cell that the replica runs, unless core does that. */
+  | { kind: 'executor-lost'; member: number }
+  /** Tell the waiting cells that no log is left, or that an empty one begins. */
+  | { kind: 'log-gone' | 'log-begun' }
+  /** Brings the cells in line with the log from the store. */
+  | { kind: 'restored'; answer: RestoreAnswer }
   /** Takes back the cells that wait, because the kernel was restarted. */
   | { kind: 'withdraw-cells' }
   /** Ends all cells and disconnects all clients. */
   | { kind: 'dismiss' }
   /** Tells clients the kernel's state: the given one, or else the one it has now. */
   | { kind: 'tell-state'; state?: 'restarting' | 'died' }
+  | { kind: 'log'; level: 'info' | 'warn'; text: string }
   /** Removes the kernel from hosts, store and gateway. */
-  | { kind: 'delete' };
+  | { kind: 'delete' }
+);

@@ -1,7 +1,8 @@
-import type { Kernel } from './life.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { View } from './turn.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
-export function cannotSleep(kernel: Kernel): boolean {
+export function cannotSleep(kernel: LiveKernel): boolean {
   const { visits, meta, restoring, minority, everReady, created } = kernel;
   // Only the variables of Python kernels are in the log too.
   if (visits || meta.language !== 'python' || !everReady || !created) return true;
@@ -9,7 +10,7 @@ export function cannotSleep(kernel: Kernel): boolean {
 }
 
 /** Why the kernel cannot be sent to sleep now, for people; '' when it can. */
-export function whyAwake(kernel: Kernel): string {
+export function whyAwake(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
   if (kernel.visits) return 'It has a process only while a cell runs.';
@@ -18,13 +19,23 @@ export function whyAwake(kernel: Kernel): string {
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
-export function isWorthKeeping({ meta, count, visits, minority }: Kernel): boolean {
+export function isWorthKeeping({ meta, count, visits, minority }: LiveKernel): boolean {
   // A minority of the replicas may not know of the cells that have run.
   const mayHaveState = count > 0 || minority !== undefined;
   return mayHaveState && meta.language === 'python' && !visits && meta.file !== undefined;
 }
 
 /** An archived kernel stays on the list of such kernels until a host has its log again. */
-export function isListed({ life: { log } }: Pick<Kernel, 'life'>): boolean {
-  return log.is === 'archived' || (log.is === 'restoring' && log.before === 'archived');
+export function isListed({ life: { log } }: LiveKernel): boolean {
+  return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
+}
+
+/** Whether a host that is up has the log, and can give it a process. */
+export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
+  return kernel.reachable(isUp).some(({ position }) => position?.process !== 'dead');
+}
+
+/** Whether a visiting kernel is being brought to a container, or is about to be. */
+export function isOnItsWay({ life, moving }: LiveKernel): boolean {
+  return moving || life.isWaking || life.starts.length > 0;
 }

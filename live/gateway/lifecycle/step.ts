@@ -1,177 +1,198 @@
-import type { Annotation } from '../../log/entries.ts';
-import type { LifeEffect, LifeEvent } from './events.ts';
-import type { Kernel, View } from './life.ts';
-import { reconcile, wakeFirst } from './reconcile.ts';
-import { isListed, isWorthKeeping } from './status.ts';
+import { type Annotation, annotationOf, type KernelMeta } from '../../log/entries.ts';
+import {
+  adoptRun,
+  awaitExecutor,
+  beginAdoption,
+  endAdoption,
+  recovered,
+  reported,
+} from './adopt.ts';
+import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
+import { changed, changeMembers, join, reportJoined } from './changes.ts';
+import type { LifeEffect, LifeEvent, Of } from './events.ts';
+import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
+import { evict, leave, newReplica } from './replica.ts';
+import { beginEmpty, restart, restarted } from './restart.ts';
+import { askStore, restoreAsked, restoring } from './restore.ts';
+import { founded, started, startReplicas, stop, woken } from './starts.ts';
+import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
+import { type Turn, tellCore } from './turn.ts';
 
-type Of<Kind extends LifeEvent['kind']> = Extract<LifeEvent, { kind: Kind }>;
+const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => void } = {
+  tick,
+  needed,
+  'sleep-asked': (turn, { force }) => {
+    turn.kernel.life.sleep = force ? 'forced' : 'asked';
+    turn.kernel.life.sleepAgainAt = 0;
+    reconcile(turn);
+  },
+  'rest-ended': restEnded,
+  woken,
+  'read-back': archiving,
+  listed: archiving,
+  'shut-down': shutDown,
+  deleted: (turn) => {
+    turn.kernel.isDeleted = true;
+    for (const replica of [...turn.kernel.members.values()]) leave(turn, replica);
+  },
+  annotated: (turn, { fields }) => annotated(turn, fields),
+  'annotation-ended': ({ kernel: { life } }) => {
+    life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
+  },
+  'restart-asked': (turn) => {
+    const { kernel } = turn;
+    restart(turn);
+    if (kernel.restarting) needed(turn);
+    // No host may bring the old variables back.
+    else if (!kernel.visits)
+      evict(
+        turn,
+        [...kernel.members.values()].filter(({ joined }) => joined),
+      );
+  },
+  'reset-committed': ({ kernel: { life }, view, now }, { epoch }) => {
+    if (life.restart?.epoch === epoch) life.restart.until = now + view.limits.startMs;
+  },
+
+  start: ({ kernel: { life } }, { starts, run }) => {
+    life.starts.push(...starts);
+    if (run !== undefined) life.runs.set(run.container, run);
+  },
+  vacated: (_, { start }) => {
+    start.isOccupied = false;
+  },
+  founded,
+  started,
+  stop: (turn, { container }) => stop(turn, container),
+  join: (turn, { container }) => {
+    const replica = turn.kernel.memberOfContainer(container);
+    if (replica !== undefined) join(turn, replica);
+  },
+  changed,
+  'change-due': (_, { change }) => {
+    change.isBusy = false;
+  },
+  'restore-asked': restoreAsked,
+  'old-log-saved': restoring,
+  'store-read': restoring,
+  'restore-ended': restoring,
+
+  notice: (turn, { notice }) => noticed(turn, notice),
+  applied: (turn, { notice: { entry, index } }) => {
+    const { kernel } = turn;
+    const { life } = kernel;
+    if (entry.type === 'reset') resetApplied(turn, index, entry.epoch);
+    if (entry.type !== 'create' || life.annotation !== 'logged') return;
+    // Names from a gateway before this one may be committed late, and must not undo newer ones.
+    if (!life.isAnnotatedHere) kernel.meta = entry.meta;
+    else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
+  },
+  position: heartbeat,
+  reported,
+  missing: (turn, { replica }) => missing(turn, replica),
+  'host-lost': hostLost,
+  'given-up': hostLost,
+  'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
+  'cell-answered': () => undefined,
+
+  'adoption-began': (turn, { reports }) => beginAdoption(turn, reports),
+  'run-adopted': adoptRun,
+  'adoption-ended': (turn, { reports }) => endAdoption(turn, reports),
+  'recovery-began': (turn, { replica }) => {
+    turn.kernel.life.isFrozen = true;
+    // Should the host report its new member before it answers, that must not be a stranger.
+    newReplica(turn, replica.host, -1);
+  },
+  'recovery-ended': recovered,
+};
 
 /**
- * Decides about a kernel's hibernation, archiving, retention, restart and names. It changes the
- * kernel and returns what has to be done, without I/O or a clock.
+ * Decides all about a kernel but its cells. A handler notes what the event says, and `settle` then
+ * does what has become possible. Changes the kernel and returns the effects, without I/O or a clock.
  */
-export function step(kernel: Kernel, event: LifeEvent, view: View): LifeEffect[] {
-  if (kernel.isOver) return [];
-  const { life } = kernel;
-  switch (event.kind) {
-    case 'tick':
-      return tick(kernel, view);
-    case 'needed':
-      return needed(kernel, view);
-    case 'sleep-asked':
-      life.sleep = event.force ? 'forced' : 'asked';
-      life.sleepAgainAt = 0;
-      return reconcile(kernel, view);
-    case 'rest-ended':
-      return restEnded(kernel, event, view);
-    case 'wake-failed':
-      event.replica.rest.isCold = true;
-      return [];
-    case 'read-back':
-    case 'listed':
-    case 'archiving-failed':
-      return archiving(kernel, event, view);
-    case 'restored':
-      life.log = { is: 'on-hosts' };
-      life.beginsEmpty = false;
-      return annotate(kernel);
-    case 'shut-down':
-      return shutDown(kernel, event, view);
-    case 'annotated':
-      return annotated(kernel, event.fields);
-    case 'annotation-ended':
-      life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
-      return annotate(kernel);
-    case 'annotation-applied':
-      if (life.annotation === 'logged') kernel.meta = event.meta;
-      return [];
-    case 'restart-asked':
-      return restart(kernel, view);
-    case 'reset-committed':
-      if (life.restart?.epoch === event.epoch) life.restart.until = view.now + view.limits.startMs;
-      return [];
-    case 'reset-applied':
-      if (life.restart === undefined || event.epoch < life.restart.epoch) return [];
-      life.restart.isApplied = true;
-      // A visiting kernel has no process to wait for.
-      return kernel.visits ? restarted(kernel) : [];
-    case 'process-ready':
-      return life.restart?.isApplied === true ? restarted(kernel) : [];
-    case 'state-died':
-      life.restart = { epoch: kernel.epoch, isApplied: true, until: Number.POSITIVE_INFINITY };
-      return [{ kind: 'tell-state', state: 'died' }];
-  }
-}
-
-function tick(kernel: Kernel, view: View): LifeEffect[] {
-  const { life, isKept, links } = kernel;
-  if (links.size > 0 && !isKept) kernel.lastOpenMs = view.dateMs;
-  const effects = annotate(kernel);
-  if (life.restart !== undefined && view.now > life.restart.until)
-    effects.push(...restarted(kernel));
-  // No host would take the RESET of a visiting kernel before its next cell.
-  if (life.restart !== undefined && kernel.visits && life.log.is === 'lost')
-    effects.push(...beginEmpty(kernel));
-  // The gateway before this one has shut the kernel down, and ended before its cells did.
-  if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
-    effects.push({ kind: 'dismiss' });
-  return [...effects, ...reconcile(kernel, view)];
-}
-
-function needed(kernel: Kernel, view: View): LifeEffect[] {
-  const { life } = kernel;
-  life.sleep = 'when-idle';
-  kernel.lastActivityMs = view.dateMs;
-  // The save under way would lack what the kernel does from now on.
-  if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
-  if (kernel.visits || kernel.front() !== undefined) return [];
-  const effects: LifeEffect[] =
-    life.log.is === 'archived' ? [{ kind: 'find-hosts' }] : wakeFirst(kernel, view);
-  kernel.hasSlept ||= effects.length > 0;
+export function step(turn: Turn, event: LifeEvent): LifeEffect[] {
+  const { kernel, effects } = turn;
+  if (!kernel.isOver) (HANDLERS[event.kind] as (turn: Turn, event: LifeEvent) => void)(turn, event);
+  else if (kernel.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
+    // The host has made a replica while the kernel was being deleted.
+    effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
+  if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(turn);
   return effects;
 }
 
-function restEnded(kernel: Kernel, event: Of<'rest-ended'>, view: View): LifeEffect[] {
+function settle(turn: Turn): void {
+  const { kernel, view } = turn;
   const { life } = kernel;
-  const { rest } = event.replica;
-  rest.endingSince = undefined;
-  if (event.outcome !== 'ended') rest.isCold = false;
-  if (event.outcome !== 'refused') return [];
-  if (life.sleep === 'asked') life.sleep = 'when-idle';
-  life.sleepAgainAt = view.now + view.limits.sleepAgainMs;
-  return [];
+  // The log of a visiting kernel is lost with its only host, and found with it again.
+  if (kernel.visits && kernel.created && !kernel.moving)
+    life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
+  else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
+  awaitExecutor(turn);
+  reportJoined(turn);
+  changeMembers(turn);
+  startReplicas(turn);
+  askStore(turn);
+  annotate(turn);
 }
 
-/** The logs go only after the store's copy was read back and the list names the kernel. */
-function archiving(
-  kernel: Kernel,
-  { kind, op }: Of<'read-back' | 'listed' | 'archiving-failed'>,
-  { now, limits }: View,
-): LifeEffect[] {
-  const { life } = kernel;
-  if (life.log.is !== 'archiving' || life.log.op !== op) return [];
-  if (kind === 'listed') {
-    life.log = { is: 'archived' };
-    return [{ kind: 'leave-hosts' }];
-  }
-  const isUnchanged = kernel.isAsleep && life.annotation === 'logged';
-  if (kind === 'read-back' && isUnchanged) return [{ kind: 'list', op }];
-  life.log = { is: 'on-hosts' };
-  if (kind === 'archiving-failed') life.archiveAgainAt = now + limits.archiveAgainMs;
-  return [];
+function tick(turn: Turn): void {
+  const { kernel, effects } = turn;
+  const { life, isKept, links } = kernel;
+  if (links.size > 0 && !isKept) kernel.lastOpenMs = turn.dateMs;
+  if (life.restart !== undefined && turn.now > life.restart.until) restarted(turn);
+  // No host would take the RESET of a visiting kernel before its next cell.
+  if (life.restart !== undefined && kernel.visits && life.log.is === 'lost') beginEmpty(turn);
+  // The gateway before this one has shut the kernel down, and ended before its cells did.
+  if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
+    effects.push({ kind: 'dismiss' });
+  reconcile(turn);
+}
+
+function needed(turn: Turn): void {
+  const { kernel } = turn;
+  const { life, session } = kernel;
+  life.sleep = 'when-idle';
+  kernel.lastActivityMs = turn.dateMs;
+  // The save under way would lack what the kernel does from now on.
+  if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
+  if (life.log.is === 'archived') {
+    kernel.hasSlept = true;
+    tellCore(turn, { kind: 'kernel-stored', session, on: false });
+  } else if (!kernel.visits && kernel.front() === undefined) wakeFirst(turn);
 }
 
 /**
  * A Jupyter server that ends shuts its kernels down, and people expect their variables afterwards.
  * So a shutdown only hides a kernel at first: its log or the store keeps the variables.
  */
-function shutDown(kernel: Kernel, { isFinal }: Of<'shut-down'>, view: View): LifeEffect[] {
-  if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel))
-    return [{ kind: 'delete' }];
+function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
+  const { kernel, view, effects } = turn;
+  if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) {
+    effects.push({ kind: 'delete' });
+    return;
+  }
   kernel.life.restart = undefined;
-  const noted = annotated(kernel, { removedAt: view.dateMs, jupyterSession: '' });
-  return [{ kind: 'dismiss' }, ...reconcile(kernel, view), ...noted];
+  effects.push({ kind: 'dismiss' });
+  annotated(turn, { removedAt: turn.dateMs, jupyterSession: '' });
+  reconcile(turn);
 }
 
-function annotated(kernel: Kernel, fields: Annotation): LifeEffect[] {
+function annotated({ kernel, effects }: Turn, fields: Annotation): void {
   const { life } = kernel;
   kernel.meta = { ...kernel.meta, ...fields };
+  life.isAnnotatedHere = true;
   life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
-  return isListed(kernel) ? [{ kind: 'update-list' }] : annotate(kernel);
+  if (isListed(kernel)) effects.push({ kind: 'update-list' });
+}
+
+function namesOf(meta: KernelMeta): string {
+  return JSON.stringify(annotationOf(meta));
 }
 
 /** One entry at a time carries the newest names, so renames never pile up in an outage. */
-function annotate({ life, restoring }: Kernel): LifeEffect[] {
-  if (life.annotation !== 'due' || restoring) return [];
-  life.annotation = 'proposed';
-  return [{ kind: 'propose-annotation' }];
-}
-
-/** A RESET entry cannot be taken back, so a restart stays pending until its log has a majority. */
-function restart(kernel: Kernel, view: View): LifeEffect[] {
-  const { life, visits } = kernel;
-  const hasLog = visits
-    ? kernel.moving || kernel.reachable(view.isUp).length > 0
-    : !kernel.restoring;
-  const told: LifeEffect = { kind: 'tell-state', state: 'restarting' };
-  if (hasLog) {
-    const epoch = ++kernel.epoch;
-    life.restart = { epoch, isApplied: false, until: Number.POSITIVE_INFINITY };
-    return [told, ...needed(kernel, view), { kind: 'propose-reset', epoch }];
-  }
-  return [told, { kind: 'withdraw-cells' }, ...beginEmpty(kernel)];
-}
-
-function beginEmpty(kernel: Kernel): LifeEffect[] {
-  kernel.life.beginsEmpty = kernel.created;
-  kernel.count = 0;
-  kernel.stateBytes = 0;
-  kernel.lastFailure = '';
-  const listed: LifeEffect[] = isListed(kernel) ? [{ kind: 'update-list' }] : [];
-  return [...restarted(kernel), ...listed];
-}
-
-function restarted({ life }: Kernel): LifeEffect[] {
-  life.restart = undefined;
-  return [{ kind: 'tell-state' }];
+function annotate({ kernel, effects }: Turn): void {
+  if (kernel.life.annotation !== 'due' || kernel.restoring) return;
+  kernel.life.annotation = 'proposed';
+  const entry = annotationOf(kernel.meta);
+  effects.push({ kind: 'propose', entry, outcome: { kind: 'annotation-ended' } });
 }

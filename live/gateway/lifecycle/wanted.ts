@@ -1,6 +1,6 @@
 import { holdsOnlyGraphs } from '../../log/delta.ts';
-import type { Kernel, View } from './life.ts';
 import { cannotSleep } from './status.ts';
+import type { Turn } from './turn.ts';
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
@@ -9,8 +9,8 @@ const DAY_MINUTES = 24 * 60;
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
 /** Cold standbys, hibernation, archiving and the end of retention all follow from this function. */
-export function wanted(kernel: Kernel, view: View): Wanted {
-  const { dateMs, limits } = view;
+export function wanted({ kernel, view, dateMs }: Turn): Wanted {
+  const { limits } = view;
   const isOver = (minutes: number, since: number): boolean =>
     minutes > 0 && dateMs - since > minutes * MINUTE_MS;
   const retainedMs = limits.keepDeletedDays * DAY_MINUTES * MINUTE_MS;

@@ -1,53 +1,37 @@
 import type { Logger } from 'pino';
-import { inBackground } from '../../background.ts';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
-import { startedAtOf } from '../cells/core-terms.ts';
+import type { Cells } from '../cells/cells.ts';
+import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
 import { rememberAs } from '../cells/replies.ts';
 import type { Forgotten } from '../control/forgotten.ts';
 import type { LifecycleRunner } from '../control/lifecycle-runner.ts';
-import type { Visits } from '../control/visits.ts';
+import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import type { Driver } from '../driver.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import { newCell } from '../kernels/cell.ts';
-import { BEFORE, cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import { newRest } from '../lifecycle/life.ts';
+import { hasMajority, latestOf, type Reports } from '../lifecycle/adopt.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Pools } from '../replicas/pools.ts';
 import { decidedCell, type Reconciler } from '../replicas/reconcile.ts';
-import {
-  failedCell,
-  hasMajority,
-  isMissed,
-  isSuccessor,
-  kernelOf,
-  latestOf,
-  type Report,
-  repliedIn,
-  reportsOf,
-  unreportedOf,
-} from '../replicas/reports.ts';
-import { type AbsentExecutorOptions, awaitExecutor } from './absent-executor.ts';
-import { type Adopted, Adoption } from './adoption.ts';
-import { hearOf } from './minority.ts';
+import { failedCell, isMissed, kernelOf, repliedIn } from '../replicas/reports.ts';
 
-export interface RecoveryOptions extends AbsentExecutorOptions {
+export interface RecoveryOptions {
+  loop: CoreLoop;
+  cells: Cells;
   table: KernelTable;
   pools: Pools;
   reconciler: Reconciler;
   delivery: Delivery;
-  driver: Driver;
   forgotten: Forgotten;
   lifecycle: LifecycleRunner;
   log: Logger;
+  limits: GatewayLimits;
   /** ids of the hosts that are expected to report */
   expected: readonly string[];
-  /** ms after the first report for which the others are waited for */
-  waitMs: number;
-  /** ms that a kernel without a majority of its hosts is waited for; then it is shown as it is */
-  majorityMs: number;
-  /** where kernels have a process for their cells only */
-  visits: Visits | undefined;
+  /** kernels have a process for their cells only */
+  isVisiting: boolean;
   onNamed: (kernel: LiveKernel) => void;
   /** takes a notice that was kept */
   onNotice: (host: string, notice: AgentNotice) => void;
@@ -68,7 +52,6 @@ interface Kept {
  */
 export class Recovery {
   readonly #options: RecoveryOptions;
-  readonly #adoption: Adoption;
   readonly #early = new Map<string, AgentHello>();
   /** reports of kernels that too few hosts have told of, by host */
   readonly #awaited = new Map<string, Map<string, KernelReport>>();
@@ -82,13 +65,10 @@ export class Recovery {
 
   constructor(options: RecoveryOptions) {
     this.#options = options;
-    this.#adoption = new Adoption(options);
     this.done = new Promise((resolve) => {
       this.#resolve = resolve;
     });
   }
-
-  readonly #isUp = (host: string): boolean => this.#options.hosts.isUp(host);
 
   get isDone(): boolean {
     return this.#done;
@@ -130,7 +110,7 @@ export class Recovery {
   #take(host: LiveHost, hello: AgentHello): void {
     this.#early.set(host.id, hello);
     if (this.#options.expected.every((id) => this.#early.has(id))) this.#finish();
-    else this.#timer ??= setTimeout(() => this.#finish(), this.#options.waitMs);
+    else this.#timer ??= setTimeout(() => this.#finish(), this.#options.limits.recoveryMs);
   }
 
   #finish(): void {
@@ -138,17 +118,11 @@ export class Recovery {
     if (this.#done) return;
     this.#done = true;
     for (const [host, { kernels }] of this.#early)
-      for (const report of kernels) {
-        const { kernel, member } = report;
-        const { table, replicas } = this.#options;
-        if (table.wasRemoved(kernel)) replicas.discard(host, kernel, member, true);
-        else if (this.#isLeftOver(report)) replicas.discard(host, kernel, member);
-        else this.#await(host, report);
-      }
+      for (const report of kernels) if (!this.#isDiscarded(host, report)) this.#await(host, report);
     // Oldest first, so that queues are as they were.
-    const kernels = [...this.#awaited.values()].map(reportsOf);
-    kernels.sort((a, b) => a[0]!.report.meta.createdAt - b[0]!.report.meta.createdAt);
-    for (const known of kernels) this.#adoptWhole(known);
+    const kernels = [...this.#awaited.values()];
+    kernels.sort((a, b) => latestOf(a).meta.createdAt - latestOf(b).meta.createdAt);
+    for (const reports of kernels) this.#adoptWhole(reports);
     for (const kernel of this.#kept.keys())
       if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
     this.#options.log.info({ kernels: kernels.length, hosts: this.#early.size }, 'recovered');
@@ -156,43 +130,46 @@ export class Recovery {
     this.#resolve();
   }
 
-  /** The kernel is in the store only, and the host could not be told. */
-  #isLeftOver(report: KernelReport): boolean {
-    const { table, forgotten } = this.#options;
+  /**
+   * Removes the replica of a kernel that was deleted or archived while its host could not be told.
+   * What nobody shut down is never removed: it may be the last copy.
+   */
+  #isDiscarded(host: string, report: KernelReport): boolean {
+    const { table, forgotten, lifecycle } = this.#options;
     const kernel = table.get(report.kernel);
-    return kernel?.isForgotten === true && forgotten.isLeftOver(kernel, report);
+    const isDeleted = kernel === undefined && table.wasRemoved(report.kernel);
+    if (!isDeleted && !(kernel?.isForgotten && forgotten.isLeftOver(kernel, report))) return false;
+    lifecycle.discard(host, report.kernel, report.member, isDeleted);
+    return true;
   }
 
-  #await(host: string, report: KernelReport): void {
-    const { kernel } = report;
-    const known = this.#awaited.get(kernel);
-    if (known === undefined) this.#awaited.set(kernel, new Map([[host, report]]));
-    else known.set(host, report);
+  #await(host: string, report: KernelReport): Reports {
+    const reports = this.#awaited.get(report.kernel) ?? new Map<string, KernelReport>();
+    this.#awaited.set(report.kernel, reports);
+    return reports.set(host, report);
   }
 
   /**
    * Takes a kernel over once a majority of its members has told of it: fewer may not know what was
    * accepted, nor who its members are.
    */
-  #adoptWhole(reports: readonly Report[]): void {
-    const { kernel } = reports[0]!.report;
+  #adoptWhole(reports: Reports): void {
+    const { kernel } = latestOf(reports);
     if (hasMajority(reports)) {
       this.#adoptSafely(reports);
       return;
     }
-    this.#options.log.warn({ kernel, reports: reports.length }, 'too few hosts know a kernel yet');
+    this.#options.log.warn({ kernel, reports: reports.size }, 'too few hosts know a kernel yet');
     const timer = setTimeout(() => {
       this.#timers.delete(timer);
-      const late = this.#awaited.get(kernel);
-      if (late === undefined) return;
-      this.#adoptSafely(reportsOf(late));
-    }, this.#options.majorityMs);
+      if (this.#awaited.get(kernel) === reports) this.#adoptSafely(reports);
+    }, this.#options.limits.majorityMs);
     timer.unref();
     this.#timers.add(timer);
   }
 
-  #adoptSafely(reports: readonly Report[]): void {
-    const { kernel } = reports[0]!.report;
+  #adoptSafely(reports: Reports): void {
+    const { kernel } = latestOf(reports);
     this.#awaited.delete(kernel);
     try {
       this.#adopt(reports);
@@ -204,92 +181,49 @@ export class Recovery {
     for (const { host, notice } of kept) this.#options.onNotice(host, notice);
   }
 
-  /**
-   * What is known is an older log of the kernel, whose host could not be told: this one goes on.
-   */
-  #succeed(kernel: LiveKernel, host: string, report: KernelReport): void {
-    for (const member of [...kernel.members.values()]) this.#options.replicas.leave(kernel, member);
-    this.#addMembers(kernel, report, [{ host, report }]);
-    kernel.nextMember = Math.max(kernel.nextMember, report.member + 1);
-    kernel.appliedIndex = report.applied;
-    kernel.heardIndex = report.applied;
-    kernel.executor = report.executor;
-    kernel.count = Math.max(kernel.count, report.count);
-    kernel.nextCell = Math.max(kernel.nextCell, report.nextCell);
-  }
-
   /** A host that comes after the others, or again. */
   #late(host: string, { kernels }: AgentHello): void {
-    const { table, loop, replicas, reconciler, delivery } = this.#options;
+    const { table, lifecycle, reconciler, delivery } = this.#options;
     for (const report of kernels) {
-      if (this.#isLeftOver(report)) {
-        replicas.discard(host, report.kernel, report.member);
-        continue;
-      }
+      if (this.#isDiscarded(host, report)) continue;
       const kernel = table.get(report.kernel);
-      if (kernel !== undefined) {
-        if (isSuccessor(kernel, report)) this.#succeed(kernel, host, report);
-        const isSure = hearOf(kernel, { host, report }, { loop, replicas, isUp: this.#isUp });
-        if (!isSure && !kernel.members.has(report.member)) continue;
-        // The notice of a restart's entry was lost with a link.
-        if ((report.resetAt ?? 0) > kernel.resetAt) {
-          kernel.count = report.count;
-          replicas.resetAt(kernel, report.resetAt!);
-          this.#options.lifecycle.step(kernel, { kind: 'reset-applied', epoch: report.epoch });
-        }
-        replicas.reported(kernel, host, report);
-        reconciler.take(kernel, report);
-        delivery.catchUp(kernel, host, report);
+      if (kernel === undefined) {
+        const isFirst = !this.#awaited.has(report.kernel);
+        const reports = this.#await(host, report);
+        if (isFirst || hasMajority(reports)) this.#adoptWhole(reports);
         continue;
       }
-      // One that was shut down while this host was away. What nobody shut down is never removed: it
-      // may be the last copy.
-      if (table.wasRemoved(report.kernel)) {
-        replicas.discard(host, report.kernel, report.member, true);
-        continue;
-      }
-      const isFirst = !this.#awaited.has(report.kernel);
-      this.#await(host, report);
-      const reports = reportsOf(this.#awaited.get(report.kernel)!);
-      if (isFirst || hasMajority(reports)) this.#adoptWhole(reports);
+      lifecycle.step(kernel, { kind: 'reported', host, report });
+      if (kernel.minority !== undefined && !kernel.members.has(report.member)) continue;
+      reconciler.take(kernel, report);
+      delivery.catchUp(kernel, host, report);
     }
     const named = new Set(kernels.map(({ kernel }) => kernel));
-    for (const kernel of table) {
-      for (const member of kernel.members.values())
-        if (member.host === host && !named.has(kernel.id)) replicas.missing(kernel, member);
-    }
+    for (const kernel of table)
+      for (const replica of [...kernel.members.values()])
+        if (replica.host === host && !named.has(kernel.id))
+          lifecycle.step(kernel, { kind: 'missing', replica });
   }
 
-  #adopt(reports: readonly Report[]): void {
-    const { table, loop } = this.#options;
+  #adopt(reports: Reports): void {
+    const { table, lifecycle } = this.#options;
     const best = latestOf(reports);
     if (this.#isForeign(best)) return;
     const kernel = kernelOf(best, table.newSession());
-    if (!hasMajority(reports))
-      kernel.minority = new Map(reports.map(({ host, report }) => [host, report]));
-    this.#addMembers(kernel, best, reports);
     table.add(kernel);
     this.#options.onNamed(kernel);
-    const executor = kernel.members.get(
-      best.open.find(({ attempt }) => attempt > 0)?.executor ?? 0,
-    );
-    kernel.awaitsExecutor = !kernel.visits && executor !== undefined && !this.#isUp(executor.host);
-    const adopted = this.#adoption.session(kernel);
-    if (kernel.pinned.length > 0)
-      loop.post({ kind: 'session-pinned', session: kernel.session, pinned: true });
-    this.#takeOutputs(kernel, reports);
-    kernel.toldReplied = repliedIn(reports) ?? 0;
-    this.#takeDecided(kernel, best, repliedIn(reports));
-    const failed = failedCell(best, kernel, repliedIn(reports));
-    for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
-      this.#takeOpen(kernel, open, adopted, open.submit.cell > failed);
-    // A move that the gateway before this one had begun: core has taken the kernel over without it.
-    // Where one member is all there is, which of two has everything is not known here.
-    if (kernel.minority !== undefined || kernel.meta.replicas === 1) return;
-    const { replicas } = this.#options;
-    for (const member of unreportedOf(kernel, reports, this.#isUp))
-      replicas.missing(kernel, member);
-    replicas.removeSurplus(kernel);
+    lifecycle.step(kernel, { kind: 'adoption-began', reports });
+    try {
+      const replied = repliedIn(reports.values());
+      this.#takeOutputs(kernel, [...reports.values()]);
+      kernel.toldReplied = replied ?? 0;
+      this.#takeDecided(kernel, best, replied);
+      const failed = failedCell(best, kernel, replied);
+      for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
+        this.#takeOpen(kernel, open, open.submit.cell > failed);
+    } finally {
+      lifecycle.step(kernel, { kind: 'adoption-ended', reports });
+    }
   }
 
   /**
@@ -297,46 +231,23 @@ export class Recovery {
    * over: such a kernel stays on its hosts as it is.
    */
   #isForeign({ kernel, meta }: KernelReport): boolean {
-    const { visits, log } = this.#options;
+    const { log } = this.#options;
     const isVisiting = meta.visits === true;
-    if (isVisiting === (visits !== undefined)) return false;
+    if (isVisiting === this.#options.isVisiting) return false;
     const policies = isVisiting ? 'batch-fcfs or lcp' : 'notebookos or reservation';
     log.warn({ kernel }, `a kernel is left out: it comes back with --policy ${policies}`);
     return true;
   }
 
-  #addMembers(kernel: LiveKernel, best: KernelReport, reports: readonly Report[]): void {
-    for (const { member, host } of best.members) {
-      const own = reports.find((each) => each.host === host && each.report.member === member);
-      kernel.members.set(member, {
-        member,
-        host,
-        container: -1,
-        ready: own?.report.process === 'ready',
-        joined: true,
-        leaving: false,
-        givenUp: false,
-        rest: newRest(!kernel.visits && own?.report.process === 'resting'),
-        readyFrom: 0,
-        position: own === undefined ? undefined : { ...own.report },
-        startedAt: BEFORE,
-      });
-    }
-    for (const { host, report } of reports)
-      if (kernel.minority === undefined && !kernel.members.has(report.member))
-        this.#options.replicas.discard(host, kernel.id, report.member);
-    kernel.everReady = [...kernel.members.values()].some(({ ready, rest }) => ready || rest.isCold);
-  }
-
   /** What the clients of the gateway before this one may have missed is asked for again. */
-  #takeOutputs(kernel: LiveKernel, reports: readonly Report[]): void {
-    for (const { report } of reports) {
+  #takeOutputs(kernel: LiveKernel, reports: readonly KernelReport[]): void {
+    for (const report of reports) {
       const { first, seen } = report.outputs;
       kernel.seenBefore.set(report.member, seen);
       kernel.streams.expect(report.member, Math.max(first, seen + 1));
     }
     const executor = kernel.members.get(kernel.executor);
-    const own = reports.find(({ report }) => report.member === kernel.executor)?.report;
+    const own = reports.find(({ member }) => member === kernel.executor);
     if (own === undefined || executor === undefined) return;
     const { first, next, seen } = own.outputs;
     kernel.streams.last = next - 1;
@@ -363,13 +274,8 @@ export class Recovery {
     }
   }
 
-  #takeOpen(
-    kernel: LiveKernel,
-    open: OpenCell,
-    adopted: readonly Adopted[],
-    isStopped: boolean,
-  ): void {
-    const { cells } = this.#options;
+  #takeOpen(kernel: LiveKernel, open: OpenCell, isStopped: boolean): void {
+    const { cells, loop, lifecycle } = this.#options;
     const { submit, attempt, executor, devices, count } = open;
     const cell = newCell(submit, undefined);
     Object.assign(cell, { state: 'accepted', count, devices });
@@ -383,10 +289,8 @@ export class Recovery {
       return;
     }
     const { epoch } = kernel;
-    const at = startedAtOf(this.#options.loop, open);
+    const at = startedAtOf(loop, open);
     cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway: false });
-    if (this.#adoption.run(kernel, cell, adopted)) return;
-    const over = awaitExecutor(this.#options, kernel, cell);
-    inBackground(this.#options.log, 'waiting for an executor failed', over, { kernel: kernel.id });
+    lifecycle.step(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
   }
 }

@@ -31,21 +31,17 @@ export class Pools {
     return `p${this.#options.loop.epochMs}-${container}`;
   }
 
-  /** The same, of a process that is taken now. */
-  take(container: number): string {
-    this.#there.delete(container);
-    return this.nameOf(container);
+  /** A replica takes the process of this name. */
+  taken(pooled: string): void {
+    this.#there.delete(Number(pooled.split('-')[1]));
   }
 
-  /** Takes a prewarmed process of the host for a replica that wakes; '' when there is none. */
-  takeOn(host: string): string {
+  /** A prewarmed process of the host, for a replica that wakes. */
+  freeOn(host: string): { container: number; pooled: string } | undefined {
     const { loop, hosts } = this.#options;
     const number = hosts.get(host)?.number ?? -1;
     const container = loop.core.state.hosts[number]?.pool.find((each) => this.has(each));
-    if (container === undefined) return '';
-    const name = this.take(container);
-    loop.post({ kind: 'prewarmed-taken', container });
-    return name;
+    return container === undefined ? undefined : { container, pooled: this.nameOf(container) };
   }
 
   has(container: number): boolean {

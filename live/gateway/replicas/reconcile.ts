@@ -1,7 +1,8 @@
 import type { Logger } from 'pino';
-import type { DecidedCell, KernelReport, OpenCell } from '../../wire/messages.ts';
+import type { DecidedCell, KernelReport, OpenCell, RestoreAnswer } from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf } from '../cells/core-terms.ts';
+import type { Proposals } from '../cells/proposals.ts';
 import { answerAgain, rememberAs, sendReply } from '../cells/replies.ts';
 import { abortOf } from '../cells/step.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -14,6 +15,7 @@ export interface ReconcilerOptions {
   loop: CoreLoop;
   links: Agents;
   cells: Cells;
+  proposals: Proposals;
   delivery: Delivery;
   isHeard: (host: string) => boolean;
   log: Logger;
@@ -110,6 +112,31 @@ export class Reconciler {
     }
     if (!isLate) kernel.unknown.clear();
     if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
+  }
+
+  /** The kernel's log has begun anew from the store. */
+  restored(kernel: LiveKernel, { index, store, report }: RestoreAnswer): void {
+    const { cells, proposals, log } = this.#options;
+    log.info({ kernel: kernel.id, index, store }, 'a kernel began anew');
+    const isOpen = ({ submit }: OpenCell): boolean => !kernel.decided.has(submit.cell);
+    this.take(kernel, { ...report, open: report.open.filter(isOpen) });
+    for (const { submit } of report.open) {
+      // Taken back while the store was read.
+      const over = kernel.decided.get(submit.cell);
+      const why = { reason: 'interrupted', message: 'it was taken back' } as const;
+      if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
+    }
+    cells.logBegun(kernel);
+    // The store's table has these cells already, so a restart that is still on its way ends them.
+    for (const { submit } of report.open) {
+      const cell = kernel.cells.get(submit.cell);
+      if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
+    }
+    const message = 'its host was lost while it ran, and what it did with it';
+    for (const cell of [...kernel.cells.values()])
+      if (cell.state === 'running')
+        cells.step(kernel, cell, { kind: 'given-up', reason: 'host-lost', message });
+    proposals.wake(kernel);
   }
 
   #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {

@@ -57,6 +57,8 @@ export class FakeAgents implements Agents {
   readonly lost = new Set<number>();
   /** the last restore, by host and kernel */
   readonly #restores = new Map<string, Promise<unknown>>();
+  /** by kernel, how many restores have claimed it in the store */
+  readonly #claims = new Map<string, number>();
   readonly #cut = new Set<string>();
   readonly #gone = new Set<string>();
   readonly #timer: NodeJS.Timeout;
@@ -159,8 +161,10 @@ export class FakeAgents implements Agents {
     this.requests.push(request);
     if ('kernel' in request && request.t !== 'stop-replica')
       this.#logs.goOnAt(host, request.kernel);
-    else if ('meta' in request && request.t === 'start-replica')
+    else if (request.t === 'start-replica') {
+      if (request.joins) this.#logs.clear(host, request.meta.kernel, request.member);
       this.#logs.goOnAt(host, request.meta.kernel);
+    }
     switch (request.t) {
       case 'start-replica':
         this.pooled.get(host)!.delete(request.pooled);
@@ -243,13 +247,15 @@ export class FakeAgents implements Agents {
     const { kernel } = request.meta;
     const former = this.groups.get(kernel);
     const taken = former?.taken;
+    const claim = (this.#claims.get(kernel) ?? 0) + 1;
+    this.#claims.set(kernel, claim);
     const begun = await groupFrom(host, request, async () => {
       await new Promise((resolve) => setTimeout(resolve, this.startMs));
       if (this.storeSays !== undefined) throw this.storeSays;
       return this.saved.get(kernel);
     });
     if (!this.#hears(host)) throw new NbosError('link-lost', `there is no link to ${host}`);
-    if (former?.taken !== taken)
+    if (former?.taken !== taken || this.#claims.get(kernel) !== claim)
       throw new NbosError('change-refused', `kernel ${kernel} was taken up by another host`);
     this.#logs.replace(kernel, begun.group);
     setTimeout(() => this.#started(kernel, request.member), this.startMs);

@@ -34,6 +34,13 @@ export class FakeGroups {
     this.now.set(kernel, there);
   }
 
+  /** A host has one replica of a kernel: `member` takes the place of any other. */
+  clear(host: string, kernel: string, member: number): void {
+    for (const { members } of this.all(kernel))
+      for (const [other, each] of members)
+        if (each.host === host && other !== member) members.delete(other);
+  }
+
   every(): FakeGroup[] {
     return [...this.now.keys()].flatMap((kernel) => this.all(kernel));
   }

@@ -22,6 +22,10 @@ const HOSTS: KnownHosts = {
   free: () => [],
   silent: () => ['h1', 'h2'].filter((id) => !heard.has(id)),
   isHeard: (id) => heard.has(id),
+  until: async (holds, signal) => {
+    await until(() => holds() || signal.aborted, 'the host is heard, or given up');
+    return holds();
+  },
   described: () => 'h1, h2',
 };
 

@@ -11,6 +11,7 @@ import {
   Client,
   type Kit,
   type KitOptions,
+  newBrain,
   pause,
   startKit,
   stopKit,
@@ -332,6 +333,9 @@ test('a gateway that exits while a replica leaves does not delete the kernel', a
     return answer;
   };
   brain.drains.begin(brain.hosts.get(hostsOf(id)[0]!)!);
+  await until(() => brain.table.get(id)!.isHandedOver, 'the gateway has exited');
+  kit.brain = newBrain(agents, {}, PATIENT);
+  agents.connect(kit.brain);
   await until(() => agents.requests.some(({ t }) => t === 'stop-replica'), 'the replica leaves');
   assert.not(agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
 });

@@ -21,7 +21,6 @@ import { Notebook } from './notebook.ts';
 const STEPS = 40;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
 const BEAT_MS = 250;
-const RESTORING_GAP_MS = 4_000;
 const SECOND = { minutes: 1 / 60, days: 1 / 86_400 };
 const LIMITS = {
   beatMs: BEAT_MS,
@@ -88,6 +87,7 @@ export class Swarm {
   #forGc = new Set<string>();
   #drained = '';
   #kernels = 0;
+  #gateways = 1;
   readonly #happened = new Set<string>();
 
   constructor(seed: number) {
@@ -160,15 +160,16 @@ export class Swarm {
   }
 
   /**
-   * Some entries are on their way for so long that another gateway is there when they commit. A log
-   * on one host commits at once, and no host hears a former gateway.
+   * Some entries are on their way for so long that the next gateway is there when they commit, but
+   * not the one after it. A log on one host commits at once, and no host hears a former gateway.
    */
   #delayProposals(): void {
     const request = this.agents.request.bind(this.agents);
     this.agents.request = async (host, asked) => {
-      const brain = this.#brain;
+      const gateways = this.#gateways;
       if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
-      if (this.#isSingle && this.#brain !== brain) throw new NbosError('link-lost', 'closed');
+      if (this.#gateways > gateways + (this.#isSingle ? 0 : 1))
+        throw new NbosError('link-lost', 'closed');
       const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
       this.history.push(
         `${performance.now()}     ${host} ${asked.t} ${kernel.slice(-3)} ${member}`,
@@ -265,7 +266,7 @@ export class Swarm {
   async #hibernate(notebook: Notebook): Promise<void> {
     if (notebook.state !== 'open') return;
     try {
-      void this.#brain.lifecycle.hibernate(this.#kernelOf(notebook), false);
+      this.#brain.lifecycle.hibernate(this.#kernelOf(notebook), false).catch(() => undefined);
     } catch (error) {
       assert.is((error as NbosError).code, 'change-refused');
       return;
@@ -362,10 +363,9 @@ export class Swarm {
     if (this.#inState('open').some(isNowhere)) return;
     before.close();
     this.#forGc = new Set(this.#deleted);
-    // Numbers of replicas that no log has yet are told apart by the second of the gateway's start.
-    if ([...before.table].some(({ restoring }) => restoring)) await pause(RESTORING_GAP_MS);
     const brain = brainOver(this.agents, this.#options);
     this.#brain = brain;
+    this.#gateways++;
     this.agents.connect(
       brain,
       this.agents.hosts.filter((host) => !this.#down.has(host)),
@@ -432,9 +432,7 @@ export class Swarm {
     else await this.#hostsSettle();
     for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
     const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
-    // A gateway may repeat a reply from before a restore, whose outputs no host has any more.
-    const hasRestored = this.agents.requests.some(({ t }) => t === 'restore-replica');
-    const mayLose = falls || (hasRestarted && (this.#isSingle || hasRestored));
+    const mayLose = falls || (hasRestarted && this.#isSingle);
     for (const notebook of this.#notebooks)
       notebook.checkCells({ mayRepeat: hasRestarted, mayLose });
   }

@@ -1,0 +1,190 @@
+import { patienceMs } from '../../log/patience.ts';
+import type { KernelReport } from '../../wire/messages.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import { patienceOf } from '../limits.ts';
+import { missing, resetApplied, returned } from './agents.ts';
+import { dismissSurplus } from './changes.ts';
+import type { Of } from './events.ts';
+import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
+import { type Turn, tellCore } from './turn.ts';
+
+/** Learns from the hosts' reports who the replicas of a kernel are. */
+
+/** by host */
+export type Reports = ReadonlyMap<string, KernelReport>;
+
+export function latestOf(reports: Reports): KernelReport {
+  return [...reports.values()].reduce((a, b) => (b.applied > a.applied ? b : a));
+}
+
+export function hasMajority(reports: Reports): boolean {
+  const { members } = latestOf(reports);
+  const told = members.filter(({ member, host }) => reports.get(host)?.member === member);
+  return told.length * 2 > members.length;
+}
+
+/** Takes over a kernel that was there before this gateway, and tells core of it. */
+export function beginAdoption(turn: Turn, reports: Reports): void {
+  const { kernel, view } = turn;
+  const { session, meta, executed } = kernel;
+  const { need, gpuType, replicas: replicaCount } = meta;
+  kernel.life.isFrozen = true;
+  if (!hasMajority(reports)) kernel.minority = new Map(reports);
+  addReplicas(turn, reports);
+  if (kernel.visits)
+    tellCore(turn, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
+  else {
+    // The executor gets a container whatever the limit is now; then come those that are there.
+    const rank = ({ member, position }: Member): number =>
+      member === kernel.executor ? 0 : position === undefined ? 2 : 1;
+    const chosen = kernel.reachable(view.isUp).sort((a, b) => rank(a) - rank(b));
+    chosen.splice(replicaCount);
+    chosen.sort((a, b) => a.member - b.member);
+    for (const [at, replica] of chosen.entries()) replica.container = view.core.nextContainer + at;
+    const replicas = chosen.map(({ container, host, ready }) => ({
+      container,
+      host: view.numberOf(host),
+      state: ready ? ('ready' as const) : ('recovering' as const),
+    }));
+    const lastReplica = chosen.findIndex(({ member }) => member === kernel.executor);
+    const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
+    tellCore(turn, { kind: 'session-adopted', ...about });
+  }
+  if (kernel.pinned.length > 0) tellCore(turn, { kind: 'session-pinned', session, pinned: true });
+}
+
+function addReplicas(turn: Turn, reports: Reports): void {
+  const { kernel, effects } = turn;
+  for (const { member, host } of latestOf(reports).members) {
+    const replica = knownReplica(turn, member, host);
+    const own = reports.get(host);
+    if (own?.member !== member) continue;
+    replica.position = { ...own };
+    replica.ready = !kernel.visits && own.process === 'ready';
+    replica.rest.isCold = !kernel.visits && own.process === 'resting';
+    kernel.everReady ||= replica.ready || replica.rest.isCold;
+  }
+  for (const [host, { member }] of reports)
+    if (kernel.minority === undefined && !kernel.members.has(member))
+      effects.push({ kind: 'discard', host, member });
+}
+
+/** Tells core of a cell that runs. If its host has not reported, the cell gets the usual patience. */
+export function adoptRun(turn: Turn, { cell, submittedAt }: Of<'run-adopted'>): void {
+  const { kernel, view, effects } = turn;
+  const { session, visits } = kernel;
+  const executor = kernel.members.get(cell.executor);
+  const host = view.numberOf(executor?.host ?? '');
+  if (executor === undefined || host === -1) {
+    // Core's clock is 0 at the start of this gateway.
+    const isAwaited = executor !== undefined && !visits;
+    const ms = isAwaited ? patienceMs(patienceOf(view.limits), -cell.startedAt) - turn.coreMs : 0;
+    kernel.life.absent = { cell: cell.cell, until: turn.now + ms };
+    if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });
+    return;
+  }
+  if (visits) executor.container = view.core.nextContainer;
+  const { container } = executor;
+  const { replicas } = view.core.sessions[session]!;
+  const place = visits
+    ? { replica: 0, container, host }
+    : { replica: replicas.findIndex((each) => each.container === container) };
+  const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
+  const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
+  tellCore(turn, { kind: 'execution-adopted', ...run, ...place, attempt: 1 });
+}
+
+/** Gives up a cell whose host has not reported in time, or has lost the replica. */
+export function awaitExecutor({ kernel, view, now, effects }: Turn): void {
+  const { life } = kernel;
+  if (life.absent === undefined) return;
+  const cell = kernel.cells.get(life.absent.cell);
+  if (cell?.state === 'running') {
+    const executor = kernel.members.get(cell.executor);
+    if (executor?.joined && (view.isUp(executor.host) || now < life.absent.until)) return;
+    effects.push({ kind: 'executor-lost', member: cell.executor });
+  }
+  life.absent = undefined;
+}
+
+export function endAdoption(turn: Turn, reports: Reports): void {
+  const { kernel } = turn;
+  kernel.life.isFrozen = false;
+  // Core's books have no room for the visit: its cell ends, and then so does its process.
+  if (kernel.visits && kernel.running?.ticket === 0)
+    for (const replica of kernel.members.values())
+      if (replica.member === kernel.running.executor) replica.container = -1;
+  // Core has taken the kernel over without a move that the gateway before this one had begun.
+  // Where one replica is all there is, which of two has everything is not known here.
+  if (kernel.minority !== undefined || kernel.meta.replicas === 1) return;
+  dropUnreported(turn, reports);
+  dismissSurplus(turn);
+}
+
+function dropUnreported(turn: Turn, reports: Reports): void {
+  for (const replica of [...turn.kernel.members.values()])
+    if (reports.get(replica.host)?.member !== replica.member && turn.view.isUp(replica.host))
+      missing(turn, replica);
+}
+
+/** A host reports after the kernel was taken over, or again. */
+export function reported(turn: Turn, { host, report }: Of<'reported'>): void {
+  const { kernel } = turn;
+  if (isSuccessor(kernel, report)) {
+    evict(turn, kernel.members.values());
+    takeNumbers(kernel, report);
+    kernel.count = Math.max(kernel.count, report.count);
+    addReplicas(turn, new Map([[host, report]]));
+  }
+  const reports = kernel.minority?.set(host, report);
+  if (reports !== undefined && hasMajority(reports)) majorityReported(turn, reports, host);
+  if (kernel.minority !== undefined && !kernel.members.has(report.member)) return;
+  // The notice of a restart's entry was lost with a link.
+  if ((report.resetAt ?? 0) > kernel.resetAt) {
+    kernel.count = report.count;
+    resetApplied(turn, report.resetAt!, report.epoch);
+  }
+  returned(turn, host, report);
+}
+
+/**
+ * Whether the report is of a later visit than the known one, whose host could not be told and
+ * reported first. Numbers in a log that begins anew are higher.
+ */
+function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boolean {
+  const { visits, moving, members, appliedIndex, heardIndex } = kernel;
+  const isAway = [...members.values()].some(({ container }) => container !== -1);
+  if (!visits || moving || isAway || members.has(member)) return false;
+  return applied > Math.max(appliedIndex, heardIndex);
+}
+
+/** The kernel was taken over from a minority, and its replicas may be others by now. */
+function majorityReported(turn: Turn, reports: Reports, last: string): void {
+  const { kernel } = turn;
+  const best = latestOf(reports);
+  if (best.applied > kernel.appliedIndex) kernel.count = best.count;
+  takeNumbers(kernel, best);
+  const isNamed = ({ member }: Member) => best.members.some((each) => each.member === member);
+  const replaced = [...kernel.members.values()].filter((each) => !isNamed(each));
+  evict(turn, replaced);
+  for (const { member, host } of best.members)
+    if (!kernel.members.has(member)) knownReplica(turn, member, host);
+  for (const [host, report] of reports) if (host !== last) returned(turn, host, report);
+  dropUnreported(turn, reports);
+}
+
+/** The operator's recovery is over. With a report, its replica is all that is left of the group. */
+export function recovered(turn: Turn, { replica, report }: Of<'recovery-ended'>): void {
+  const { kernel } = turn;
+  kernel.life.isFrozen = false;
+  if (report === undefined) return;
+  const fresh = knownReplica(turn, report.member, replica.host);
+  [fresh.container, replica.container] = [replica.container, -1];
+  fresh.position = { ...report };
+  takeNumbers(kernel, report);
+  kernel.executor = report.executor;
+  kernel.count = report.count;
+  announce(turn, fresh);
+  evict(turn, othersOf(turn, fresh));
+}

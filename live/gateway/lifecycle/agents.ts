@@ -1,0 +1,167 @@
+import { NbosError } from '../../../core/errors.ts';
+import { LAST_WORDS } from '../../exit-diagnosis.ts';
+import type { KernelPosition, KernelReport } from '../../wire/messages.ts';
+import type { Member } from '../kernels/life.ts';
+import { dismiss, dismissSurplus } from './changes.ts';
+import type { Of, ReplicaNotice } from './events.ts';
+import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
+import { restarted } from './restart.ts';
+import { found } from './starts.ts';
+import { isOnItsWay } from './status.ts';
+import { type Turn, tellCore } from './turn.ts';
+
+/** What agents say of the replicas that the gateway knows. */
+
+export function noticed(turn: Turn, notice: ReplicaNotice): void {
+  const { kernel } = turn;
+  if (notice.t === 'kernel-state') {
+    const { unreplicated, stateBytes, savedMs } = notice;
+    const pinned = notice.pinned.length > 0;
+    if (pinned !== kernel.pinned.length > 0)
+      tellCore(turn, { kind: 'session-pinned', session: kernel.session, pinned });
+    Object.assign(kernel, { unreplicated, pinned: notice.pinned, stateBytes, savedMs });
+    return;
+  }
+  const replica = kernel.members.get(notice.member);
+  if (replica === undefined) return;
+  switch (notice.t) {
+    case 'replica-ready':
+      if (replica.position !== undefined) replica.position.pid = notice.pid;
+      ready(turn, replica);
+      break;
+    case 'replica-failed':
+      failed(turn, replica, notice.message);
+      break;
+    case 'process-died':
+      died(turn, replica);
+      if (kernel.meta.language !== 'python' && !kernel.visits) stateDied(turn, notice.exit);
+      break;
+    case 'lost-quorum':
+      kernel.stall = { index: kernel.appliedIndex, hasLeader: false };
+  }
+}
+
+function ready(turn: Turn, replica: Member): void {
+  if (replica.ready || (turn.kernel.visits && replica.container === -1)) return;
+  replica.ready = true;
+  replica.founders = undefined;
+  replica.rest.isCold = false;
+  if (!replica.joined) return;
+  announce(turn, replica);
+  // The replica whose place this one has taken may have come back meanwhile.
+  dismissSurplus(turn);
+}
+
+/** The state of this kernel was in its process only: clients are told as by plain Jupyter. */
+function stateDied({ kernel, effects }: Turn, exit: string): void {
+  if (!kernel.everReady || kernel.restarting) return;
+  // The error of a running cell says what is lost.
+  const [how] = exit.split(LAST_WORDS);
+  if (kernel.running === undefined && kernel.count > 0)
+    kernel.notice =
+      `NotebookOS: the process of this kernel had died (${how}) and was started anew. Its ` +
+      'variables are lost, since only those of Python can be brought back: run its cells again.\n';
+  kernel.life.restart = { epoch: kernel.epoch, isApplied: true, until: Number.POSITIVE_INFINITY };
+  effects.push({ kind: 'tell-state', state: 'died' });
+}
+
+/** From this index of the log on the state is another: each replica must say anew that it is ready. */
+export function resetApplied(turn: Turn, index: number, epoch: number): void {
+  const { kernel } = turn;
+  const { restart } = kernel.life;
+  kernel.resetAt = index;
+  for (const replica of kernel.members.values()) {
+    replica.readyFrom = index;
+    died(turn, replica);
+  }
+  if (restart === undefined || epoch < restart.epoch) return;
+  restart.isApplied = true;
+  // A visiting kernel has no process to wait for.
+  if (kernel.visits) restarted(turn);
+}
+
+export function heartbeat(turn: Turn, { host, position }: Of<'position'>): void {
+  const { kernel, view, effects } = turn;
+  const { member } = position;
+  const { strangers } = kernel.life;
+  const replica = kernel.members.get(member);
+  if (replica?.host === host) positioned(turn, replica, position);
+  const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
+  if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
+  // The host has ended a start or a restore that a gateway before this one had asked for.
+  if (strangers.get(host) !== member) effects.push({ kind: 'discard', host, member });
+  strangers.set(host, member);
+  // A host has one replica of a kernel, and the later one has replaced the earlier.
+  for (const each of kernel.reachable(view.isUp))
+    if (each.host === host && each.member < member) missing(turn, each);
+}
+
+function positioned(turn: Turn, replica: Member, position: KernelPosition): void {
+  const { kernel } = turn;
+  const { process, applied, role } = position;
+  replica.position = { ...position };
+  replica.founders = undefined;
+  if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
+  if (kernel.visits && replica.container === -1) {
+    const isIdle = replica.joined && kernel.running?.executor !== replica.member;
+    if (isIdle && process !== 'resting' && process !== 'dead') rest(turn, replica);
+  } else if (kernel.visits && process === 'resting' && !isOnItsWay(kernel)) {
+    // The process has ended, and the notice of that was lost with a link or an agent.
+    loseContainer(turn, replica);
+  }
+  const isEnding = replica.rest.isCold || replica.rest.endingSince !== undefined;
+  if (process === 'ready' && !isEnding && applied >= replica.readyFrom) ready(turn, replica);
+  else if (replica.ready && ['dead', 'starting', 'resting'].includes(process)) died(turn, replica);
+}
+
+/** A host has come back, and reports a replica. */
+export function returned(turn: Turn, host: string, report: KernelReport): void {
+  const { kernel, effects } = turn;
+  const replica = kernel.members.get(report.member);
+  if (replica?.host !== host) effects.push({ kind: 'discard', host, member: report.member });
+  else if (kernel.visits && kernel.life.beginsEmpty && replica.joined) leave(turn, replica);
+  else {
+    replica.givenUp = false;
+    if (report.process !== 'ready') replica.ready = false;
+    // It sleeps since before this gateway began, and is woken like the others.
+    if (report.process === 'resting' && !kernel.visits) replica.rest.isCold = true;
+    positioned(turn, replica, report);
+    if (!replica.ready) announce(turn, replica);
+    dismissSurplus(turn);
+  }
+}
+
+/** A replica that its host does not report is gone with its log, or is yet to be started. */
+export function missing(turn: Turn, replica: Member): void {
+  const { kernel, view } = turn;
+  // Without its first members the log has no majority that could replace them.
+  if (replica.founders !== undefined && replica.joined && replica.container === -1) {
+    found(turn, replica, '', true);
+    return;
+  }
+  const isNew = replica.position === undefined && !replica.ready;
+  if (isRestoredBy(turn, replica)) return;
+  if (isNew && turn.now - replica.startedAt < view.limits.startMs) return;
+  replica.joined = false;
+  loseContainer(turn, replica);
+  if (kernel.visits) kernel.members.delete(replica.member);
+}
+
+export function hostLost(turn: Turn, { kind, replica }: Of<'host-lost' | 'given-up'>): void {
+  const { container } = replica;
+  replica.container = -1;
+  replica.givenUp ||= kind === 'given-up';
+  died(turn, replica);
+  if (isRestoredBy(turn, replica)) {
+    turn.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
+    failed(turn, replica, turn.kernel.life.restoreError);
+  }
+  // It never became a voter: its group need not know it any longer.
+  else if (!replica.joined) dismiss(turn, replica);
+  if (kind === 'given-up' && container !== -1)
+    tellCore(turn, { kind: 'container-lost', container });
+}
+
+function isRestoredBy({ kernel: { life } }: Turn, replica: Member): boolean {
+  return life.log.is === 'restoring' && life.log.replica === replica;
+}

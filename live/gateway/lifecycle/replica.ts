@@ -1,0 +1,147 @@
+import type { NbosError } from '../../../core/errors.ts';
+import type { KernelReport } from '../../wire/messages.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import { restarted } from './restart.ts';
+import { ask, type Turn, tellCore } from './turn.ts';
+
+/** What can happen to one replica, whatever the cause. */
+
+const NO_PROCESS = { process: 'starting', pid: 0 } as const;
+
+/** A voter that a gateway before this one had started, and that core does not know yet. */
+export function knownReplica({ kernel }: Turn, member: number, host: string): Member {
+  const replica: Member = {
+    member,
+    host,
+    container: -1,
+    ready: false,
+    joined: true,
+    leaving: false,
+    givenUp: false,
+    readyFrom: 0,
+    rest: { isCold: false, wokenAt: Number.NEGATIVE_INFINITY },
+    position: undefined,
+    startedAt: Number.NEGATIVE_INFINITY,
+  };
+  kernel.members.set(member, replica);
+  return replica;
+}
+
+/** A replica with a number that none had. It is not in the group yet. */
+export function newReplica(turn: Turn, host: string, container: number): Member {
+  const replica = knownReplica(turn, turn.kernel.nextMember++, host);
+  return Object.assign(replica, { container, joined: false, startedAt: turn.now });
+}
+
+/** Tells core and clients whether a voter has a usable process. */
+export function announce(turn: Turn, replica: Member): void {
+  const { kernel } = turn;
+  const { container, ready } = replica;
+  if (ready) use(turn, replica);
+  if (container === -1 || (!ready && kernel.visits)) return;
+  tellCore(turn, { kind: ready ? 'container-started' : 'replica-recovering', container });
+}
+
+/** The process of a voter is usable: whatever has waited for one goes on. */
+export function use(turn: Turn, replica: Member): void {
+  const { kernel, effects } = turn;
+  const { life } = kernel;
+  effects.push({ kind: 'use', replica });
+  const run = life.runs.get(replica.container);
+  if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
+    effects.push({ kind: 'place', run });
+  life.runs.delete(replica.container);
+  if (!kernel.everReady && !kernel.isFounded) return;
+  if (!kernel.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
+  kernel.everReady = true;
+  if (life.restart?.isApplied === true) restarted(turn);
+}
+
+/** Its process is gone, and its agent starts another. */
+export function died(turn: Turn, replica: Member): void {
+  replica.ready = false;
+  if (replica.position !== undefined) Object.assign(replica.position, NO_PROCESS);
+  announce(turn, replica);
+}
+
+/** Ends the process and keeps the log. Core goes on counting the log, but runs no cell there. */
+export function rest(turn: Turn, replica: Member, force = false): void {
+  const { member, host, givenUp } = replica;
+  replica.ready = false;
+  if (replica.rest.endingSince !== undefined || givenUp || !turn.view.isUp(host)) return;
+  replica.rest.endingSince = turn.now;
+  announce(turn, replica);
+  const request = { t: 'rest-replica' as const, kernel: turn.kernel.id, member, force };
+  ask(turn, host, request, { kind: 'rest-ended', replica });
+}
+
+/** The replica cannot use its container any more. Core hears of that, unless it knows. */
+export function loseContainer(turn: Turn, replica: Member): void {
+  const { kernel, view, effects } = turn;
+  const { life } = kernel;
+  const { container } = replica;
+  replica.ready = false;
+  replica.container = -1;
+  const run = life.runs.get(container);
+  life.runs.delete(container);
+  if (!view.holds(kernel, container)) return;
+  const cell = kernel.cells.get(run?.cell ?? -1);
+  if (cell !== undefined && cell.ticket === run?.ticket) {
+    effects.push({ kind: 'yield', cell: cell.cell, attempt: cell.attempt });
+    return;
+  }
+  life.starts = life.starts.filter((start) => start.container !== container);
+  tellCore(turn, { kind: 'container-lost', container });
+}
+
+/** Its process did not start, or will not. */
+export function failed(turn: Turn, replica: Member, why: NbosError | string): void {
+  const { kernel } = turn;
+  kernel.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
+  kernel.failedStarts++;
+  const neverWas = kernel.meta.replicas === 1 && !kernel.visits && replica.position === undefined;
+  if (replica.position !== undefined) replica.position.process = 'dead';
+  if (!replica.joined || neverWas) leave(turn, replica);
+  loseContainer(turn, replica);
+}
+
+/** Removes process, log and files without a change of members. A restore there ends with that. */
+export function leave({ kernel, view, effects }: Turn, replica: Member): void {
+  const { life, members, visits } = kernel;
+  const { member, host } = replica;
+  if (!members.delete(member)) return;
+  kernel.streams.forget(member);
+  if (life.log.is === 'restoring' && life.log.replica === replica) {
+    // Several replicas are waited for. Whether the only one is there, `settle` finds out.
+    const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
+    life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
+  }
+  if (!visits) effects.push({ kind: 'executor-lost', member });
+  else if (members.size === 0) effects.push({ kind: 'log-gone' });
+  if (view.isUp(host)) effects.push({ kind: 'discard', host, member });
+}
+
+/** The kernel goes on without these replicas. A container of a visit outlives its replica. */
+export function evict(turn: Turn, replicas: Iterable<Member>): void {
+  for (const replica of [...replicas]) {
+    leave(turn, replica);
+    if (!turn.kernel.visits) loseContainer(turn, replica);
+  }
+}
+
+export function othersOf({ kernel }: Turn, replica: Member): Member[] {
+  return [...kernel.members.values()].filter((each) => each !== replica);
+}
+
+/** The kernel goes on with the log that the report tells of, which is able to commit. */
+export function takeNumbers(kernel: LiveKernel, report: KernelReport): void {
+  const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
+  kernel.nextMember = Math.max(kernel.nextMember, highest + 1);
+  kernel.nextCell = Math.max(kernel.nextCell, report.nextCell);
+  kernel.heardIndex = Math.max(kernel.heardIndex, report.applied);
+  if (report.applied > kernel.appliedIndex) kernel.executor = report.executor;
+  kernel.appliedIndex = Math.max(kernel.appliedIndex, report.applied);
+  kernel.minority = undefined;
+  kernel.stall = undefined;
+}

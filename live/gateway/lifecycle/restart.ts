@@ -1,0 +1,38 @@
+import { isListed } from './status.ts';
+import type { Turn } from './turn.ts';
+
+/** A RESET entry cannot be taken back, so a restart stays pending until its log has a majority. */
+export function restart(turn: Turn): void {
+  const { kernel, effects } = turn;
+  effects.push({ kind: 'tell-state', state: 'restarting' });
+  // The log that a visit is about to begin will take the entry.
+  if (
+    kernel.visits
+      ? !kernel.moving && kernel.reachable(turn.view.isUp).length === 0
+      : kernel.restoring
+  ) {
+    effects.push({ kind: 'withdraw-cells' });
+    beginEmpty(turn);
+    return;
+  }
+  const epoch = ++kernel.epoch;
+  kernel.life.restart = { epoch, isApplied: false, until: Number.POSITIVE_INFINITY };
+  const outcome = { kind: 'reset-committed', epoch } as const;
+  effects.push({ kind: 'propose', entry: { v: 1, type: 'reset', epoch }, outcome });
+}
+
+/** Restarts a kernel that has no log: its next one begins without variables. */
+export function beginEmpty(turn: Turn): void {
+  const { kernel } = turn;
+  kernel.life.beginsEmpty = kernel.created;
+  kernel.count = 0;
+  kernel.stateBytes = 0;
+  kernel.lastFailure = '';
+  restarted(turn);
+  if (isListed(kernel)) turn.effects.push({ kind: 'update-list' });
+}
+
+export function restarted({ kernel, effects }: Turn): void {
+  kernel.life.restart = undefined;
+  effects.push({ kind: 'tell-state' });
+}

@@ -1,0 +1,149 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { RestoreAnswer } from '../../wire/messages.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member, Restore, Start } from '../kernels/life.ts';
+import { isCounted } from '../kernels/request.ts';
+import type { Of } from './events.ts';
+import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
+
+import { ask, type Turn, tellCore } from './turn.ts';
+
+/**
+ * A kernel begins a new log on one host, with what the store has. Replicas of the old log stay
+ * until that has succeeded, and further replicas start only then.
+ */
+
+/** Core tries again at once, and a few times only: a store that does not answer gets this time. */
+const REST_MS = 1_000;
+const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied']);
+/** What a host says that has no log of the kernel: there is nothing to be saved. */
+const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
+
+export function beginRestore(turn: Turn, start: Omit<Start, 'isOccupied'>): void {
+  const { kernel, view, effects } = turn;
+  const { life } = kernel;
+  const [old] = kernel.visits && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
+  const replica = newReplica(turn, start.host, start.container);
+  const wasArchived = life.log.is === 'archived';
+  const phase = old === undefined ? 'due' : 'saving';
+  const { pooled } = start;
+  life.log = { is: 'restoring', replica, pooled, wasArchived, phase, isStored: wasArchived };
+  if (old !== undefined)
+    effects.push({ kind: 'save', replica: old, outcome: { kind: 'old-log-saved', replica } });
+}
+
+/** An operator has given up the kernel's logs. */
+export function restoreAsked(turn: Turn, { host }: Of<'restore-asked'>): void {
+  const { life, members } = turn.kernel;
+  life.restoreError = undefined;
+  if (life.log.is === 'restoring') return;
+  if (host !== undefined) beginRestore(turn, { host, container: -1, pooled: '' });
+  else {
+    if (life.log.is !== 'archived') life.log = { is: 'lost' };
+    turn.kernel.minority = undefined;
+    evict(turn, members.values());
+  }
+}
+
+/** Asks for the restore once clients have the outputs that only the last visit's host has. */
+export function askStore(turn: Turn): void {
+  const { kernel, view } = turn;
+  const { log, beginsEmpty: empty } = kernel.life;
+  if (log.is !== 'restoring' || log.phase !== 'due') return;
+  const old = kernel.visits ? kernel.reachable(view.isUp) : [];
+  if (old.some(({ member }) => kernel.waitsFor(member))) return;
+  const { replica, pooled, isStored } = log;
+  log.phase = empty ? 'asked-empty' : 'asked';
+  const request = {
+    t: 'restore-replica' as const,
+    meta: kernel.meta,
+    member: replica.member,
+    beyond: Math.max(kernel.appliedIndex, kernel.heardIndex),
+    after: kernel.resetAt,
+    waiting: kernel.waiting().map(({ cell }) => cell),
+    empty,
+    pooled,
+    isStored,
+  };
+  ask(turn, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
+}
+
+export function restoring(
+  turn: Turn,
+  { kind, replica, error, answer }: Of<'old-log-saved' | 'store-read' | 'restore-ended'>,
+): void {
+  const { kernel, effects } = turn;
+  const { life } = kernel;
+  const { log } = life;
+  const ended = { kind: 'restore-ended', replica } as const;
+  if (log.is !== 'restoring' || log.replica !== replica) {
+    // Its host was given up meanwhile, and has a log that nobody uses.
+    if (answer !== undefined && kind === 'store-read')
+      effects.push({ kind: 'discard', host: replica.host, member: replica.member });
+  } else if (kind === 'old-log-saved' && (error === undefined || NOTHING_THERE.has(error.code))) {
+    log.isStored = error === undefined;
+    log.phase = 'due';
+  } else if (error !== undefined) {
+    life.restoreError = error;
+    kernel.lastFailure = `${error.code}: ${error.message}`;
+    if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(turn, replica, error);
+    else effects.push({ kind: 'wait', ms: REST_MS, outcome: { ...ended, error } });
+  } else if (life.beginsEmpty && log.phase !== 'asked-empty') {
+    const why = 'the kernel was restarted while the store was read';
+    restoring(turn, { ...ended, error: new NbosError('change-refused', why) });
+  } else if (kind === 'store-read') effects.push({ kind: 'unlist', outcome: { ...ended, answer } });
+  else restored(turn, log, answer as RestoreAnswer);
+}
+
+function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void {
+  const { kernel, effects } = turn;
+  const { life, session } = kernel;
+  const { report } = answer;
+  const old = othersOf(turn, replica);
+  if (replica.container === -1 && !kernel.visits) {
+    // An operator's restore takes the container that core has on its host.
+    const isHere = ({ host, container }: Start | Member) =>
+      host === replica.host && container !== -1;
+    const before = old.find(isHere);
+    replica.container = (before ?? life.starts.find(isHere))?.container ?? -1;
+    life.starts = life.starts.filter(({ container }) => container !== replica.container);
+    if (before !== undefined) before.container = -1;
+  }
+  life.log = { is: 'on-hosts' };
+  replica.joined = true;
+  replica.position = { ...report };
+  if (!life.beginsEmpty) kernel.notice = lossNotice(kernel, answer) || kernel.notice;
+  life.beginsEmpty = false;
+  if (kernel.pinned.length > 0) tellCore(turn, { kind: 'session-pinned', session, pinned: false });
+  kernel.pinned = [];
+  kernel.count = Math.max(kernel.count, report.count);
+  takeNumbers(kernel, report);
+  effects.push({ kind: 'restored', answer });
+  evict(turn, old);
+  if (kernel.visits && replica.container === -1) rest(turn, replica);
+  else announce(turn, replica);
+}
+
+const NAMES_TOLD = 8;
+
+/** What the user is told of cells that ended after the store's copy was made; '' for nothing. */
+function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string {
+  const { executed, resetAt, visits } = kernel;
+  const saved = Math.max(index, kernel.savedIndex);
+  const lost = [...kernel.decided.values(), ...kernel.cells.values()]
+    .filter(({ decision }) => decision?.type === 'end')
+    .filter(({ decidedAt, submit }) => decidedAt > saved && isCounted(submit))
+    .sort((a, b) => a.count - b.count);
+  const hosts = visits ? 'the host that had this kernel is' : 'all hosts that had this kernel are';
+  const gone = `NotebookOS: ${hosts} lost.`;
+  if (index === -1) {
+    if (executed === 0 || (resetAt > 0 && lost.length === 0)) return '';
+    const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
+    return `${gone} Its variables are lost too, since ${why}: run its cells again.`;
+  }
+  if (lost.length === 0) return '';
+  const some = lost.slice(-NAMES_TOLD).map(({ count }) => `[${count}]`);
+  const more = lost.length > NAMES_TOLD ? ` and ${lost.length - NAMES_TOLD} before` : '';
+  const what = `what ${some.join(', ')}${more} did to them had not come there: run that again`;
+  return `${gone} Its variables are as ${store} had them; ${what}.`;
+}

@@ -1,0 +1,147 @@
+import type { Member, Start } from '../kernels/life.ts';
+import { addresses, startRequest } from '../kernels/wake-request.ts';
+import { admit, dismiss, isMove } from './changes.ts';
+import type { Of } from './events.ts';
+import { announce, evict, failed, newReplica, rest, use } from './replica.ts';
+import { beginRestore } from './restore.ts';
+import { hasLivingLog } from './status.ts';
+import { ask, type Turn, tellCore } from './turn.ts';
+
+/** Puts replicas into the containers that core has started, as soon as the log allows. */
+export function startReplicas(turn: Turn): void {
+  const { kernel, view } = turn;
+  const { life } = kernel;
+  // A host may hold a member that is not known here, which a start there would remove.
+  if (kernel.minority !== undefined || life.absent !== undefined || life.isFrozen) return;
+  if (life.starts.length === 0 || life.log.is === 'restoring') return;
+  life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
+  if (life.starts.length === 0) return;
+  if (kernel.visits) startVisit(turn, life.starts[0]!);
+  else if (isUnborn(turn)) foundLog(turn, life.starts.splice(0));
+  else if (isGone(turn)) beginRestore(turn, life.starts.shift()!);
+  else life.starts = life.starts.filter((start) => !startOne(turn, start));
+}
+
+/**
+ * No host that is up has the log, and none can be waited for: of one replica there never was a
+ * second copy, and of others an operator has said so.
+ */
+function isGone({ kernel, view }: Turn): boolean {
+  return (kernel.restoring || kernel.meta.replicas === 1) && !hasLivingLog(kernel, view);
+}
+
+function isUnborn(turn: Turn): boolean {
+  return !turn.kernel.created || (turn.kernel.appliedIndex === 0 && isGone(turn));
+}
+
+/** Begins an empty log, whose first members know of each other. */
+function foundLog(turn: Turn, starts: readonly Start[]): void {
+  const { kernel } = turn;
+  if (kernel.created && kernel.visits) turn.effects.push({ kind: 'log-begun' });
+  kernel.created = true;
+  kernel.life.log = { is: 'on-hosts' };
+  kernel.life.beginsEmpty = false;
+  evict(turn, kernel.members.values());
+  const replicas = starts.map(({ host, container }) => newReplica(turn, host, container));
+  const founders = replicas.map(({ member, host }) => ({ member, host }));
+  for (const [at, replica] of replicas.entries()) {
+    Object.assign(replica, { joined: true, founders });
+    found(turn, replica, starts[at]!.pooled, at > 0);
+  }
+}
+
+/** Starts one of the first members of a log. Asking its host again does no harm. */
+export function found(turn: Turn, replica: Member, pooled: string, niced: boolean): void {
+  const how = { pooled, niced, members: replica.founders! };
+  ask(turn, replica.host, startRequest(turn.kernel, replica, how), { kind: 'founded', replica });
+}
+
+export function founded(turn: Turn, { replica, error }: Of<'founded'>): void {
+  const { kernel } = turn;
+  if (error !== undefined) {
+    // The start failed, so assume that no host has a log for this kernel.
+    if (kernel.visits) replica.joined = false;
+    failed(turn, replica, error);
+    return;
+  }
+  replica.founders = undefined;
+  if (!replica.ready) announce(turn, replica);
+  // A process may have been ready before the log had a majority.
+  const front = kernel.front();
+  if (front !== undefined && !kernel.everReady) use(turn, front);
+}
+
+/** False while the host has a replica that is leaving: the group may need its vote for that. */
+function startOne(turn: Turn, { container, host, pooled }: Start): boolean {
+  const { kernel, effects } = turn;
+  const old = [...kernel.members.values()].find(
+    (each) => each.container === -1 && each.host === host,
+  );
+  if (old?.joined === true) {
+    if (old.leaving) return false;
+    // The host is back with its log, or its process may yet start: nothing has to be copied.
+    old.container = container;
+    if (old.founders === undefined) announce(turn, old);
+    else found(turn, old, '', true);
+    return true;
+  }
+  if (old !== undefined) effects.push({ kind: 'discard', host, member: old.member });
+  const replica = newReplica(turn, host, container);
+  const members = [...addresses(kernel), { member: replica.member, host }];
+  const how = { pooled, members, joins: true, niced: true };
+  ask(turn, host, startRequest(kernel, replica, how), { kind: 'started', replica });
+  return true;
+}
+
+/** A host has a new replica, which is not in the group yet. */
+export function started(turn: Turn, { replica, error }: Of<'started'>): void {
+  const { container } = replica;
+  if (error !== undefined) failed(turn, replica, error);
+  // Core answers with `join`, and the old replica serves until then.
+  else if (isMove(turn, replica)) tellCore(turn, { kind: 'container-started', container });
+  else admit(turn, replica);
+}
+
+/**
+ * A visiting kernel has a process for its cells only. Between visits its log rests on the last
+ * host. A visit there goes on with that log; elsewhere a new log begins from the store.
+ */
+function startVisit(turn: Turn, start: Start): void {
+  const { kernel } = turn;
+  const { life } = kernel;
+  const { container, host, pooled } = start;
+  const replica = [...kernel.members.values()].find((each) => each.joined && each.host === host);
+  // What its host says until the process has ended is of the visit before.
+  if (life.isWaking || start.isOccupied || replica?.rest.endingSince !== undefined) return;
+  life.starts.shift();
+  if (isUnborn(turn)) foundLog(turn, [start]);
+  else if (replica === undefined || life.beginsEmpty) beginRestore(turn, start);
+  else {
+    Object.assign(replica, { container, ready: false, startedAt: turn.now });
+    life.isWaking = true;
+    const request = startRequest(kernel, replica, { pooled });
+    ask(turn, host, request, { kind: 'woken', replica, container });
+  }
+}
+
+export function woken(turn: Turn, { replica, container, error }: Of<'woken'>): void {
+  turn.kernel.life.isWaking = false;
+  if (error === undefined) return;
+  if (!turn.kernel.visits) replica.rest.isCold = true;
+  else if (replica.container === container) failed(turn, replica, error);
+}
+
+/** Core has no more use for the container. */
+export function stop(turn: Turn, container: number): void {
+  const { kernel, view } = turn;
+  kernel.life.runs.delete(container);
+  kernel.life.starts = kernel.life.starts.filter((start) => start.container !== container);
+  for (const replica of kernel.members.values()) {
+    if (replica.container !== container) continue;
+    replica.container = -1;
+    if (kernel.visits && replica.joined) rest(turn, replica);
+    // When core has given the whole kernel up for now, its replicas are all there is of it.
+    if (!kernel.visits && view.core.sessions[kernel.session]?.kernel === 'placed')
+      dismiss(turn, replica);
+  }
+}

@@ -1,0 +1,34 @@
+/** Lets callers wait for a condition on the gateway's memory, without polling it. */
+export class Waiters {
+  readonly #checks = new Set<() => void>();
+  #isDue = false;
+
+  /** Resolves with true once `holds`, and with false after `ms` or when `signal` aborts. */
+  until(holds: () => boolean, ms?: number, signal?: AbortSignal): Promise<boolean> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener('abort', end);
+        this.#checks.delete(check);
+        resolve(holds());
+      };
+      const check = (): void => {
+        if (holds() || signal?.aborted) end();
+      };
+      const timer = ms === undefined ? undefined : setTimeout(end, ms);
+      signal?.addEventListener('abort', end);
+      this.#checks.add(check);
+      check();
+    });
+  }
+
+  /** Something has changed. The conditions are checked once the caller has finished its work. */
+  changed(): void {
+    if (this.#checks.size === 0 || this.#isDue) return;
+    this.#isDue = true;
+    queueMicrotask(() => {
+      this.#isDue = false;
+      for (const check of this.#checks) check();
+    });
+  }
+}

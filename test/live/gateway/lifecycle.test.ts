@@ -1,0 +1,157 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
+import { annotationOf } from '../../../live/log/entries.ts';
+import { inVirtualTime } from '../../virtual-time.ts';
+import {
+  archive,
+  brainOver,
+  Client,
+  create,
+  type KitOptions,
+  locateNowhere,
+  pause,
+  startKit,
+  stopKit,
+  storedList,
+  until,
+} from './brain-kit.ts';
+
+/** Races in the life of a kernel, each with the order of events that makes it. */
+
+const OUTAGE = new NbosError('store-unreachable', 'no answer');
+
+/** A kernel that has run `set a`. */
+async function used(more: KitOptions) {
+  const options = { files: { forgotten: storedList() }, locate: locateNowhere, ...more };
+  const kit = startKit(options);
+  const { agents } = kit;
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.brain, id);
+  const first = client.run('set a');
+  await client.reply(first);
+  const kernel = kit.brain.table.get(id)!;
+  await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
+  return {
+    ...{ kit, agents, id, client, first, kernel },
+    restores: () => agents.requests.filter((each) => each.t === 'restore-replica'),
+    toStore: async () => {
+      await kit.brain.lifecycle.hibernate(kernel, false);
+      await archive(kit, kernel);
+      await until(() => agents.logsOf(id).length === 0, 'no host has a log');
+    },
+    replaceGateway: async () => {
+      kit.brain.close();
+      kit.brain = brainOver(agents, options);
+      agents.connect(kit.brain);
+      await kit.brain.recovery.done;
+      return new Client('s').attach(kit.brain, id);
+    },
+  };
+}
+
+function scenario(
+  name: string,
+  options: KitOptions,
+  body: (world: Awaited<ReturnType<typeof used>>) => Promise<void>,
+): void {
+  test(name, () =>
+    inVirtualTime(async () => {
+      const world = await used(options);
+      await body(world).finally(() => stopKit(world.kit));
+    }),
+  );
+}
+
+scenario(
+  'the only replica is used again when its host returns before a restore has succeeded',
+  { config: { replicas: 1 } },
+  async ({ agents, client, id, kernel, restores }) => {
+    const { host } = kernel.front()!;
+    agents.storeSays = OUTAGE;
+    agents.cut(host, true);
+    await until(() => restores().length > 0, 'another host asks the store');
+    agents.cut(host, false);
+    agents.hello(host);
+    assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+    assert.equal([...agents.groups.get(id)!.log.units.keys()], ['a']);
+  },
+);
+
+scenario(
+  'a host that returns does not bring back the variables from before a restart',
+  { config: { replicas: 1 } },
+  async ({ kit, agents, client, id, kernel, restores }) => {
+    const { host } = kernel.front()!;
+    agents.storeSays = OUTAGE;
+    agents.cut(host, true);
+    await until(() => restores().length > 0, 'another host asks the store');
+    await kit.brain.kernels.restart(id);
+    agents.cut(host, false);
+    agents.hello(host);
+    assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+    assert.equal([...agents.groups.get(id)!.log.units.keys()], []);
+  },
+);
+
+scenario(
+  'further replicas start only once a restore has given them a log to join',
+  {},
+  async ({ agents, client, kernel, restores, toStore }) => {
+    await toStore();
+    const starts = (): number => agents.requests.filter(({ t }) => t === 'start-replica').length;
+    const before = starts();
+    agents.storeSays = OUTAGE;
+    const cell = client.run('print 1');
+    await until(() => restores().length === 2, 'the second host asks the store');
+    assert.is(starts(), before);
+    agents.storeSays = undefined;
+    assert.is((await client.reply(cell))['status'], 'ok');
+    await until(() => kernel.reachable(() => true).length === 3, 'three replicas vote');
+  },
+);
+
+scenario(
+  'a gateway that follows in the middle of a restore reuses no replica number, and cleans up',
+  {},
+  async ({ agents, client, id, restores, toStore, replaceGateway }) => {
+    await toStore();
+    agents.startMs = 100;
+    client.run('print 1');
+    await until(() => restores().length === 1, 'the store is asked');
+    await pause(50);
+    const next = await replaceGateway();
+    await until(() => agents.logsOf(id).length === 1, 'the restore ends without its gateway');
+    await until(() => agents.logsOf(id).length === 0, 'its replica is removed');
+    assert.is((await next.reply(next.run('print 1')))['status'], 'ok');
+    assert.ok(restores()[1]!.member > restores()[0]!.member);
+  },
+);
+
+scenario(
+  'the gateway after a restore does not repeat a reply from before it',
+  {},
+  async ({ client, first, kernel, toStore, replaceGateway }) => {
+    await toStore();
+    client.ask('complete_request', { code: 'a', cursor_pos: 1 });
+    await until(() => kernel.reachable(() => true).length === 3, 'three replicas vote');
+    const next = await replaceGateway();
+    await next.reply(next.run('print 1'));
+    assert.equal(next.of(first, 'execute_reply'), []);
+  },
+);
+
+scenario(
+  'a rename that is committed late does not undo a shutdown',
+  {},
+  async ({ kit, agents, id, kernel }) => {
+    const late = annotationOf({ ...kernel.meta, name: 'b' });
+    await kit.brain.kernels.remove(id);
+    agents.apply(id, late);
+    const { log } = agents.groups.get(id)!;
+    await until(() => log.meta!.removedAt! > 0, 'the log has the shutdown again');
+    assert.ok(kernel.isKept);
+  },
+);
+
+test.run();
