@@ -14,9 +14,16 @@ export interface Held {
 
 /**
  * Files whose number follows the work that was done, within limits of size and age that have tests
- * of their own: LevelDB's tables, the journal, reports and logs. And the soak's own files.
+ * of their own: LevelDB's tables, the journal, reports and logs. Also the list of archived kernels,
+ * which is written when the first one is archived, and the soak's own files.
  */
-const RECORDS = /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*)|lock|logs|witness-\w+)(\/|$)/;
+const RECORDS =
+  /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*|stored-kernels\.json)|lock|logs|witness-\w+)(\/|$)/;
+
+/** An agent starts up to so many threads for hashing when they are needed, and keeps them. */
+const MOST_THREADS = 4;
+/** What the event loop of each thread has open. */
+const FILES_OF_THREAD = ['pipe:', 'pipe:', 'anon_inode:[eventfd]', 'anon_inode:[eventpoll]'];
 
 /** Has all Node processes that start from now on load the probe. */
 export function probeInto(folder: string): void {
@@ -38,6 +45,11 @@ export async function held(system: System): Promise<Held> {
   for (const { id, pid } of [{ id: 'gateway', pid: gateway.pid }, ...hosts]) {
     const open = openFiles(pid);
     const probe = await probed(system, pid);
+    for (let thread = 0; thread < Math.min(probe.threads, MOST_THREADS); thread++)
+      for (const kind of FILES_OF_THREAD) {
+        const at = open.findIndex((name) => name.startsWith(kind));
+        if (at !== -1) open.splice(at, 1);
+      }
     things.set(`${id}: sockets`, open.filter(isSocket));
     things.set(
       `${id}: open files`,

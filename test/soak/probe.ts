@@ -10,7 +10,14 @@ export interface Probe {
   /** the delay of each timer that is set, such as "100 ms" */
   timers: string[];
   heapMb: number;
+  threads: number;
 }
+
+let threads = 0;
+process.on('worker', (worker) => {
+  threads++;
+  worker.once('exit', () => threads--);
+});
 
 process.on('SIGUSR2', () => {
   const sample = setTimeout(() => undefined);
@@ -19,7 +26,7 @@ process.on('SIGUSR2', () => {
   const timers = queryObjects(sample.constructor, { format: 'summary' })
     .filter((timer) => timer.includes('_destroyed: false'))
     .map((timer) => `${/_idleTimeout: (\d+)/.exec(timer)?.[1]} ms`);
-  const probe: Probe = { timers, heapMb: process.memoryUsage().heapUsed / 2 ** 20 };
+  const probe: Probe = { timers, heapMb: process.memoryUsage().heapUsed / 2 ** 20, threads };
   const file = join(process.env['SOAK_PROBES']!, String(process.pid));
   writeFileSync(`${file}.part`, JSON.stringify(probe));
   renameSync(`${file}.part`, file);

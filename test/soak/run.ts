@@ -140,6 +140,7 @@ try {
   console.log(`${minutes} minutes, ${count} notebooks, ${Math.min(count, USERS.length)} users`);
   console.log(`${damages.length} damages: ${tally(damages)}`);
   reportCells(notebooks);
+  console.log(`looking for leaks, for up to ${(MOST_LOOKS * LOOK_EVERY_MS) / 1000} s`);
   const after = await settled(system, (now) => growth(before, now).length === 0);
   reportHeld(before, after);
   wrong.push(...growth(before, after));
