@@ -23,6 +23,8 @@ import type { Parts } from './record/parts.ts';
 export interface AdminService {
   /** Cheap: asked before every request. */
   health(): Health;
+  /** Resolves once `health` says ready, or after `ms`. */
+  whenReady(ms: number): Promise<unknown>;
   /** An admin sees all kernels, others their own. */
   status(user: User): SystemStatus;
   /** Resolves when the replica has moved. NbosError `migrate-refused`: why it cannot. */

@@ -19,6 +19,7 @@ import type {
 } from '../admin-types.ts';
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
+import { isOverWithin } from '../within.ts';
 import type { AdminService, DrainAnswer, Health } from './admin-service.ts';
 import type { Brain } from './brain.ts';
 import { loadingOf } from './cells/wait-notices.ts';
@@ -66,6 +67,10 @@ export class Admin implements AdminService {
     const ready = recovery.isDone;
     if (draining) return { ready, draining, reason: 'the gateway is shutting down' };
     return { ready, draining, reason: ready ? '' : 'kernels are still being reported by hosts' };
+  }
+
+  whenReady(ms: number): Promise<unknown> {
+    return isOverWithin(this.#options.brain.recovery.done, ms);
   }
 
   status(user: User): SystemStatus {

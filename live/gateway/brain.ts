@@ -1,7 +1,6 @@
 import type { Logger } from 'pino';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
-import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
@@ -100,14 +99,12 @@ export class Brain {
   readonly recover: RecoverKernel;
   readonly delivery: Delivery;
   readonly waiting: WaitNotices;
-  readonly config: Config;
   readonly limits: GatewayLimits;
   draining = false;
   moveEveryCell = false;
   readonly #cells: Cells;
   readonly #cellLimits: CellLimits;
   readonly #driver: Driver;
-  readonly #savedFirst: SavedFirst;
   readonly #notices: Notices;
   readonly #forgotten: Forgotten;
   readonly quotas: Quotas;
@@ -118,7 +115,7 @@ export class Brain {
   /** Each part takes from `parts` what its options name. Later parts use earlier ones. */
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
-    [this.config, this.limits] = [config, limits];
+    this.limits = limits;
     const table = new KernelTable((id) => this.#witness.removed(id));
     this.table = table;
     const loop = new CoreLoop({
@@ -139,7 +136,7 @@ export class Brain {
       onNamed: (kernel: LiveKernel) => this.#witness.named(kernel),
       tellLife: (kernel: LiveKernel, event: LifeEvent) => this.lifecycle.step(kernel, event),
     };
-    const quotas = new Quotas({ ...base, file: files?.quotas });
+    this.quotas = new Quotas({ ...base, file: files?.quotas });
     const hosts = new Hosts({
       ...limits,
       ...base,
@@ -147,37 +144,36 @@ export class Brain {
       revoked: options.revoked,
       events: this.#hostEvents(),
     });
-    const drains = new Drains(loop, (ids) => this.#witness.drained(ids));
-    const provisioning = new Provisioning({
+    this.hosts = hosts;
+    this.drains = new Drains(loop, (ids) => this.#witness.drained(ids));
+    this.provisioning = new Provisioning({
       ...base,
       hosts,
-      drains,
+      drains: this.drains,
       provisioner: options.provisioner,
       most: config.hosts,
       recovered: () => this.recovery.done,
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
-    [this.quotas, this.hosts, this.drains, this.provisioning] = [
-      quotas,
-      hosts,
-      drains,
-      provisioning,
-    ];
-    const pools = new Pools({ ...base, hosts, startMs: limits.startMs });
+    const pools = new Pools({ ...base, hosts });
     const proposals = new Proposals({ ...base, timeoutMs: limits.proposeMs });
     const delivery = new Delivery({ ...limits, ...base });
     this.delivery = delivery;
     this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
-    const savedFirst = new SavedFirst({
-      ...base,
-      delivery,
-      saveMs: limits.saveMs,
-      wholeMs: limits.restoreMs,
-    });
-    this.#savedFirst = savedFirst;
+    const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
+    const savedFirst = new SavedFirst({ ...base, delivery, isLost });
     const forgotten = new Forgotten({ ...base, file: files?.forgotten });
     this.#forgotten = forgotten;
-    const low = { ...base, quotas, hosts, pools, proposals, delivery, savedFirst, forgotten };
+    const low = {
+      ...base,
+      quotas: this.quotas,
+      hosts,
+      pools,
+      proposals,
+      delivery,
+      savedFirst,
+      forgotten,
+    };
     const cells = new Cells({
       ...low,
       notices: this.waiting,
@@ -185,11 +181,10 @@ export class Brain {
       patience: patienceOf(limits),
     });
     this.#cells = cells;
-    const { kernelQueue: queueLimit, kernelQueueBytes: queueBytes } = limits;
     const router = new Router({
       ...low,
       cells,
-      intake: new Intake({ ...limits, ...low, cells, queueLimit, queueBytes }),
+      intake: new Intake({ ...low, cells }),
       withoutProcess: new WithoutProcess(delivery),
       onShutdown: async ({ id }, restart) => {
         await (restart ? this.kernels.restart(id) : this.kernels.remove(id));
@@ -199,14 +194,13 @@ export class Brain {
     const reconciler = new Reconciler({ ...low, cells });
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
     const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
-    this.#driver = new Driver({ ...parts, provisioning });
+    this.#driver = new Driver({ ...parts, provisioning: this.provisioning });
     const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
     const recovery = new Recovery({ ...parts, onNotice });
     this.recovery = recovery;
     this.recover = new RecoverKernel({ ...parts, recovery });
     this.#notices = new Notices({ ...parts, recovery, cellLimits: this.#cellLimits });
     this.kernels = new Kernels({
-      ...limits,
       ...parts,
       recovered: recovery.done,
       locate: options.locate,
@@ -268,7 +262,6 @@ export class Brain {
 
   #memberLost(kernel: LiveKernel, member: Member, kind: 'host-lost' | 'given-up'): void {
     this.lifecycle.step(kernel, { kind, replica: member });
-    this.#savedFirst.lost(member, new NbosError('link-lost', `host ${member.host} was lost`));
     this.delivery.hostLost(kernel, member.member);
     this.#cells.lost(kernel, member.member);
   }

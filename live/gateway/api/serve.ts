@@ -24,8 +24,6 @@ import type { Workloads } from '../workloads/workloads.ts';
 import { type AppParts, httpApp } from './app.ts';
 import { Streams } from './stream.ts';
 
-const READY_POLL_MS = 25;
-
 export interface HttpOptions {
   service: KernelService;
   admin: AdminService;
@@ -212,13 +210,9 @@ function listen(server: Server, { host, port }: HttpOptions): Promise<void> {
 
 /** @throws Refusal 503 when it takes longer */
 async function whenReady(admin: AdminService, waitMs: number): Promise<void> {
-  const until = performance.now() + waitMs;
-  for (;;) {
-    const { ready, reason } = admin.health();
-    if (ready) return;
-    if (performance.now() >= until) throw unavailable(reason || 'The gateway is starting');
-    await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
-  }
+  if (!admin.health().ready) await admin.whenReady(waitMs);
+  const { ready, reason } = admin.health();
+  if (!ready) throw unavailable(reason || 'The gateway is starting');
 }
 
 async function close(server: Server, channels: Channels, withinMs: number): Promise<void> {

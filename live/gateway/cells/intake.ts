@@ -9,6 +9,7 @@ import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { needOf, requestBytes } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { KernelTable } from '../kernels/table.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Cells } from './cells.ts';
 import { answerAgain } from './replies.ts';
@@ -17,12 +18,7 @@ export interface IntakeOptions {
   table: KernelTable;
   cells: Cells;
   delivery: Delivery;
-  /** most waiting cells of one kernel */
-  queueLimit: number;
-  /** most bytes of their requests */
-  queueBytes: number;
-  userQueueBytes: number;
-  cellHeaderBytes: number;
+  limits: GatewayLimits;
   isDraining: () => boolean;
   quotas: Quotas;
 }
@@ -39,40 +35,24 @@ export class Intake {
   }
 
   submit(kernel: LiveKernel, link: ClientLink, message: JupyterMessage): void {
-    const { cells, delivery, queueLimit, queueBytes, cellHeaderBytes } = this.#options;
-    if (message.header.length > cellHeaderBytes) {
-      this.#refuse(kernel, link, message, `its header has more than ${cellHeaderBytes} bytes`);
+    const { cells, delivery, limits, quotas } = this.#options;
+    if (message.header.length > limits.cellHeaderBytes) {
+      this.#refuse(
+        kernel,
+        link,
+        message,
+        `its header has more than ${limits.cellHeaderBytes} bytes`,
+      );
       return;
     }
     const session = readField(message.header, 'session') ?? '';
     const msgId = readField(message.header, 'msg_id') ?? '';
     // A client that asks again wants the answer, not another run.
     if (answerAgain(delivery, kernel, { session, msgId }, link)) return;
-    if (kernel.cells.size >= queueLimit) {
-      this.#refuse(kernel, link, message, `more than ${queueLimit} cells wait for this kernel`);
-      return;
-    }
-    if (requestBytes(message) + openBytes(kernel) > queueBytes) {
-      const most = `${Math.floor(queueBytes / 2 ** 20)} MB`;
-      this.#refuse(kernel, link, message, `the code of cells that wait has more than ${most}`);
-      return;
-    }
-    if (this.#overfills(kernel, requestBytes(message))) {
-      const why = 'too much code waits for your kernels (userQueueBytes): let some cells finish';
-      this.#refuse(kernel, link, message, why);
-      return;
-    }
-    if ([message.metadata, message.content].some(hasTooManyValues)) {
-      this.#refuse(kernel, link, message, `the request has more than ${MOST_VALUES} values`);
-      return;
-    }
-    if (this.#options.isDraining()) {
-      this.#refuse(kernel, link, message, 'the gateway is shutting down');
-      return;
-    }
-    const submit = submitEntryOf(kernel, session, msgId, message);
-    const why = this.#options.quotas.whyNot(submit.userId, submit.need.gpuMillis);
-    if (why !== '') {
+    const unfit = this.#whyNot(kernel, message);
+    const submit = unfit === '' ? submitEntryOf(kernel, session, msgId, message) : undefined;
+    const why = submit === undefined ? unfit : quotas.whyNot(submit.userId, submit.need.gpuMillis);
+    if (submit === undefined || why !== '') {
       this.#refuse(kernel, link, message, why);
       return;
     }
@@ -82,13 +62,28 @@ export class Intake {
     cells.step(kernel, cell, { kind: 'received' });
   }
 
+  /** Why a request is not even read; '' when it is. */
+  #whyNot(kernel: LiveKernel, message: JupyterMessage): string {
+    const { kernelQueue, kernelQueueBytes } = this.#options.limits;
+    if (kernel.cells.size >= kernelQueue)
+      return `more than ${kernelQueue} cells wait for this kernel`;
+    if (requestBytes(message) + openBytes(kernel) > kernelQueueBytes)
+      return `the code of cells that wait has more than ${Math.floor(kernelQueueBytes / 2 ** 20)} MB`;
+    if (this.#overfills(kernel, requestBytes(message)))
+      return 'too much code waits for your kernels (userQueueBytes): let some cells finish';
+    if ([message.metadata, message.content].some(hasTooManyValues))
+      return `the request has more than ${MOST_VALUES} values`;
+    return this.#options.isDraining() ? 'the gateway is shutting down' : '';
+  }
+
   #overfills({ cells, meta }: LiveKernel, bytes: number): boolean {
     if (cells.size === 0 && bytes <= SMALL_BYTES) return false;
     let all = bytes;
     for (const each of this.#options.table)
       if (each.meta.userId === meta.userId) all += openBytes(each);
     // A kernelQueueBytes that was raised above the user's limit still holds.
-    return all > Math.max(this.#options.userQueueBytes, this.#options.queueBytes);
+    const { userQueueBytes, kernelQueueBytes } = this.#options.limits;
+    return all > Math.max(userQueueBytes, kernelQueueBytes);
   }
 
   /** Answers a request that is not accepted at all. */

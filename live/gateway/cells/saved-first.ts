@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import type { NbosError } from '../../../core/errors.ts';
+import { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -8,16 +8,17 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { startRequest } from '../kernels/wake-request.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
+import type { Waiters } from '../waiters.ts';
 
 export interface SavedFirstOptions {
   links: Agents;
   delivery: Delivery;
   log: Logger;
-  /** ms for which a store that does not answer is asked again */
-  saveMs: number;
-  /** ms that one save may take */
-  wholeMs: number;
+  limits: GatewayLimits;
+  waiters: Waiters;
+  isLost: (host: string) => boolean;
 }
 
 const AGAIN_MS = 250;
@@ -42,8 +43,6 @@ const PASSING: ReadonlySet<string> = new Set([
  */
 export class SavedFirst {
   readonly #options: SavedFirstOptions;
-  /** saves under way, and how each is given up */
-  readonly #saves = new Set<{ member: Member; lost: (error: NbosError) => void }>();
 
   constructor(options: SavedFirstOptions) {
     this.#options = options;
@@ -65,45 +64,35 @@ export class SavedFirst {
    * Resolves once all that the member's log holds now is in the store. Rejects as the store or the
    * host says, when that does not change for a while.
    */
-  async save(kernel: LiveKernel, member: Member): Promise<SaveAnswer | undefined> {
-    const { links, wholeMs, saveMs } = this.#options;
-    const { appliedIndex } = kernel;
-    const until = performance.now() + saveMs;
-    const own = { member, lost: (_: NbosError): void => undefined };
-    let isLost = false;
-    const lost = new Promise<never>((_, reject) => {
-      own.lost = reject;
+  save(kernel: LiveKernel, member: Member): Promise<SaveAnswer | undefined> {
+    const { waiters, isLost } = this.#options;
+    const over = new AbortController();
+    const lost = waiters.until(() => member.givenUp || isLost(member.host), undefined, over.signal);
+    const unknown = lost.then(() => {
+      throw new NbosError('link-lost', `host ${member.host} was lost`);
     });
-    lost.catch(() => {
-      isLost = true;
-    });
-    this.#saves.add(own);
-    try {
-      for (;;) {
-        try {
-          const request = { t: 'save-replica' as const, kernel: kernel.id, member: member.member };
-          const answer = await Promise.race([links.request(member.host, request, wholeMs), lost]);
-          kernel.savedIndex = Math.max(kernel.savedIndex, appliedIndex);
-          return answer as SaveAnswer | undefined;
-        } catch (error) {
-          const { code } = error as NbosError;
-          const isOver = isLost || kernel.isOver || !PASSING.has(code);
-          if (isOver || performance.now() > until) throw error;
-          if (code === OUTDONE) {
-            const again = links.request(member.host, startRequest(kernel, member), wholeMs);
-            await Promise.race([again, lost]);
-          }
-          await Promise.race([sleep(AGAIN_MS), lost]);
-        }
-      }
-    } finally {
-      this.#saves.delete(own);
-    }
+    return Promise.race([this.#ask(kernel, member, over.signal), unknown]).finally(() =>
+      over.abort(),
+    );
   }
 
-  /** Its host is lost: nobody knows whether it was saved. */
-  lost(member: Member, error: NbosError): void {
-    for (const each of [...this.#saves]) if (each.member === member) each.lost(error);
+  async #ask(kernel: LiveKernel, member: Member, over: AbortSignal) {
+    const { links, limits } = this.#options;
+    const { appliedIndex } = kernel;
+    const until = performance.now() + limits.saveMs;
+    const request = { t: 'save-replica' as const, kernel: kernel.id, member: member.member };
+    for (; ; await sleep(AGAIN_MS, undefined, { signal: over }))
+      try {
+        const answer = await links.request(member.host, request, limits.restoreMs);
+        kernel.savedIndex = Math.max(kernel.savedIndex, appliedIndex);
+        return answer as SaveAnswer | undefined;
+      } catch (error) {
+        const { code } = error as NbosError;
+        if (over.aborted || kernel.isOver || !PASSING.has(code) || performance.now() > until)
+          throw error;
+        if (code === OUTDONE)
+          await links.request(member.host, startRequest(kernel, member), limits.restoreMs);
+      }
   }
 
   #sayUnsaved(kernel: LiveKernel, cell: Cell, { host }: Member, error: NbosError): void {

@@ -24,6 +24,7 @@ import type {
 } from '../kernels/service.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
@@ -57,12 +58,7 @@ export interface KernelsOptions {
   replicas: number;
   /** processes of the default kernelspec are started ahead */
   isPooled: boolean;
-  /** ms until a kernel must answer */
-  startMs: number;
-  /** ms for which a new kernel waits for hosts where none are started for it */
-  hostsMs: number;
-  /** ms for which a rename waits for the log */
-  proposeMs: number;
+  limits: GatewayLimits;
   quotas: Quotas;
   lifecycle: LifecycleRunner;
   /** a kernel's numbers and names, for the record */
@@ -146,7 +142,8 @@ export class Kernels implements KernelService {
 
   /** Waits for a usable process. As many failures as replicas, and none that runs, are the end. */
   async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
-    const { loop, lifecycle, hostsMs, startMs } = this.#options;
+    const { loop, lifecycle, limits } = this.#options;
+    const { hostsMs, startMs } = limits;
     const isSettled = (): boolean =>
       kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
     // Without hosts, nobody waits for all the time that a start may take.
@@ -273,7 +270,8 @@ export class Kernels implements KernelService {
   /** Answers with the state `restarting` when the log has not taken the restart in time. */
   async restart(id: string): Promise<KernelModel> {
     const kernel = this.#known(id);
-    const { table, lifecycle, startMs } = this.#options;
+    const { table, lifecycle, limits } = this.#options;
+    const { startMs } = limits;
     this.#delete(formerKernels(table, kernel));
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
@@ -285,7 +283,8 @@ export class Kernels implements KernelService {
 
   async annotate(id: string, { path, name, type, id: session }: SessionFields): Promise<void> {
     const fields = { path, name, sessionType: type, jupyterSession: session };
-    await this.#annotated(this.#known(id), { kind: 'annotated', fields }, this.#options.proposeMs);
+    const { proposeMs } = this.#options.limits;
+    await this.#annotated(this.#known(id), { kind: 'annotated', fields }, proposeMs);
   }
 
   sessionOf(id: string): SessionFields {

@@ -1,5 +1,5 @@
 import { monitorEventLoopDelay, type Histogram as NodeHistogram } from 'node:perf_hooks';
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import { Counter, Histogram, type Registry } from 'prom-client';
 import { delayOf } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
@@ -11,6 +11,7 @@ import type { Hosts, LiveHost } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import { storeMetrics } from '../recovery/store-standing.ts';
+import { collected, collectedBy } from './collected.ts';
 import { useMetrics } from './use-metrics.ts';
 
 export interface MetricsOptions {
@@ -65,20 +66,18 @@ export function gatewayMetrics(options: MetricsOptions) {
       tct.observe(tctOf(effect.execution) / 1000);
     }
   };
-  gauges(registers, options);
-  hostGauges(registers, options);
-  storeMetrics(registry, table);
+  gauges(options);
+  hostGauges(options);
+  collected(registry, storeMetrics(table));
   useMetrics(registry, options.loop, table);
-  return { observe, end: watchLoop(registers) };
+  return { observe, end: watchLoop(registry) };
 }
 
-type Value = readonly [name: string, help: string, value: () => number];
-
-function gauges(registers: Registry[], { loop, table, hosts, refused }: MetricsOptions): void {
+function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void {
   const { state } = loop.core;
   const { totals } = state;
   const count = (is: (kernel: LiveKernel) => boolean): number => [...table].filter(is).length;
-  const now: readonly Value[] = [
+  collected(registry, [
     ['nbos_kernels', 'Kernels', () => count(({ isKept }) => !isKept)],
     [
       'nbos_kernels_asleep',
@@ -97,28 +96,11 @@ function gauges(registers: Registry[], { loop, table, hosts, refused }: MetricsO
     ['nbos_gpus_committed', 'GPUs bound to cells', () => totals.allocatedGpuMillis / 1000],
     ['nbos_gpus', 'GPUs of hosts that are up', () => totals.provisionedGpuMillis / 1000],
     ['process_resident_memory_bytes', 'Memory of the gateway', () => process.memoryUsage.rss()],
-  ];
-  const sums: readonly Value[] = [
     ['nbos_migrations_total', 'Replicas moved for a cell', () => totals.migrations],
     ['nbos_hosts_lost_total', 'Hosts lost', () => totals.hostsLost],
     ['nbos_links_refused_total', 'Links of agents that were not let in', refused],
     ['process_cpu_seconds_total', 'Processor time of the gateway', cpuSeconds],
-  ];
-  for (const [name, help, value] of now)
-    new Gauge({
-      ...{ name, help, registers },
-      collect() {
-        this.set(value());
-      },
-    });
-  for (const [name, help, value] of sums)
-    new Counter({
-      ...{ name, help, registers },
-      collect() {
-        this.reset();
-        this.inc(value());
-      },
-    });
+  ]);
 }
 
 function cpuSeconds(): number {
@@ -129,7 +111,7 @@ function cpuSeconds(): number {
 type OfHost = (vitals: HostVitals) => number;
 
 /** What agents tell of themselves and their machines; hosts that are away have no values. */
-function hostGauges(registers: Registry[], { loop, hosts }: MetricsOptions): void {
+function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   const vitals: readonly [name: string, help: string, value: OfHost][] = [
     ['disk_free_bytes', 'Room for logs and files', ({ diskFreeBytes }) => diskFreeBytes],
     ['sync_seconds', 'Longest sync of the logs of late', ({ syncMs }) => syncMs / 1000],
@@ -147,21 +129,11 @@ function hostGauges(registers: Registry[], { loop, hosts }: MetricsOptions): voi
     ],
   ];
   const up = (): LiveHost[] => hosts.all().filter(({ number }) => number !== -1);
-  const gauge = (
-    name: string,
-    help: string,
-    value: (host: LiveHost) => number,
-    which = up,
-  ): unknown =>
-    new Gauge({
-      ...{ name: `nbos_host_${name}`, help, registers },
-      labelNames: ['host'],
-      collect() {
-        this.reset();
-        // Leave out unknown values: one NaN or -1 spoils a forecast over hours.
-        for (const host of which()) if (value(host) >= 0) this.set({ host: host.id }, value(host));
-      },
-    });
+  const gauge = (name: string, help: string, value: (host: LiveHost) => number, which = up) =>
+    collectedBy(registry, 'host', [`nbos_host_${name}`, help], () =>
+      // Leave out unknown values: one NaN or -1 spoils a forecast over hours.
+      which().flatMap((host) => (value(host) >= 0 ? [[host.id, value(host)] as const] : [])),
+    );
   const lost = ({ isLost }: LiveHost): number => Number(isLost);
   gauge('lost', '1 for a host that fell silent and has not come back', lost, () => hosts.all());
   for (const [name, help, value] of vitals)
@@ -178,41 +150,26 @@ function hostGauges(registers: Registry[], { loop, hosts }: MetricsOptions): voi
  * How long turns of this process's loop take; and how late timers were, which also counts what is
  * nobody's turn: waits for a core, collections of garbage.
  */
-function watchLoop(registers: Registry[]): () => void {
+function watchLoop(registry: Registry): () => void {
   const late = monitorEventLoopDelay({ resolution: LOOP_RESOLUTION_MS });
   late.enable();
-  quantilesOf(registers, {
-    name: 'nbos_loop_turn_seconds',
-    help: 'Synchronous time of a turn of the event loop that had something to do, since the start',
-    histogram: loopTurns,
-    seconds: (ns) => ns / 1e9,
-  });
-  quantilesOf(registers, {
-    name: 'nbos_loop_late_seconds',
-    help: `How late a timer of ${LOOP_RESOLUTION_MS} ms was, since the start`,
-    histogram: late,
-    seconds: (ns) => Math.max(0, ns / 1e9 - LOOP_RESOLUTION_MS / 1000),
-  });
+  const turn =
+    'Synchronous time of a turn of the event loop that had something to do, since the start';
+  collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', turn], () => secondsOf(loopTurns));
+  const timer = `How late a timer of ${LOOP_RESOLUTION_MS} ms was, since the start`;
+  collectedBy(registry, 'percentile', ['nbos_loop_late_seconds', timer], () =>
+    secondsOf(late, LOOP_RESOLUTION_MS),
+  );
   return () => {
     late.disable();
   };
 }
 
-interface Quantiles {
-  name: string;
-  help: string;
-  histogram: NodeHistogram;
-  seconds: (ns: number) => number;
-}
-
-function quantilesOf(registers: Registry[], { name, help, histogram, seconds }: Quantiles): void {
-  new Gauge({
-    ...{ name, help, registers },
-    labelNames: ['percentile'],
-    collect() {
-      this.set({ percentile: '50' }, seconds(histogram.percentile(50)));
-      this.set({ percentile: '99.9' }, seconds(histogram.percentile(99.9)));
-      this.set({ percentile: '100' }, seconds(histogram.max));
-    },
-  });
+function secondsOf(histogram: NodeHistogram, lessMs = 0): [string, number][] {
+  const seconds = (ns: number): number => Math.max(0, ns / 1e9 - lessMs / 1000);
+  return [
+    ['50', seconds(histogram.percentile(50))],
+    ['99.9', seconds(histogram.percentile(99.9))],
+    ['100', seconds(histogram.max)],
+  ];
 }

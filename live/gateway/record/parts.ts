@@ -1,6 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Waiters } from '../waiters.ts';
 
 /** A file of a journal. */
 export interface Part {
@@ -51,7 +52,7 @@ export function partsIn(folder: string): Part[] {
 export class Parts {
   readonly folder: string;
   #last: (Position & { readonly piece: Piece }) | undefined;
-  readonly #waiting = new Set<() => void>();
+  readonly #waiters = new Waiters();
 
   constructor(folder: string) {
     this.folder = folder;
@@ -65,20 +66,13 @@ export class Parts {
   wrote(part: string, offset: number, lines: Buffer): void {
     const next = { part, offset: offset + lines.length };
     this.#last = { part, offset, piece: { lines, next } };
-    for (const wake of this.#waiting) wake();
+    this.#waiters.changed();
   }
 
   /** Resolves when more is written, or after `ms`. */
-  whenWritten(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        clearTimeout(timer);
-        this.#waiting.delete(wake);
-        resolve();
-      };
-      const timer = setTimeout(wake, ms);
-      this.#waiting.add(wake);
-    });
+  whenWritten(ms: number): Promise<boolean> {
+    const last = this.#last;
+    return this.#waiters.until(() => this.#last !== last, ms);
   }
 
   /** The beginning of the last part; undefined when there is none. */

@@ -1,7 +1,8 @@
-import { Gauge, type Registry } from 'prom-client';
+import type { Registry } from 'prom-client';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
+import { collected, collectedBy } from './collected.ts';
 
 /**
  * Who uses the system, what open notebooks ask for, and what the hosts cost. Only metrics that
@@ -16,7 +17,7 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
     const oldest = state.queue.oldest();
     return oldest === undefined ? 0 : Math.max(0, loop.now() - oldest.waitingSince) / 1000;
   };
-  const whole: readonly [name: string, help: string, value: () => number][] = [
+  collected(registry, [
     [
       'nbos_gpus_asked',
       'GPUs that open notebooks ask for, all of which a reservation would hold',
@@ -32,27 +33,14 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
       'How long the oldest of the cells that wait for GPUs has waited for them',
       longestWait,
     ],
-  ];
+  ]);
   const users: readonly [name: string, help: string, value: (kernel: LiveKernel) => number][] = [
     ['kernels', 'Kernels', () => 1],
     ['gpus_asked', 'GPUs that open notebooks ask for', gpusAsked],
     ['gpus_committed', 'GPUs bound to cells', ({ running }) => running?.devices.length ?? 0],
   ];
-  for (const [name, help, value] of whole)
-    new Gauge({
-      ...{ name, help, registers: [registry] },
-      collect() {
-        this.set(value());
-      },
-    });
   for (const [name, help, value] of users)
-    new Gauge({
-      ...{ name: `nbos_user_${name}`, help, registers: [registry] },
-      labelNames: ['user'],
-      collect() {
-        this.reset();
-        for (const kernel of table)
-          if (!kernel.isKept) this.inc({ user: kernel.meta.userId }, value(kernel));
-      },
-    });
+    collectedBy(registry, 'user', [`nbos_user_${name}`, help], () =>
+      [...table].filter(({ isKept }) => !isKept).map((each) => [each.meta.userId, value(each)]),
+    );
 }

@@ -1,4 +1,3 @@
-import { Gauge, type Registry } from 'prom-client';
 import type { StoreStanding } from '../../admin-types.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
@@ -14,13 +13,13 @@ export function storeOf(kernel: LiveKernel): { store?: StoreStanding } {
 }
 
 /** How far the store is behind the kernels, for Prometheus. */
-export function storeMetrics(registry: Registry, table: KernelTable): void {
+export function storeMetrics(table: KernelTable): [string, string, () => number][] {
   const unsaved = (): StoreStanding[] =>
     [...table].flatMap((kernel) => {
       const { store } = storeOf(kernel);
       return store === undefined || store.saved ? [] : [store];
     });
-  const values: [name: string, help: string, value: () => number][] = [
+  return [
     ['nbos_store_unsaved_kernels', 'Kernels that the store is behind of', () => unsaved().length],
     [
       'nbos_store_unsaved_bytes',
@@ -33,13 +32,4 @@ export function storeMetrics(registry: Registry, table: KernelTable): void {
       () => unsaved().reduce((most, { behindMs }) => Math.max(most, behindMs), 0) / 1_000,
     ],
   ];
-  for (const [name, help, value] of values)
-    new Gauge({
-      name,
-      help,
-      registers: [registry],
-      collect() {
-        this.set(value());
-      },
-    });
 }

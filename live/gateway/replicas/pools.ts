@@ -5,6 +5,7 @@ import { inBackground } from '../../background.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { KernelSpecs } from '../kernels/service.ts';
+import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 
 export interface PoolsOptions {
@@ -13,7 +14,7 @@ export interface PoolsOptions {
   links: Agents;
   specs: () => Promise<KernelSpecs>;
   log: Logger;
-  startMs: number;
+  limits: GatewayLimits;
 }
 
 /** Processes of the default kernelspec, started ahead as core's pool says. */
@@ -58,13 +59,8 @@ export class Pools {
   }
 
   start({ container, host }: StartContainer): void {
-    const { hosts, loop, log } = this.#options;
-    const id = hosts.byNumber(host)?.id ?? '';
-    this.#there.add(container);
-    this.#ask(id, container).catch((error) => {
-      log.warn({ err: error, host: id }, 'no pooled process');
-      this.#there.delete(container);
-      loop.post({ kind: 'container-failed', container });
+    void this.#start(container, host).then((isAsked) => {
+      if (!isAsked) this.#options.loop.post({ kind: 'container-failed', container });
     });
   }
 
@@ -73,22 +69,25 @@ export class Pools {
    * beside it is for whoever gets the container next. Without it that one starts from nothing.
    */
   startSpare({ id: container, host }: Container): void {
-    const { hosts, log } = this.#options;
-    const id = hosts.byNumber(host)?.id;
-    if (id === undefined || this.#there.has(container)) return;
-    this.#there.add(container);
-    this.#ask(id, container).catch((error) => {
-      this.#there.delete(container);
-      log.warn({ err: error, host: id }, 'no pooled process');
-    });
+    if (!this.#there.has(container)) void this.#start(container, host);
   }
 
-  async #ask(host: string, container: number): Promise<void> {
-    const { links, specs, startMs } = this.#options;
-    const { specs: known, default: usual } = await specs();
-    const argv = (known[usual]?.spec['argv'] ?? []) as readonly string[];
-    const pooled = this.nameOf(container);
-    await links.request(host, { t: 'start-pooled', pooled, spec: usual, argv }, startMs);
+  /** False when the host has not taken the request. */
+  async #start(container: number, number: number): Promise<boolean> {
+    const { links, hosts, specs, limits, log } = this.#options;
+    const host = hosts.byNumber(number)?.id ?? '';
+    this.#there.add(container);
+    try {
+      const { specs: known, default: spec } = await specs();
+      const argv = (known[spec]?.spec['argv'] ?? []) as readonly string[];
+      const pooled = this.nameOf(container);
+      await links.request(host, { t: 'start-pooled', pooled, spec, argv }, limits.startMs);
+      return true;
+    } catch (error) {
+      log.warn({ err: error, host }, 'no pooled process');
+      this.#there.delete(container);
+      return false;
+    }
   }
 
   stop({ container, host }: StopContainer): void {

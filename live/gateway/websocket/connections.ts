@@ -1,5 +1,6 @@
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
+import { Waiters } from '../waiters.ts';
 import type { Connection } from './connection.ts';
 
 const SWEEP_MS = 1_000;
@@ -13,6 +14,7 @@ export class Connections {
   readonly #bySession = new Map<string, Connection>();
   readonly #limits: HttpLimits;
   readonly #metrics: HttpMetrics;
+  readonly #waiters = new Waiters();
   readonly #timer: NodeJS.Timeout;
 
   constructor(limits: HttpLimits, metrics: HttpMetrics) {
@@ -41,6 +43,7 @@ export class Connections {
 
   delete(connection: Connection): void {
     this.#open.delete(connection);
+    this.#waiters.changed();
     this.#metrics.webSockets.set(this.#open.size);
     const key = keyOf(connection);
     if (this.#bySession.get(key) === connection) this.#bySession.delete(key);
@@ -56,9 +59,7 @@ export class Connections {
   async closeAll(withinMs: number): Promise<void> {
     clearInterval(this.#timer);
     for (const connection of this.#open) connection.close(1012, 'the gateway restarts');
-    const until = performance.now() + withinMs;
-    while (this.#open.size > 0 && performance.now() < until)
-      await new Promise((resolve) => setTimeout(resolve, 10));
+    await this.#waiters.until(() => this.#open.size === 0, withinMs);
     for (const connection of this.#open) connection.terminate();
   }
 

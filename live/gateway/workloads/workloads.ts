@@ -13,6 +13,7 @@ import type {
   Workload,
 } from '../../workload-types.ts';
 import type { KernelService } from '../kernels/service.ts';
+import { Waiters } from '../waiters.ts';
 import type { WorkloadLimits } from './limits.ts';
 import { lastWords, type Program } from './program.ts';
 import type { Traces } from './traces.ts';
@@ -21,7 +22,6 @@ import { type Entry, Records } from './workload-list.ts';
 const LOOK_MS = 1_000;
 /** How long players may take to close their notebooks when the whole system ends. */
 const END_MS = 10_000;
-const END_LOOK_MS = 50;
 const EVERYONE = { id: '', admin: true };
 
 export interface WorkloadsOptions {
@@ -50,6 +50,7 @@ export class Workloads {
   readonly #options: WorkloadsOptions;
   readonly #records: Records;
   readonly #entries = new Map<string, Entry>();
+  readonly #waiters = new Waiters();
   readonly #timer: NodeJS.Timeout;
   #isClosed = false;
 
@@ -169,9 +170,7 @@ export class Workloads {
   async close(isFinal: boolean): Promise<void> {
     const active = (): Workload[] => this.list().filter(isActive);
     if (isFinal) for (const { name } of active()) this.change(name, { isStopped: true });
-    const late = performance.now() + END_MS;
-    while (isFinal && active().length > 0 && performance.now() < late)
-      await new Promise((resolve) => setTimeout(resolve, END_LOOK_MS));
+    if (isFinal) await this.#waiters.until(() => active().length === 0, END_MS);
     clearInterval(this.#timer);
     this.#isClosed = true;
   }
@@ -222,6 +221,7 @@ export class Workloads {
   ): void {
     const { workload } = entry;
     Object.assign(workload, { state, reason, comparison, isPaused: false });
+    this.#waiters.changed();
     this.#records.write(entry);
     const { log } = this.#options;
     log.info({ workload: workload.name, state, reason }, 'a workload has ended');

@@ -20,6 +20,7 @@ import type {
 import { Parts } from '../../../live/gateway/record/parts.ts';
 import { openUsers, type Users } from '../../../live/gateway/users.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import { until } from './brain-kit.ts';
 
 interface FakeKernel {
   model: KernelModel;
@@ -137,6 +138,10 @@ export class FakeAdmin implements AdminService {
 
   health(): Health {
     return this.state;
+  }
+
+  whenReady(ms: number): Promise<unknown> {
+    return until(() => this.state.ready, 'it is ready', ms).catch(() => undefined);
   }
 
   status() {

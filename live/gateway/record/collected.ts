@@ -1,0 +1,36 @@
+import { Counter, Gauge, type Registry } from 'prom-client';
+
+export type Collected = readonly [name: string, help: string, value: () => number];
+
+/** Registers metrics whose values are read at each scrape. A name in `_total` is a counter's. */
+export function collected(registry: Registry, metrics: readonly Collected[]): void {
+  for (const [name, help, value] of metrics)
+    new (name.endsWith('_total') ? Counter : Gauge)({
+      name,
+      help,
+      registers: [registry],
+      collect(this: Counter | Gauge) {
+        this.reset();
+        this.inc(value());
+      },
+    });
+}
+
+/** The same for a gauge with a label. The values of one label are added up. */
+export function collectedBy(
+  registry: Registry,
+  label: string,
+  [name, help]: readonly [name: string, help: string],
+  values: () => Iterable<readonly [string, number]>,
+): void {
+  new Gauge({
+    name,
+    help,
+    registers: [registry],
+    labelNames: [label],
+    collect() {
+      this.reset();
+      for (const [key, value] of values()) this.inc({ [label]: key }, value);
+    },
+  });
+}
