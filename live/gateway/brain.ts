@@ -29,7 +29,6 @@ import type { Member } from './kernels/life.ts';
 import type { Locate } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import { KernelTable } from './kernels/table.ts';
-import type { LifeEvent } from './lifecycle/events.ts';
 import { type GatewayLimits, patienceOf } from './limits.ts';
 import type { Agents } from './links.ts';
 import { Notices } from './notices.ts';
@@ -38,6 +37,7 @@ import { RecoverKernel } from './recovery/recover-kernel.ts';
 import { Recovery } from './recovery/recovery.ts';
 import { Pools } from './replicas/pools.ts';
 import { Reconciler } from './replicas/reconcile.ts';
+import type { Shared } from './shared.ts';
 import { Waiters } from './waiters.ts';
 
 export interface BrainOptions {
@@ -112,7 +112,7 @@ export class Brain {
   readonly waiters = new Waiters();
   readonly #witness: Witness;
 
-  /** Each part takes from `parts` what its options name. Later parts use earlier ones. */
+  /** Each part takes what its options name. Later parts use earlier ones. */
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
     this.limits = limits;
@@ -126,15 +126,21 @@ export class Brain {
       onBroken: options.onBroken,
     });
     this.loop = loop;
-    const base = {
-      ...{ loop, table, links, log, limits, specs, expected },
+    const base: Shared = {
+      loop,
+      table,
+      links,
+      log,
+      limits,
+      specs,
+      expected,
       waiters: this.waiters,
       isVisiting: options.policy.container !== 'session',
-      isUp: (host: string) => this.hosts.isUp(host),
-      isHeard: (host: string) => this.hosts.isHeard(host),
+      isUp: (host) => this.hosts.isUp(host),
+      isHeard: (host) => this.hosts.isHeard(host),
       isDraining: () => this.draining,
-      onNamed: (kernel: LiveKernel) => this.#witness.named(kernel),
-      tellLife: (kernel: LiveKernel, event: LifeEvent) => this.lifecycle.step(kernel, event),
+      onNamed: (kernel) => this.#witness.named(kernel),
+      tellLife: (kernel, event) => this.lifecycle.step(kernel, event),
     };
     this.quotas = new Quotas({ ...base, file: files?.quotas });
     const hosts = new Hosts({
@@ -178,7 +184,6 @@ export class Brain {
       ...low,
       notices: this.waiting,
       moveEveryCell: () => this.moveEveryCell,
-      patience: patienceOf(limits),
     });
     this.#cells = cells;
     const router = new Router({

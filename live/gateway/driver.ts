@@ -2,24 +2,21 @@ import type { Effect, Execute, StartContainer, StopContainer } from '../../core/
 import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
 import type { LifecycleRunner } from './control/lifecycle-runner.ts';
-import type { CoreLoop } from './core-loop.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
 import { lossOf } from './hosts/unfit-gpus.ts';
 import { isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Start } from './kernels/life.ts';
-import type { KernelTable } from './kernels/table.ts';
 import { isOnItsWay } from './lifecycle/status.ts';
 import type { Pools } from './replicas/pools.ts';
+import type { Uses } from './shared.ts';
 
-export interface DriverOptions {
-  loop: CoreLoop;
+export interface DriverOptions extends Uses<'loop' | 'table'> {
   hosts: Hosts;
   provisioning: Provisioning;
   lifecycle: LifecycleRunner;
   cells: Cells;
-  table: KernelTable;
   pools: Pools;
 }
 

@@ -1,4 +1,3 @@
-import type { Logger } from 'pino';
 import { sizeOf } from '../jupyter/message.ts';
 import { jupyterOf } from '../wire/codec.ts';
 import type { AgentNotice } from '../wire/messages.ts';
@@ -6,25 +5,21 @@ import type { CellLimits } from './cells/cell-limits.ts';
 import type { Cells } from './cells/cells.ts';
 import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { Router } from './control/router.ts';
-import type { CoreLoop } from './core-loop.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import { UnfitGpus } from './hosts/unfit-gpus.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import type { KernelTable } from './kernels/table.ts';
 import type { Recovery } from './recovery/recovery.ts';
 import type { Pools } from './replicas/pools.ts';
 import type { Reconciler } from './replicas/reconcile.ts';
+import type { Uses } from './shared.ts';
 
-export interface NoticesOptions {
-  loop: CoreLoop;
-  table: KernelTable;
+export interface NoticesOptions extends Uses<'loop' | 'table' | 'log'> {
   hosts: Hosts;
   cells: Cells;
   cellLimits: CellLimits;
   delivery: Delivery;
   router: Router;
-  log: Logger;
   pools: Pools;
   reconciler: Reconciler;
   recovery: Recovery;

@@ -6,8 +6,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { QuotaChange, Used, UserUsage } from '../admin-types.ts';
 import type { KernelMeta } from '../log/entries.ts';
-import type { KernelTable } from './kernels/table.ts';
-import type { GatewayLimits } from './limits.ts';
+import type { Uses } from './shared.ts';
 import { type StateFile, stateFile } from './state-file.ts';
 
 const DAY_MS = 86_400_000;
@@ -34,12 +33,9 @@ const STORED = z.object({
 });
 type Stored = z.infer<typeof STORED>;
 
-export interface QuotasOptions {
+export interface QuotasOptions extends Uses<'table' | 'log' | 'limits'> {
   /** undefined: nothing outlives this gateway */
   file: StateFile<Stored> | undefined;
-  log: Logger;
-  table: KernelTable;
-  limits: GatewayLimits;
 }
 
 /**

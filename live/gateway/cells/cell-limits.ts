@@ -1,20 +1,15 @@
 import { formatDuration } from '../../../core/config/duration.ts';
 import { streamNote } from '../../jupyter/headers.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { GatewayLimits } from '../limits.ts';
+import type { Uses } from '../shared.ts';
 import type { Cells } from './cells.ts';
 
-export interface CellLimitsOptions {
-  loop: CoreLoop;
-  table: KernelTable;
+export interface CellLimitsOptions extends Uses<'loop' | 'table' | 'limits'> {
   cells: Cells;
   delivery: Delivery;
-  limits: GatewayLimits;
 }
 
 const LOOK_MS = 500;

@@ -1,16 +1,12 @@
-import type { Logger } from 'pino';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/record/reasons.ts';
 import { inBackground } from '../../background.ts';
-import type { Patience } from '../../log/patience.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { LifeEvent } from '../lifecycle/events.ts';
-import type { Agents } from '../links.ts';
+import { patienceOf } from '../limits.ts';
+import type { Uses } from '../shared.ts';
 import { devicesOf, submittedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
@@ -18,20 +14,14 @@ import type { SavedFirst } from './saved-first.ts';
 import { abortOf, type CellEffect, type CellEvent, step } from './step.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
-export interface CellsOptions {
-  loop: CoreLoop;
-  links: Agents;
-  table: KernelTable;
+export interface CellsOptions
+  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
   savedFirst: SavedFirst;
-  log: Logger;
-  isUp: (host: string) => boolean;
-  patience: Patience;
   /** each cell runs elsewhere than the one before */
   moveEveryCell: () => boolean;
-  tellLife: (kernel: LiveKernel, event: LifeEvent) => void;
 }
 
 type Of<T extends AppliedEntry['type']> = Extract<AppliedEntry, { type: T }>;
@@ -124,7 +114,8 @@ export class Cells {
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
-    const { proposals, patience } = this.#options;
+    const { proposals, limits } = this.#options;
+    const patience = patienceOf(limits);
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
       const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;

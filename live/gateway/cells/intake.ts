@@ -8,18 +8,14 @@ import { newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { needOf, requestBytes } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { GatewayLimits } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
 import type { Cells } from './cells.ts';
 import { answerAgain } from './replies.ts';
 
-export interface IntakeOptions {
-  table: KernelTable;
+export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining'> {
   cells: Cells;
   delivery: Delivery;
-  limits: GatewayLimits;
-  isDraining: () => boolean;
   quotas: Quotas;
 }
 

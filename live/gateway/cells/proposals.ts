@@ -1,15 +1,10 @@
-import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import type { Agents } from '../links.ts';
+import type { Uses } from '../shared.ts';
 
-export interface ProposalOptions {
-  links: Agents;
-  isUp: (host: string) => boolean;
-  isHeard: (host: string) => boolean;
-  log: Logger;
+export interface ProposalOptions extends Uses<'links' | 'log' | 'isUp' | 'isHeard'> {
   /** ms to wait for one agent's answer before another is asked */
   timeoutMs: number;
 }

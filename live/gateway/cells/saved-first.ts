@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
@@ -8,16 +7,10 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { startRequest } from '../kernels/wake-request.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
-import type { Waiters } from '../waiters.ts';
+import type { Uses } from '../shared.ts';
 
-export interface SavedFirstOptions {
-  links: Agents;
+export interface SavedFirstOptions extends Uses<'links' | 'log' | 'limits' | 'waiters'> {
   delivery: Delivery;
-  log: Logger;
-  limits: GatewayLimits;
-  waiters: Waiters;
   isLost: (host: string) => boolean;
 }
 

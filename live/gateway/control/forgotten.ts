@@ -3,20 +3,15 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
-import type { KernelTable } from '../kernels/table.ts';
 import { kernelOf } from '../replicas/reports.ts';
+import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
-export interface ForgottenOptions {
-  loop: CoreLoop;
-  table: KernelTable;
-  log: Logger;
+export interface ForgottenOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
   /** undefined: the list does not outlive this gateway */
   file: ForgottenFile | undefined;
-  onNamed: (kernel: LiveKernel) => void;
 }
 
 /** Where the list of kernels that are in the store only is kept. */

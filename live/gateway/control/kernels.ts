@@ -1,11 +1,9 @@
 import { randomBytes, randomUUID } from 'node:crypto';
-import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
@@ -22,10 +20,9 @@ import type {
   SessionFields,
   User,
 } from '../kernels/service.ts';
-import type { KernelTable } from '../kernels/table.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
-import type { GatewayLimits } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
   gatewayEnded,
@@ -38,31 +35,23 @@ import {
 } from './not-started.ts';
 import type { Router } from './router.ts';
 
-export interface KernelsOptions {
-  loop: CoreLoop;
-  table: KernelTable;
+export interface KernelsOptions
+  extends Uses<
+    'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isVisiting' | 'isUp' | 'isDraining' | 'onNamed'
+  > {
   cells: Cells;
   delivery: Delivery;
   router: Router;
-  /** kernels have a process for their cells only */
-  isVisiting: boolean;
-  isUp: (host: string) => boolean;
-  log: Logger;
-  specs: () => Promise<KernelSpecs>;
   /** resolves when kernels of a gateway before this one are known */
   recovered: Promise<void>;
-  isDraining: () => boolean;
   locate: Locate;
   /** GPUs that a kernel subscribes to when nothing says how many */
   defaultGpus: number;
   replicas: number;
   /** processes of the default kernelspec are started ahead */
   isPooled: boolean;
-  limits: GatewayLimits;
   quotas: Quotas;
   lifecycle: LifecycleRunner;
-  /** a kernel's numbers and names, for the record */
-  onNamed: (kernel: LiveKernel) => void;
 }
 
 /** Where a kernel goes on elsewhere with what can be carried. */

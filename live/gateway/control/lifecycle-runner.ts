@@ -1,32 +1,25 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import type { KernelTable } from '../kernels/table.ts';
 import type { LifeEffect, LifeEvent, Outcome } from '../lifecycle/events.ts';
 import { whyAwake } from '../lifecycle/status.ts';
 import { step } from '../lifecycle/step.ts';
 import type { View } from '../lifecycle/turn.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
 import type { Pools } from '../replicas/pools.ts';
 import type { Reconciler } from '../replicas/reconcile.ts';
-import type { Waiters } from '../waiters.ts';
+import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';
 import type { Router } from './router.ts';
 
-export interface LifecycleRunnerOptions {
-  loop: CoreLoop;
-  links: Agents;
+export interface LifecycleRunnerOptions
+  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
   hosts: Hosts;
-  table: KernelTable;
   pools: Pools;
   cells: Cells;
   router: Router;
@@ -35,9 +28,6 @@ export interface LifecycleRunnerOptions {
   savedFirst: SavedFirst;
   reconciler: Reconciler;
   forgotten: Forgotten;
-  waiters: Waiters;
-  log: Logger;
-  limits: GatewayLimits;
 }
 
 const TICK_MS = 1_000;

@@ -1,4 +1,3 @@
-import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
@@ -13,24 +12,17 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { ClientLink } from '../kernels/service.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
+import type { Uses } from '../shared.ts';
 import { Undelivered } from './undelivered.ts';
 import type { WithoutProcess } from './without-process.ts';
 
 type ToKernel = 'shell' | 'control' | 'stdin';
 
-export interface RouterOptions {
-  links: Agents;
-  table: KernelTable;
+export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits' | 'tellLife'> {
   intake: Intake;
   cells: Cells;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
-  limits: GatewayLimits;
-  log: Logger;
-  tellLife: (kernel: LiveKernel, event: { kind: 'needed' }) => void;
   /** the client ends or restarts the kernel by a message */
   onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
 }

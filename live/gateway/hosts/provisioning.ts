@@ -1,19 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from 'pino';
-import type { CoreLoop } from '../core-loop.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Waiters } from '../waiters.ts';
+import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
-export interface ProvisioningOptions {
-  loop: CoreLoop;
+export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
   hosts: Hosts;
-  table: KernelTable;
   drains: Drains;
-  log: Logger;
   /** undefined where hosts are as many as they are: those that are wanted are waited for */
   provisioner: ((hosts: KnownHosts) => Provisioner) | undefined;
   /** hosts at once */
@@ -22,8 +15,6 @@ export interface ProvisioningOptions {
   recovered: () => Promise<void>;
   /** whether the host is still removing a replica */
   isDiscardingOn: (host: string) => boolean;
-  waiters: Waiters;
-  limits: GatewayLimits;
 }
 
 /** Has hosts come when core asks for them and go when it gives them back. */

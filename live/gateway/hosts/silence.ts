@@ -1,13 +1,10 @@
 import { type Patience, patienceMs } from '../../log/patience.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import type { KernelTable } from '../kernels/table.ts';
+import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
 
-export interface SilenceOptions {
-  loop: CoreLoop;
-  table: KernelTable;
+export interface SilenceOptions extends Uses<'loop' | 'table'> {
   patience: Patience;
   /** The kernel goes on without this replica. */
   giveUp: (kernel: LiveKernel, member: Member) => void;

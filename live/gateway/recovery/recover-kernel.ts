@@ -1,29 +1,20 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { LifecycleRunner } from '../control/lifecycle-runner.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { Life, type Member } from '../kernels/life.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
 import type { Reconciler } from '../replicas/reconcile.ts';
 import { kernelOf } from '../replicas/reports.ts';
+import type { Uses } from '../shared.ts';
 import type { Recovery } from './recovery.ts';
 
-export interface RecoverKernelOptions {
-  loop: CoreLoop;
-  links: Agents;
+export interface RecoverKernelOptions
+  extends Uses<'loop' | 'table' | 'links' | 'limits' | 'isVisiting' | 'onNamed'> {
   hosts: Hosts;
   lifecycle: LifecycleRunner;
   reconciler: Reconciler;
-  table: KernelTable;
   recovery: Recovery;
-  onNamed: (kernel: LiveKernel) => void;
-  /** kernels have a process for their cells only */
-  isVisiting: boolean;
-  limits: GatewayLimits;
 }
 
 /**

@@ -1,38 +1,27 @@
-import type { Logger } from 'pino';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
 import { rememberAs } from '../cells/replies.ts';
 import type { Forgotten } from '../control/forgotten.ts';
 import type { LifecycleRunner } from '../control/lifecycle-runner.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import { newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import type { KernelTable } from '../kernels/table.ts';
 import { hasMajority, latestOf, type Reports } from '../lifecycle/adopt.ts';
-import type { GatewayLimits } from '../limits.ts';
 import type { Pools } from '../replicas/pools.ts';
 import { decidedCell, type Reconciler } from '../replicas/reconcile.ts';
 import { failedCell, isMissed, kernelOf, repliedIn } from '../replicas/reports.ts';
+import type { Uses } from '../shared.ts';
 
-export interface RecoveryOptions {
-  loop: CoreLoop;
+export interface RecoveryOptions
+  extends Uses<'loop' | 'table' | 'log' | 'limits' | 'expected' | 'isVisiting' | 'onNamed'> {
   cells: Cells;
-  table: KernelTable;
   pools: Pools;
   reconciler: Reconciler;
   delivery: Delivery;
   forgotten: Forgotten;
   lifecycle: LifecycleRunner;
-  log: Logger;
-  limits: GatewayLimits;
-  /** ids of the hosts that are expected to report */
-  expected: readonly string[];
-  /** kernels have a process for their cells only */
-  isVisiting: boolean;
-  onNamed: (kernel: LiveKernel) => void;
   /** takes a notice that was kept */
   onNotice: (host: string, notice: AgentNotice) => void;
 }

@@ -1,20 +1,11 @@
-import type { Logger } from 'pino';
 import type { Container } from '../../../core/books/container-book.ts';
 import type { StartContainer, StopContainer } from '../../../core/effects.ts';
 import { inBackground } from '../../background.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts } from '../hosts/hosts.ts';
-import type { KernelSpecs } from '../kernels/service.ts';
-import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
+import type { Uses } from '../shared.ts';
 
-export interface PoolsOptions {
-  loop: CoreLoop;
+export interface PoolsOptions extends Uses<'loop' | 'links' | 'log' | 'limits' | 'specs'> {
   hosts: Hosts;
-  links: Agents;
-  specs: () => Promise<KernelSpecs>;
-  log: Logger;
-  limits: GatewayLimits;
 }
 
 /** Processes of the default kernelspec, started ahead as core's pool says. */

@@ -1,24 +1,18 @@
-import type { Logger } from 'pino';
 import type { DecidedCell, KernelReport, OpenCell, RestoreAnswer } from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf } from '../cells/core-terms.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import { answerAgain, rememberAs, sendReply } from '../cells/replies.ts';
 import { abortOf } from '../cells/step.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, isUnstarted, newCell } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import type { Agents } from '../links.ts';
+import type { Uses } from '../shared.ts';
 
-export interface ReconcilerOptions {
-  loop: CoreLoop;
-  links: Agents;
+export interface ReconcilerOptions extends Uses<'loop' | 'links' | 'log' | 'isHeard'> {
   cells: Cells;
   proposals: Proposals;
   delivery: Delivery;
-  isHeard: (host: string) => boolean;
-  log: Logger;
 }
 
 const ASK_AGAIN_MS = 50;
