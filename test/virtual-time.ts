@@ -1,5 +1,6 @@
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers/promises';
+import { suite } from 'uvu';
 
 /** Noon of a day in 2030, so that no run depends on the day it is made. */
 const EPOCH_MS = 1_900_000_000_000 - (1_900_000_000_000 % 86_400_000) + 43_200_000;
@@ -70,7 +71,13 @@ function replacements(clock: Clock): [object, string, unknown][] {
     new Promise((resolve, reject) =>
       after(whole(ms), () => (signal?.aborted ? reject(signal.reason) : resolve(value))),
     );
+  const timeout = (ms: number): AbortSignal => {
+    const controller = new AbortController();
+    after(whole(ms), () => controller.abort());
+    return controller.signal;
+  };
   return [
+    [AbortSignal, 'timeout', timeout],
     [globalThis, 'setTimeout', (act: () => void, ms?: number) => after(whole(ms), act)],
     [globalThis, 'setInterval', (act: () => void, ms: number) => after(whole(ms), act, whole(ms))],
     [globalThis, 'setImmediate', (act: () => void) => after(0, act)],
@@ -114,4 +121,34 @@ export async function inVirtualTime<T>(body: () => Promise<T>): Promise<T> {
     for (const restore of replaced) restore();
     syncBuiltinESMExports();
   }
+}
+
+const REAL_NOW = Date.now;
+
+export function isTimeVirtual(): boolean {
+  return Date.now !== REAL_NOW;
+}
+
+type Body = () => unknown;
+
+/** As uvu's `suite`, but each test runs in virtual time together with its hooks. */
+export function virtualSuite(name = '') {
+  const real = suite(name);
+  const hooks: { before?: Body; after?: Body } = {};
+  const test = (title: string, body: Body): void =>
+    real(title, () =>
+      inVirtualTime(async () => {
+        await hooks.before?.();
+        try {
+          await body();
+        } finally {
+          await hooks.after?.();
+        }
+      }),
+    );
+  return Object.assign(test, {
+    before: { each: (before: Body) => void Object.assign(hooks, { before }) },
+    after: { each: (after: Body) => void Object.assign(hooks, { after }) },
+    run: real.run,
+  });
 }

@@ -1,10 +1,11 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, USER, until } from './brain-kit.ts';
 
+const test = virtualSuite();
 const BOSS = { id: 'boss', admin: true };
 let kit: Kit;
 let admin: Admin;

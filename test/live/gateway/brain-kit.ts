@@ -12,6 +12,7 @@ import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
+import { isTimeVirtual } from '../../virtual-time.ts';
 import { FakeAgents } from './fake-agents.ts';
 
 export const USER = { id: 'ann', admin: false };
@@ -87,7 +88,7 @@ export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
     limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
     hosts: agents.hosts,
     specs: () => Promise.resolve(SPECS),
-    locate: options.locate ?? locateIn(WORKSPACE),
+    locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
     defaultGpus: 1,
     clock: Date.now,
     witness,

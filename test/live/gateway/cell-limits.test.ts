@@ -1,9 +1,9 @@
-import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
-const test = suite('limits of cells');
+const test = virtualSuite('limits of cells');
 let kit: Kit;
 test.after.each(() => stopKit(kit));
 

@@ -1,8 +1,9 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.after.each(() => {
   kit.brain.loop.core.check();

@@ -1,7 +1,8 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { virtualSuite } from '../../virtual-time.ts';
 import { create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.after.each(() => stopKit(kit));
 

@@ -1,5 +1,5 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
   create,
@@ -11,6 +11,7 @@ import {
   until,
 } from './brain-kit.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.before.each(() => {
   kit = startKit();

@@ -1,9 +1,10 @@
 import { Registry } from 'prom-client';
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.after.each(() => stopKit(kit));
 

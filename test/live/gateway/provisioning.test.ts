@@ -1,9 +1,9 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Brain, Witness } from '../../../live/gateway/brain.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
   create,
@@ -16,6 +16,7 @@ import {
   until,
 } from './brain-kit.ts';
 
+const test = virtualSuite();
 const pool = (hosts: KnownHosts) => new HostPool(hosts);
 const CONFIG = { minHosts: 2, bufferHosts: 0, scaleIntervalMs: 40, scaleInHoldMs: 120 };
 

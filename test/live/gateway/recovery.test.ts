@@ -2,12 +2,13 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Brain } from '../../../live/gateway/brain.ts';
 import { rememberRemoved } from '../../../live/gateway/kernels/removed.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, newBrain, startKit, stopKit, until } from './brain-kit.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.before.each(() => {
   kit = startKit();

@@ -1,11 +1,11 @@
-import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { kernelOf } from '../../../live/gateway/replicas/reports.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 
-const test = suite('restore');
+const test = virtualSuite('restore');
 let kit: Kit;
 
 function start(hosts: number, maxAttempts = 5): void {

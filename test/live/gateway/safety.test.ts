@@ -1,7 +1,7 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { GatewayRequest } from '../../../live/wire/messages.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
   create,
@@ -14,6 +14,7 @@ import {
 } from './brain-kit.ts';
 import type { FakeAgents } from './fake-agents.ts';
 
+const test = virtualSuite();
 let kit: Kit;
 test.before.each(() => {
   kit = startKit();

@@ -1,8 +1,8 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Host } from '../../../core/books/host-book.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
 import type { UnfitGpu } from '../../../live/wire/unfit-gpu.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
   create,
@@ -13,6 +13,7 @@ import {
   until,
 } from './brain-kit.ts';
 
+const test = virtualSuite();
 /** What the gateway makes of GPUs that agents find unfit. */
 
 let kit: Kit;

@@ -1,5 +1,5 @@
 // time-limit: 120 s
-import { suite } from 'uvu';
+
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
@@ -7,10 +7,11 @@ import { lcp } from '../../../core/policies/lcp.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, newBrain, startKit, stopKit, until } from './brain-kit.ts';
 import type { FakeMember } from './fake-group.ts';
 
-const test = suite('visits');
+const test = virtualSuite('visits');
 let kit: Kit;
 
 function start(policy: Policy, hosts = 3, limits: Partial<GatewayLimits> = {}): void {
