@@ -23,13 +23,13 @@ import { Drains } from './hosts/drains.ts';
 import { type HostEvents, Hosts } from './hosts/hosts.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
-import { Silence } from './hosts/silence.ts';
+import { isAwaited } from './hosts/silence.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
 import type { Locate } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import { KernelTable } from './kernels/table.ts';
-import { type GatewayLimits, patienceOf } from './limits.ts';
+import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import { Notices } from './notices.ts';
 import { Quotas, type QuotasOptions } from './quotas.ts';
@@ -76,13 +76,6 @@ export interface Witness {
   drained(hosts: readonly string[]): void;
 }
 
-const NOBODY: Witness = {
-  observers: [],
-  named: () => undefined,
-  removed: () => undefined,
-  drained: () => undefined,
-};
-
 /**
  * Everything between the links to agents and the Jupyter API, without a socket or a file of its
  * own: the parts, joined. `start` begins; hellos and notices of agents come in through `hello` and
@@ -110,13 +103,13 @@ export class Brain {
   readonly quotas: Quotas;
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new Waiters();
-  readonly #witness: Witness;
+  readonly #witness: Partial<Witness>;
 
   /** Each part takes what its options name. Later parts use earlier ones. */
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
     this.limits = limits;
-    const table = new KernelTable((id) => this.#witness.removed(id));
+    const table = new KernelTable((id) => this.#witness.removed?.(id));
     this.table = table;
     const loop = new CoreLoop({
       core: Core.create(config, options.policy),
@@ -139,7 +132,7 @@ export class Brain {
       isUp: (host) => this.hosts.isUp(host),
       isHeard: (host) => this.hosts.isHeard(host),
       isDraining: () => this.draining,
-      onNamed: (kernel) => this.#witness.named(kernel),
+      onNamed: (kernel) => this.#witness.named?.(kernel),
       tellLife: (kernel, event) => this.lifecycle.step(kernel, event),
     };
     this.quotas = new Quotas({ ...base, file: files?.quotas });
@@ -151,7 +144,7 @@ export class Brain {
       events: this.#hostEvents(),
     });
     this.hosts = hosts;
-    this.drains = new Drains(loop, (ids) => this.#witness.drained(ids));
+    this.drains = new Drains(loop, (ids) => this.#witness.drained?.(ids));
     this.provisioning = new Provisioning({
       ...base,
       hosts,
@@ -162,7 +155,7 @@ export class Brain {
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
     const pools = new Pools({ ...base, hosts });
-    const proposals = new Proposals({ ...base, timeoutMs: limits.proposeMs });
+    const proposals = new Proposals(base);
     const delivery = new Delivery({ ...limits, ...base });
     this.delivery = delivery;
     this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
@@ -213,11 +206,11 @@ export class Brain {
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
     });
-    this.#witness = { ...NOBODY, ...options.witness?.(this) };
+    this.#witness = options.witness?.(this) ?? {};
   }
 
   #perform(event: Event, effects: readonly Effect[], log: Logger): void {
-    for (const observe of this.#witness.observers)
+    for (const observe of this.#witness.observers ?? [])
       try {
         observe(event, effects);
       } catch (error) {
@@ -228,14 +221,11 @@ export class Brain {
   }
 
   #hostEvents(): HostEvents {
-    const silence = new Silence({
-      loop: this.loop,
-      table: this.table,
-      patience: patienceOf(this.limits),
-      giveUp: (kernel, member) => this.#memberLost(kernel, member, 'given-up'),
-    });
     return {
-      awaits: (host, silentMs) => silence.awaits(host, silentMs),
+      awaits: (host, silentMs) =>
+        isAwaited(this, host, silentMs, (kernel, member) =>
+          this.#memberLost(kernel, member, 'given-up'),
+        ),
       accepts: (host) => this.provisioning.accepts(host),
       isMovedFrom: (host) => this.drains.isMovedFrom(host),
       reported: (host, hello) => {
@@ -253,7 +243,7 @@ export class Brain {
       },
       idle: (host, hello) => {
         this.provisioning.idle(host);
-        if (host.number === -1) this.recovery.idle(host, hello);
+        if (host.number === -1) this.recovery.reported(host, hello);
       },
       lost: (host) => {
         for (const kernel of this.table) {

@@ -7,7 +7,7 @@ import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { Router } from './control/router.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
-import { UnfitGpus } from './hosts/unfit-gpus.ts';
+import { excludeUnfit } from './hosts/unfit-gpus.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Recovery } from './recovery/recovery.ts';
 import type { Pools } from './replicas/pools.ts';
@@ -31,11 +31,9 @@ type Of<T extends AgentNotice['t']> = Extract<AgentNotice, { t: T }>;
 /** Gives each word of an agent to the part that it concerns. */
 export class Notices {
   readonly #options: NoticesOptions;
-  readonly #unfitGpus: UnfitGpus;
 
   constructor(options: NoticesOptions) {
     this.#options = options;
-    this.#unfitGpus = new UnfitGpus(options);
   }
 
   take(host: string, notice: AgentNotice, frames: readonly Uint8Array[]): void {
@@ -46,7 +44,7 @@ export class Notices {
       case 'agent-beat': {
         hosts.beat(host, notice.positions, notice.vitals);
         const known = hosts.get(host);
-        if (known !== undefined) this.#unfitGpus.told(known, notice.unfitGpus ?? []);
+        if (known !== undefined) excludeUnfit(this.#options, known, notice.unfitGpus ?? []);
         return;
       }
       case 'pooled-ready':

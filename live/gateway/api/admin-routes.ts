@@ -176,27 +176,13 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
 }
 
 function hostRoutes({ admin }: AdminParts): Route[] {
-  return [
-    {
-      method: 'POST',
-      path: '/nbos/hosts/:id/drain',
-      admin: true,
-      handle: (context) => context.json(admin.drainHost(context.req.param('id') ?? '')),
-    },
-    {
-      method: 'POST',
-      path: '/nbos/hosts/:id/enable',
-      admin: true,
-      handle: (context) => context.json(admin.enableHost(context.req.param('id') ?? '')),
-    },
-    {
-      method: 'POST',
-      path: '/nbos/hosts/:id/revoke',
-      admin: true,
-      handle: async (context) =>
-        context.json(await admin.revokeHost(context.req.param('id') ?? '')),
-    },
-  ];
+  return (['drain', 'enable', 'revoke'] as const).map((verb) => ({
+    method: 'POST',
+    path: `/nbos/hosts/:id/${verb}`,
+    admin: true,
+    handle: async (context) =>
+      context.json(await admin[`${verb}Host`](context.req.param('id') ?? '')),
+  }));
 }
 
 function recoverRoute({ admin, service, limits }: AdminParts): Route {

@@ -32,6 +32,11 @@ export const PATCH = z.preprocess(
   }),
 );
 
+interface Session {
+  fields: SessionFields;
+  kernel: KernelModel;
+}
+
 /** A session that is being made, and those who wait for it. */
 interface Making {
   readonly made: Promise<object>;
@@ -58,31 +63,14 @@ class Sessions {
     this.#service = service;
   }
 
-  list(user: User): object[] {
+  list(user: User): Session[] {
     const kernels = this.#service.list(user);
-    const first = kernels.flatMap((kernel) => {
-      const fields = this.#service.sessionOf(kernel.id);
-      return fields.id === '' ? [] : [sessionModel(fields, kernel)];
+    const first = kernels.map((kernel) => ({ fields: this.#service.sessionOf(kernel.id), kernel }));
+    const further = [...this.#further.values()].flatMap(({ kernel: id, fields }) => {
+      const kernel = this.#service.get(id, user);
+      return kernel === undefined ? [] : [{ fields, kernel }];
     });
-    const byId = new Map(kernels.map((kernel) => [kernel.id, kernel]));
-    const further = [...this.#further.values()].flatMap(({ kernel, fields }) => {
-      const model = byId.get(kernel);
-      return model === undefined ? [] : [sessionModel(fields, model)];
-    });
-    return [...first, ...further];
-  }
-
-  find(user: User, id: string): { fields: SessionFields; kernel: KernelModel } | undefined {
-    const further = this.#further.get(id);
-    if (further !== undefined) {
-      const kernel = this.#service.get(further.kernel, user);
-      if (kernel !== undefined) return { fields: further.fields, kernel };
-    }
-    for (const kernel of this.#service.list(user)) {
-      const fields = this.#service.sessionOf(kernel.id);
-      if (fields.id !== '' && fields.id === id) return { fields, kernel };
-    }
-    return undefined;
+    return [...first.filter(({ fields }) => fields.id !== ''), ...further];
   }
 
   /**
@@ -98,8 +86,8 @@ class Sessions {
     const key = `${user.id} ${path}`;
     let making = this.#making.get(key);
     if (making === undefined) {
-      const known = this.list(user).find((each) => (each as { path: string }).path === path);
-      if (known !== undefined) return known;
+      const known = this.list(user).find(({ fields }) => fields.path === path);
+      if (known !== undefined) return sessionModel(known);
       const stop = new AbortController();
       const made = make(stop.signal).finally(() => this.#making.delete(key));
       making = { made, stop, clients: 0 };
@@ -147,7 +135,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
     {
       method: 'GET',
       path: '/api/sessions',
-      handle: (context) => context.json(sessions.list(ownerOf(context))),
+      handle: (context) => context.json(sessions.list(ownerOf(context)).map(sessionModel)),
     },
     {
       method: 'POST',
@@ -157,10 +145,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
     {
       method: 'GET',
       path: '/api/sessions/:session',
-      handle: (context) => {
-        const { fields, kernel } = named(sessions, context);
-        return context.json(sessionModel(fields, kernel));
-      },
+      handle: (context) => context.json(sessionModel(named(sessions, context))),
     },
     {
       method: 'PATCH',
@@ -178,7 +163,8 @@ export function sessionRoutes(parts: KernelParts): Route[] {
         await sessions.store(next.id, changed);
         if (next.id !== kernel.id && service.get(kernel.id, ownerOf(context)) !== undefined)
           await service.remove(kernel.id);
-        return context.json(sessionModel(changed, service.get(next.id, EVERYONE) ?? next));
+        const now = service.get(next.id, EVERYONE) ?? next;
+        return context.json(sessionModel({ fields: changed, kernel: now }));
       },
     },
     {
@@ -227,13 +213,13 @@ async function post(
     const id = wanted.kernel?.id;
     if (!id) {
       const kernel = await makeKernel(parts, user, wanted.kernel?.name, fields, signal);
-      return sessionModel(fields, kernel);
+      return sessionModel({ fields, kernel });
     }
     const kernel = parts.service.get(id, owner);
     // Jupyter has this status for it, too.
     if (kernel === undefined) throw new Refusal(501, `Kernel does not exist: ${id}`);
     await sessions.store(id, fields);
-    return sessionModel(fields, kernel);
+    return sessionModel({ fields, kernel });
   });
   const { id } = model as { id: string };
   return context.json(model, 201, { location: `/api/sessions/${id}` });
@@ -283,17 +269,14 @@ function noKernel(name: string): Refusal {
 }
 
 /** @throws Refusal 404 */
-function named(
-  sessions: Sessions,
-  context: ApiContext,
-): { fields: SessionFields; kernel: KernelModel } {
+function named(sessions: Sessions, context: ApiContext): Session {
   const id = context.req.param('session') ?? '';
-  const session = sessions.find(ownerOf(context), id);
+  const session = sessions.list(ownerOf(context)).findLast(({ fields }) => fields.id === id);
   if (session === undefined) throw new Refusal(404, `Session not found: session_id='${id}'`);
   return session;
 }
 
-function sessionModel(fields: SessionFields, kernel: KernelModel): object {
+function sessionModel({ fields, kernel }: Session): object {
   const { id, path, name, type } = fields;
   const notebook = type === 'notebook' ? { notebook: { path, name } } : {};
   return { id, path, name, type, kernel, ...notebook };

@@ -114,15 +114,16 @@ export class Cells {
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
-    const { proposals, limits } = this.#options;
+    const { proposals, limits, log } = this.#options;
     const patience = patienceOf(limits);
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
       const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;
-      proposals.propose(kernel, whole, ({ code, message }) => {
+      const refused = proposals.commit(kernel, whole).catch(({ code, message }) => {
         const why = { reason: 'rejected', message: `${code}: ${message}` } as const;
         this.step(kernel, cell, { kind: 'given-up', ...why });
       });
+      inBackground(log, 'a refused cell was not ended', refused, { kernel: kernel.id });
     }
   }
 

@@ -5,7 +5,7 @@ import type { SubmitEntry } from '../../log/entries.ts';
 import { answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { newCell } from '../kernels/cell.ts';
-import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
 import { needOf, requestBytes } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { Quotas } from '../quotas.ts';
@@ -53,8 +53,7 @@ export class Intake {
       return;
     }
     const cell = newCell(submit, link);
-    kernel.cells.set(cell.cell, cell);
-    kernel.known.set(cellKey(session, msgId), cell);
+    kernel.addCell(cell);
     cells.step(kernel, cell, { kind: 'received' });
   }
 

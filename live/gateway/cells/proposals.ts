@@ -3,26 +3,23 @@ import type { LogEntry } from '../../log/entries.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { Uses } from '../shared.ts';
+import { Waiters } from '../waiters.ts';
 
-export interface ProposalOptions extends Uses<'links' | 'log' | 'isUp' | 'isHeard'> {
-  /** ms to wait for one agent's answer before another is asked */
-  timeoutMs: number;
-}
+export type ProposalOptions = Uses<'links' | 'log' | 'limits' | 'isUp' | 'isHeard'>;
 
 interface Pending {
   entry: LogEntry;
   /** it is not to be sent any more */
   dropped: boolean;
-  /** called instead of a commit when the entry can never be one */
   refused: (error: NbosError) => void;
   committed: () => void;
 }
 
 interface Queue {
+  /** While there are any, `#run` is at work. */
   pending: Pending[];
-  sending: boolean;
   /** ends its pause before the next try */
-  wake: () => void;
+  isWoken: boolean;
 }
 
 /** Refusals that no other agent and no later moment changes. */
@@ -38,39 +35,38 @@ const MAX_BATCH = 256;
  */
 export class Proposals {
   readonly #options: ProposalOptions;
+  readonly #pauses = new Waiters();
   readonly #queues = new WeakMap<LiveKernel, Queue>();
 
   constructor(options: ProposalOptions) {
     this.#options = options;
   }
 
-  /** Resolves once committed. Rejects with the refusal, or `kernel-unknown` when it is closed. */
+  /**
+   * Resolves once committed. Rejects with the refusal, or `kernel-unknown` when it is closed. What
+   * is proposed in one turn of the loop is one batch, with one commit.
+   */
   commit(kernel: LiveKernel, entry: LogEntry): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.propose(kernel, entry, reject, resolve);
+    const queue = this.#queues.get(kernel) ?? { pending: [], isWoken: false };
+    this.#queues.set(kernel, queue);
+    if (queue.pending.length === 0) queueMicrotask(() => void this.#run(kernel, queue));
+    return new Promise((committed, refused) => {
+      queue.pending.push({ entry, dropped: false, refused, committed });
     });
   }
 
-  /** What is proposed in one turn of the loop is one batch, with one commit. */
-  propose(
-    kernel: LiveKernel,
-    entry: LogEntry,
-    refused: (error: NbosError) => void = (error) =>
+  /** The same when nobody waits for the entry. */
+  propose(kernel: LiveKernel, entry: LogEntry): void {
+    this.commit(kernel, entry).catch((error) =>
       this.#options.log.error({ err: error, kernel: kernel.id }, 'an entry was refused'),
-    committed: () => void = () => undefined,
-  ): void {
-    let queue = this.#queues.get(kernel);
-    if (queue === undefined) this.#queues.set(kernel, (queue = newQueue()));
-    queue.pending.push({ entry, dropped: false, refused, committed });
-    if (queue.sending) return;
-    queue.sending = true;
-    const started = queue;
-    queueMicrotask(() => void this.#run(kernel, started));
+    );
   }
 
   /** Its log can be reached now: what waits for that is tried at once. */
   wake(kernel: LiveKernel): void {
-    this.#queues.get(kernel)?.wake();
+    const queue = this.#queues.get(kernel);
+    if (queue !== undefined) queue.isWoken = true;
+    this.#pauses.changed();
   }
 
   /** Another log begins, where all requests are proposed anew, in their order. */
@@ -91,17 +87,9 @@ export class Proposals {
         continue;
       }
       queue.pending.splice(0, batch.length);
-      for (const each of batch) this.#tell(kernel, each, refusal);
-    }
-    queue.sending = false;
-  }
-
-  #tell(kernel: LiveKernel, { refused, committed }: Pending, refusal: NbosError | undefined): void {
-    try {
-      if (refusal === undefined) committed();
-      else refused(refusal);
-    } catch (error) {
-      this.#options.log.error({ err: error, kernel: kernel.id }, 'an entry came, but not its end');
+      for (const { committed, refused } of batch)
+        if (refusal === undefined) committed();
+        else refused(refusal);
     }
   }
 
@@ -113,14 +101,15 @@ export class Proposals {
   ): Promise<NbosError | undefined> {
     let backoffMs = FIRST_BACKOFF_MS;
     for (let attempt = 0; ; attempt++) {
-      if (kernel.isOver) return closed(kernel);
+      if (kernel.isOver)
+        return new NbosError('kernel-unknown', `kernel ${kernel.id} was shut down`);
       const entries = batch.filter(({ dropped }) => !dropped).map(({ entry }) => entry);
       if (entries.length === 0) return undefined;
       const host = this.#hostFor(kernel, entries, attempt);
       if (host !== undefined) {
         try {
           const request = { t: 'propose' as const, kernel: kernel.id, entries };
-          await this.#options.links.request(host, request, this.#options.timeoutMs);
+          await this.#options.links.request(host, request, this.#options.limits.proposeMs);
           return undefined;
         } catch (error) {
           if (error instanceof NbosError && FINAL.has(error.code)) return error;
@@ -128,7 +117,8 @@ export class Proposals {
           this.#options.log.debug({ kernel: kernel.id, host, code }, 'not committed, asked again');
         }
       }
-      await pause(queue, backoffMs);
+      queue.isWoken = false;
+      await this.#pauses.until(() => queue.isWoken, backoffMs);
       backoffMs = Math.min(MAX_BACKOFF_MS, backoffMs * 2);
     }
   }
@@ -148,22 +138,4 @@ export class Proposals {
     members.sort((a, b) => rank(a) - rank(b) || a.member - b.member);
     return members[attempt % members.length]!.host;
   }
-}
-
-function closed(kernel: LiveKernel): NbosError {
-  return new NbosError('kernel-unknown', `kernel ${kernel.id} was shut down`);
-}
-
-function newQueue(): Queue {
-  return { pending: [], sending: false, wake: () => undefined };
-}
-
-function pause(queue: Queue, ms: number): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, ms);
-    queue.wake = () => {
-      clearTimeout(timer);
-      resolve();
-    };
-  });
 }

@@ -24,7 +24,7 @@ export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }
  */
 export class Forgotten {
   readonly #options: ForgottenOptions;
-  readonly #kernels = new Map<string, StoredKernel>();
+  #kernels = new Map<string, StoredKernel>();
 
   constructor(options: ForgottenOptions) {
     this.#options = options;
@@ -62,13 +62,13 @@ export class Forgotten {
     this.#write(new Map(this.#kernels).set(id, changed));
   }
 
-  /** The kernel is deleted. */
+  /** As `strike`, for a kernel that is deleted or on hosts whatever the list says. */
   remove(kernel: LiveKernel): void {
     const { log } = this.#options;
     try {
       this.strike(kernel);
     } catch (error) {
-      log.warn({ err: error, kernel: kernel.id }, 'a removed kernel is still on the list');
+      log.warn({ err: error, kernel: kernel.id }, 'a kernel is still on the list of archived ones');
     }
   }
 
@@ -79,12 +79,8 @@ export class Forgotten {
   isLeftOver(kernel: LiveKernel, { nextCell }: KernelReport): boolean {
     const stored = this.#kernels.get(kernel.id);
     if (stored === undefined || nextCell <= stored.nextCell) return true;
-    const { log, loop, table } = this.#options;
-    try {
-      this.strike(kernel);
-    } catch (error) {
-      log.warn({ err: error, kernel: kernel.id }, 'a kernel in use is still on the list');
-    }
+    const { loop, table } = this.#options;
+    this.remove(kernel);
     loop.post({ kind: 'session-closed', session: kernel.session });
     table.drop(kernel);
     return false;
@@ -105,8 +101,7 @@ export class Forgotten {
       const { message } = error as Error;
       throw new NbosError('file-unwritable', `the list of stored kernels: ${message}`);
     }
-    this.#kernels.clear();
-    for (const [id, stored] of kernels) this.#kernels.set(id, stored);
+    this.#kernels = kernels;
   }
 }
 

@@ -236,6 +236,11 @@ export class LiveKernel implements Line {
     return false;
   }
 
+  addCell(cell: Cell): void {
+    this.cells.set(cell.cell, cell);
+    this.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
+  }
+
   /** Cells that have not started, oldest first. */
   waiting(): Cell[] {
     return [...this.cells.values()].filter(isUnstarted);

@@ -7,12 +7,13 @@ import type { LifecycleRunner } from '../control/lifecycle-runner.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import { newCell } from '../kernels/cell.ts';
-import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
 import { hasMajority, latestOf, type Reports } from '../lifecycle/adopt.ts';
 import type { Pools } from '../replicas/pools.ts';
 import { decidedCell, type Reconciler } from '../replicas/reconcile.ts';
 import { failedCell, isMissed, kernelOf, repliedIn } from '../replicas/reports.ts';
 import type { Uses } from '../shared.ts';
+import { Waiters } from '../waiters.ts';
 
 export interface RecoveryOptions
   extends Uses<'loop' | 'table' | 'log' | 'limits' | 'expected' | 'isVisiting' | 'onNamed'> {
@@ -49,14 +50,11 @@ export class Recovery {
   #done = false;
   #timer: NodeJS.Timeout | undefined;
   readonly #timers = new Set<NodeJS.Timeout>();
-  #resolve: () => void = () => undefined;
-  readonly done: Promise<void>;
+  readonly #waiters = new Waiters();
+  readonly done = this.#waiters.until(() => this.#done).then(() => undefined);
 
   constructor(options: RecoveryOptions) {
     this.#options = options;
-    this.done = new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
   }
 
   get isDone(): boolean {
@@ -83,17 +81,11 @@ export class Recovery {
     if (kept.length < MOST_KEPT) kept.push({ host, notice });
   }
 
-  /** An agent said hello, or was asked for a report. */
+  /** An agent said hello, or was asked for a report. A host without work tells of kernels later. */
   reported(host: LiveHost, hello: AgentHello): void {
     this.#options.pools.reported(host.id, hello.pooled);
-    if (this.#done) this.#late(host.id, hello);
-    else this.#take(host, hello);
-  }
-
-  /** An agent said hello, and its host has no work now. */
-  idle(host: LiveHost, hello: AgentHello): void {
-    this.#options.pools.reported(host.id, hello.pooled);
     if (!this.#done) this.#take(host, hello);
+    else if (host.number !== -1) this.#late(host.id, hello);
   }
 
   #take(host: LiveHost, hello: AgentHello): void {
@@ -116,7 +108,7 @@ export class Recovery {
       if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
     this.#options.log.info({ kernels: kernels.length, hosts: this.#early.size }, 'recovered');
     this.#early.clear();
-    this.#resolve();
+    this.#waiters.changed();
   }
 
   /**
@@ -249,7 +241,7 @@ export class Recovery {
 
   #takeDecided(kernel: LiveKernel, best: KernelReport, replied: number | undefined): void {
     for (const decided of best.decided) {
-      const { cell: number, session, msgId, at = 0, entry } = decided;
+      const { session, at = 0, entry } = decided;
       const cell = decidedCell(kernel, decided, undefined);
       if (session !== '') kernel.positions.set(session, -1);
       if (!isMissed(kernel, decided, replied)) {
@@ -257,8 +249,7 @@ export class Recovery {
         continue;
       }
       // Decided while there was no gateway: its reply goes out when its outputs are there.
-      kernel.cells.set(number, cell);
-      kernel.known.set(cellKey(session, msgId), cell);
+      kernel.addCell(cell);
       this.#options.cells.step(kernel, cell, { kind: 'decided', entry, at, hasOutputs: true });
     }
   }
@@ -268,8 +259,7 @@ export class Recovery {
     const { submit, attempt, executor, devices, count } = open;
     const cell = newCell(submit, undefined);
     Object.assign(cell, { state: 'accepted', count, devices });
-    kernel.cells.set(cell.cell, cell);
-    kernel.known.set(cellKey(submit.session, submit.msgId), cell);
+    kernel.addCell(cell);
     if (submit.session !== '') kernel.positions.set(submit.session, -1);
     if (attempt === 0) {
       const why = { reason: 'stop-on-error', message: 'a cell before it failed' } as const;

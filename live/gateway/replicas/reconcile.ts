@@ -26,7 +26,6 @@ const MOST_ASKED = 100;
 export class Reconciler {
   readonly #options: ReconcilerOptions;
   readonly #asking = new Set<LiveKernel>();
-  readonly #again = new Set<LiveKernel>();
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
@@ -34,17 +33,14 @@ export class Reconciler {
 
   /** Something in the log is not known here: a member is asked for all of it. */
   look(kernel: LiveKernel): void {
+    if (this.#asking.has(kernel)) return;
     kernel.needsReport = false;
-    if (this.#asking.has(kernel)) {
-      this.#again.add(kernel);
-      return;
-    }
     this.#asking.add(kernel);
     this.#look(kernel)
       .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'not compared'))
       .finally(() => {
         this.#asking.delete(kernel);
-        if (this.#again.delete(kernel)) this.look(kernel);
+        if (kernel.needsReport) this.look(kernel);
       });
   }
 
@@ -157,8 +153,7 @@ export class Reconciler {
     if (!kernel.unknown.delete(number) && dropped === undefined) return;
     const late = decidedCell(kernel, decided, dropped?.link);
     if (dropped === undefined) {
-      kernel.cells.set(number, late);
-      kernel.known.set(key, late);
+      kernel.addCell(late);
       this.#options.cells.step(kernel, late, event);
     } else {
       rememberAs(kernel, late, entry);
@@ -178,8 +173,7 @@ export class Reconciler {
     const cell = newCell(submit, link);
     Object.assign(cell, { count, devices });
     kernel.unknown.delete(cell.cell);
-    kernel.cells.set(cell.cell, cell);
-    kernel.known.set(key, cell);
+    kernel.addCell(cell);
     if (submit.session !== '' && !kernel.positions.has(submit.session))
       kernel.positions.set(submit.session, -1);
     // Of one that runs the scheduler is not told: its books have another cell under way, or none.

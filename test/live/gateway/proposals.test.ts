@@ -3,8 +3,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Proposals } from '../../../live/gateway/cells/proposals.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
+import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { eventually } from '../wire/eventually.ts';
 
 const AT = { member: 1, host: 'h1' };
 
@@ -12,7 +12,7 @@ function entryOf(epoch: number): LogEntry {
   return { v: 1, type: 'reset', epoch };
 }
 
-test('what an entry that came has to be told may fail: later entries of the kernel go on', async () => {
+test('entries of one turn are one batch, and later entries of the kernel go on', async () => {
   const sent: number[] = [];
   const proposals = new Proposals({
     links: {
@@ -21,20 +21,14 @@ test('what an entry that came has to be told may fail: later entries of the kern
       },
       tell: () => true,
     },
-    ...{ isUp: () => true, isHeard: () => true, timeoutMs: 100 },
+    isUp: () => true,
+    isHeard: () => true,
+    limits: GATEWAY_LIMITS,
     log: pino({ level: 'silent' }),
   });
   const kernel = { id: 'k', reachable: () => [AT] } as unknown as LiveKernel;
-  const told: string[] = [];
-  const fail = (): void => {
-    throw new Error('whoever asked is broken');
-  };
-  proposals.propose(kernel, entryOf(1), fail, fail);
-  proposals.propose(kernel, entryOf(2), fail, () => told.push('beside it'));
-  await eventually(() => told.length === 1);
-  proposals.propose(kernel, entryOf(3), fail, () => told.push('after it'));
-  await eventually(() => told.length === 2);
-  assert.equal(told, ['beside it', 'after it']);
+  await Promise.all([1, 2].map((epoch) => proposals.commit(kernel, entryOf(epoch))));
+  await proposals.commit(kernel, entryOf(3));
   assert.equal(sent, [2, 1]);
 });
 
