@@ -108,7 +108,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
 
 /**
  * Decides all about a kernel but its cells. A handler notes what the event says, and `settle` then
- * does what has become possible. Changes the kernel and returns the effects, without I/O or a clock.
+ * does what has become possible. Changes the kernel and returns effects, without I/O or a clock.
  */
 export function step(turn: Turn, event: LifeEvent): LifeEffect[] {
   const { kernel, effects } = turn;
