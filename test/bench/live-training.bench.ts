@@ -10,7 +10,7 @@ import { BareKernel } from './live-peers.ts';
 import { cpuMs, isWorking, proportionalMb } from './process-tree.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');
-const ROUNDS = 3;
+const ROUNDS = 5;
 const CELL_MS = 600_000;
 /** Longer than `collectAfterMs`, so that the check of all variables after a cell is counted. */
 const AFTER_CELL_MS = 1_500;
@@ -61,7 +61,7 @@ interface Subject {
   run(code: string): Promise<number>;
   /** Resolves when nothing is left to do for the cells so far. */
   settle(): Promise<void>;
-  /** CPU time of all processes so far, less what they use while idle. */
+  /** CPU time of all processes so far. */
   cpuMs(): number;
   kernelsMb(): Promise<number>;
 }
@@ -125,19 +125,31 @@ async function costsOf(subject: Subject): Promise<Costs> {
   return { use, memoryMb, change: await costOf(subject, [CHANGE, USE]) };
 }
 
-/** Medians over rounds of these cells, with all the work that follows them. */
+/**
+ * Medians over rounds of these cells, with all the work that follows them. A round without cells
+ * follows each: it shows what heartbeats and this benchmark's own requests cost in that time.
+ */
 async function costOf(subject: Subject, cells: readonly string[]): Promise<Cost> {
   const waits: number[] = [];
   const cpus: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
-    const before = subject.cpuMs();
-    let waitMs = 0;
-    for (const code of cells) waitMs += await subject.run(code);
-    await subject.settle();
-    waits.push(waitMs);
-    cpus.push(subject.cpuMs() - before);
+    const busy = await roundOf(subject, cells);
+    const idle = await roundOf(subject, []);
+    waits.push(busy.waitMs);
+    cpus.push(busy.cpuMs - idle.cpuMs * (busy.tookMs / idle.tookMs));
   }
   return { waitMs: median(waits), cpuMs: median(cpus) };
+}
+
+async function roundOf(
+  subject: Subject,
+  cells: readonly string[],
+): Promise<Cost & { tookMs: number }> {
+  const [cpuBefore, from] = [subject.cpuMs(), performance.now()];
+  let waitMs = 0;
+  for (const code of cells) waitMs += await subject.run(code);
+  await subject.settle();
+  return { waitMs, cpuMs: subject.cpuMs() - cpuBefore, tookMs: performance.now() - from };
 }
 
 async function onPlainKernel(folder: string): Promise<Costs & { saveMs: number; hashMs: number }> {
@@ -151,7 +163,7 @@ async function onPlainKernel(folder: string): Promise<Costs & { saveMs: number; 
   try {
     const subject: Subject = {
       run: (code) => kernel.execute(code),
-      settle: () => pause(50),
+      settle: () => pause(AFTER_CELL_MS),
       cpuMs: () => cpuMs(pid),
       kernelsMb: async () => proportionalMb(pid),
     };
@@ -188,7 +200,6 @@ async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
       await system.until('all is saved', async () => (await isIdle(pid)) && isSaved(), CELL_MS);
     };
     await settle();
-    const idleShare = await cpuShare(pid, 2_000);
     const subject: Subject = {
       run: async (code) => {
         const from = performance.now();
@@ -197,7 +208,7 @@ async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
         return performance.now() - from;
       },
       settle,
-      cpuMs: () => cpuMs(pid) - idleShare * performance.now(),
+      cpuMs: () => cpuMs(pid),
       kernelsMb: async () =>
         (await system.kernel(id)).replicas.reduce((sum, each) => sum + proportionalMb(each.pid), 0),
     };

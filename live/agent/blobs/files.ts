@@ -10,6 +10,7 @@ import {
   unlink,
 } from 'node:fs/promises';
 import { join } from 'node:path';
+import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
 import { inDiskTurn, inSteps } from '../../disk-turns.ts';
 import { syncFolder } from '../../write-whole.ts';
@@ -36,6 +37,8 @@ export interface Part {
 
 /** A blob in use that is offered again: it may go out of use and come back at once. */
 const AGAIN_MS = 5_000;
+/** Some files are opened and closed while others are synced. */
+const SETTLED_AT_ONCE = 4;
 
 export const HASH = /^[0-9a-f]{64}$/;
 const KERNEL = /^[A-Za-z0-9_-]{1,64}$/;
@@ -106,7 +109,7 @@ export class BlobFiles {
   async settle(kernel: string, blobs: readonly { hash: string; bytes: number }[]): Promise<void> {
     if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
     let synced = false;
-    for (const { hash, bytes } of blobs) {
+    const settleOne = async ({ hash, bytes }: (typeof blobs)[number]): Promise<void> => {
       const known = await this.#find(kernel, hash);
       if (known?.bytes !== bytes)
         throw new NbosError(
@@ -115,7 +118,7 @@ export class BlobFiles {
           'The variables of this cell cannot be saved; run it again.',
         );
       this.#touch(known);
-      if (known.durable) continue;
+      if (known.durable) return;
       const file = await open(this.path(kernel, hash), 'r+');
       try {
         await inDiskTurn(() => file.datasync());
@@ -126,7 +129,8 @@ export class BlobFiles {
       }
       known.durable = true;
       synced = true;
-    }
+    };
+    await pMap(blobs, settleOne, { concurrency: SETTLED_AT_ONCE });
     if (synced) await syncFolder(this.directory(kernel));
   }
 

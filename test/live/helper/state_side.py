@@ -35,6 +35,9 @@ class HashTracker:
     def hashes(self, views):
         return {place: hashlib.sha256(view).hexdigest() for place, view in views.items()}
 
+    def finish(self):
+        pass
+
     def write_blob(self, view, content_hash=None):
         content = bytes(view)
         self.written += len(content)

@@ -20,6 +20,7 @@ from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
 from nbos_helper.buffers import blobs, maps, pages, tracker as buffer_tracker  # noqa: E402
+from nbos_helper.buffers.hashing import hex_of  # noqa: E402
 from nbos_helper.kernel import HELPER  # noqa: E402
 from nbos_helper.buffers.tracker import BufferTracker  # noqa: E402
 
@@ -37,8 +38,9 @@ def fingerprint(
     tracker: BufferTracker, address: int, nbytes: int, view: memoryview,
 ) -> tuple[bool, str]:
     """(whether the hash differs from the last one at this place, the hash)."""
-    before = tracker.entry(address, nbytes).hash
-    now = tracker.hashes({(address, nbytes): view})[address, nbytes]
+    before = hex_of(tracker.entry(address, nbytes).hash or '')
+    now = hex_of(tracker.hashes({(address, nbytes): view})[address, nbytes])
+    tracker.finish()
     return now != before, now
 
 
@@ -283,8 +285,13 @@ def together(tracker: BufferTracker) -> bool:
     """Whether buffers that are hashed on several threads each get their own hash."""
     buffers = [bytearray(os.urandom(size * MB)) for size in (1, 5, 2, 4)]
     views = {(place(each), len(each)): memoryview(each) for each in buffers}
-    return tracker.hashes(views) == {
-        key: hashlib.sha256(view).hexdigest() for key, view in views.items()}
+    expected = {key: hashlib.sha256(view).hexdigest() for key, view in views.items()}
+    digests = tracker.hashes(views)
+    tracker.finish()
+    # After `finish` nothing reads the buffers any more.
+    for each in buffers:
+        each[0] ^= 1
+    return {key: hex_of(digest) for key, digest in digests.items()} == expected
 
 
 def drawn(tracker, seed):

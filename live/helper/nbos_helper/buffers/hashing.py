@@ -1,4 +1,7 @@
-"""SHA-256 of many buffers, on several CPUs: the user waits for it, and hashlib releases the GIL."""
+"""SHA-256 of many buffers, on several CPUs, while the main thread writes those that are done.
+
+The user waits for both, and hashlib releases the GIL.
+"""
 
 from __future__ import annotations
 
@@ -7,33 +10,67 @@ import hashlib
 import os
 import threading
 
-MOST_THREADS = min(4, os.cpu_count() or 1)
+# Beside the main thread, which hashes a buffer itself when no other thread has begun it.
+MOST_THREADS = min(4, os.cpu_count() or 1) - 1
 # Less than this is hashed in about the time that a thread takes to start.
 BYTES_A_THREAD = 4 << 20
 
 
-def hash_all(views: list[memoryview]) -> list[str]:
-    """Hex digests, in the order of the views."""
-    digests = [''] * len(views)
-    # The largest are taken first, so that all threads end at about the same time.
-    waiting = sorted(range(len(views)), key=lambda at: views[at].nbytes)
+class Digest:
+    """The hash of a buffer, computed by the first thread that asks for it."""
 
-    def work() -> None:
+    __slots__ = ('view', 'lock', 'value')
+
+    def __init__(self, view: memoryview) -> None:
+        self.view: memoryview | None = view
+        self.lock = threading.Lock()
+        self.value = ''
+
+    def hex(self) -> str:
+        with self.lock:
+            if self.view is not None:
+                self.value, self.view = hashlib.sha256(self.view).hexdigest(), None
+        return self.value
+
+
+def hex_of(digest: str | Digest) -> str:
+    return digest if isinstance(digest, str) else digest.hex()
+
+
+class Hashers:
+    """The memory behind the views must stay valid until `finish` has returned."""
+
+    def __init__(self) -> None:
+        self.begun: list[Digest] = []
+        self.waiting: list[Digest] = []
+        self.threads: list[threading.Thread] = []
+
+    def begin(self, views: list[memoryview]) -> list[Digest]:
+        """In the order of the views. Threads take the largest first, so ask for the smallest."""
+        digests = [Digest(view) for view in views]
+        self.begun += digests
+        self.waiting += sorted(digests, key=lambda each: each.view.nbytes)
+        self.threads = [thread for thread in self.threads if thread.is_alive()]
+        worth = min(len(views), sum(view.nbytes for view in views) // BYTES_A_THREAD)
+        # A kernel that may start no more threads hashes alone.
+        with contextlib.suppress(RuntimeError):
+            for _ in range(len(self.threads), min(worth, MOST_THREADS)):
+                thread = threading.Thread(target=self.work, name='nbos-hash', daemon=True)
+                thread.start()
+                self.threads.append(thread)
+        return digests
+
+    def work(self) -> None:
         with contextlib.suppress(IndexError):
             while True:
-                at = waiting.pop()
-                digests[at] = hashlib.sha256(views[at]).hexdigest()
+                self.waiting.pop().hex()
 
-    worth = min(len(views), sum(view.nbytes for view in views) // BYTES_A_THREAD)
-    threads = []
-    # A kernel that may start no more threads hashes alone.
-    with contextlib.suppress(RuntimeError):
-        for _ in range(1, min(worth, MOST_THREADS)):
-            thread = threading.Thread(target=work, name='nbos-hash', daemon=True)
-            thread.start()
-            threads.append(thread)
-    work()
-    for thread in threads:
-        thread.join()
-    # A thread that has failed leaves its buffer to this one.
-    return [digest or hashlib.sha256(view).hexdigest() for digest, view in zip(digests, views)]
+    def finish(self) -> None:
+        """Afterwards all digests are known, and no thread or view is left."""
+        self.work()
+        for thread in self.threads:
+            thread.join()
+        # A thread that has failed leaves its buffer to this one.
+        for digest in self.begun:
+            digest.hex()
+        self.begun, self.threads = [], []

@@ -6,7 +6,7 @@ import bisect
 import mmap
 
 from .blobs import read_blob, write_blob
-from .hashing import hash_all
+from .hashing import Digest, Hashers, hex_of
 from .maps import FileStamp, is_in_blob, stamp_behind
 from .memory import address_of_buffer
 from .pages import PAGE, NoPages, Pages
@@ -30,7 +30,7 @@ class KnownBuffer:
     __slots__ = ('hash', 'edges', 'start', 'end', 'tracked', 'file', 'refusals')
 
     def __init__(self):
-        self.hash: str | None = None
+        self.hash: str | Digest | None = None
         self.edges = 0
         self.start = self.end = 0
         self.tracked = False
@@ -50,6 +50,7 @@ class BufferTracker:
 
     def __init__(self):
         self.known = {}
+        self.hashers = Hashers()
         # Watched page ranges do not overlap: their starts in order, and whose they are.
         self.starts = []
         self.owners = {}
@@ -61,8 +62,8 @@ class BufferTracker:
             self.pages = 'hash'
             self.reason = str(reason)
 
-    def hashes(self, views: dict[Place, memoryview]) -> dict[Place, str]:
-        """The hex SHA-256 that each buffer has now. Only those that may have changed are read."""
+    def hashes(self, views: dict[Place, memoryview]) -> dict[Place, str | Digest]:
+        """The SHA-256 of each buffer. Those that may have changed are read, until `finish`."""
         found, touched = {}, {}
         for place, view in views.items():
             known = self.entry(*place)
@@ -73,9 +74,12 @@ class BufferTracker:
             known.hash = None
             self.protect(known, place[0], view)
             touched[place] = known
-        for place, digest in zip(touched, hash_all([views[place] for place in touched])):
+        for place, digest in zip(touched, self.hashers.begin([views[place] for place in touched])):
             found[place] = touched[place].hash = digest
         return found
+
+    def finish(self) -> None:
+        self.hashers.finish()
 
     def read_blob(self, blob: dict) -> bytes | mmap.mmap:
         """As `read_blob` of blobs.py. A map is watched at once, so that no cell hashes it again."""
@@ -175,6 +179,6 @@ class BufferTracker:
         view = memoryview(content).cast('B')
         address = address_of_buffer(view)
         known = self.known.get((address, view.nbytes))
-        if known is None or not known.tracked or known.hash != content_hash:
+        if known is None or not known.tracked or hex_of(known.hash or '') != content_hash:
             return write_blob(view, content_hash)
         return write_blob(view, content_hash, lambda: self.is_untouched(known, address, view))

@@ -7,6 +7,7 @@ import types
 
 from .. import wire
 from ..pickling.own_dicts import find_shared
+from ..buffers.hashing import hex_of
 from ..buffers.packs import Pack
 from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
 from ..pickling.reducers import GENERAL_HANDLERS, HANDLERS, classify
@@ -15,7 +16,7 @@ from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
     OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, is_output, join, question_of,
-    values_of,
+    smallest_first, values_of,
 )
 from .witness import find_witness
 
@@ -63,7 +64,6 @@ class Pass:
         self.names = {}
         # name of a cell's code -> its number in `In [n]`
         self.cell_numbers = cell_numbers()
-        self.submodules = None
         # whether pickling is on its last attempt, with a deep stack
         self.deep = False
         # Of whole.py: the object one of whose attributes is pickled on trial; id of an attribute ->
@@ -94,6 +94,8 @@ class Pass:
 
     def __exit__(self, *raised):
         self.watch.stop()
+        if self.tracker is not None:
+            self.tracker.finish()
         self.random_states.restore()
         sys.modules.pop(wire.MODULE_NAME, None)
         # Picklers refer to this, so without breaking the ring they would live until a collection.
@@ -137,6 +139,8 @@ def capture(user_ns, reached, registry, tracker, limits):
             unit_of(run, record) for record in units
             if record.travels and registry.units.get(record.id) is record
         ]
+        for record in units:
+            record.hashes = list(map(hex_of, record.hashes))
         if changed or dropped:
             forget_old_blobs(registry)
         registry.remarks = run.remarks
@@ -285,8 +289,9 @@ def unit_of(run, record):
     """The unit as it travels, its changed content written."""
     dump, blobs = run.dump_of[record.id], run.registry.blobs
     names = [key for kind, key in record.roots if kind == 'n']
-    buffers = []
-    for content_hash, view in zip(dump.hashes, dump.views):
+    buffers = [None] * len(dump.views)
+    for at in smallest_first(dump):
+        content_hash, view = hex_of(dump.hashes[at]), dump.views[at]
         blob = blobs.get(content_hash)
         if blob is None:
             if isinstance(view, Pack):
@@ -296,7 +301,7 @@ def unit_of(run, record):
                 blob = run.tracker.write_blob(view, content_hash)
             if 'inline' not in blob:
                 blobs[content_hash] = blob
-        buffers.append(blob)
+        buffers[at] = blob
     skeleton = run.tracker.write_blob(dump.skeleton, dump.digest)
     if 'inline' not in skeleton and type(dump) is not PatchedDump:
         record.pickled = skeleton

@@ -11,9 +11,10 @@ capture(user_ns, reached, registry, tracker, limits) -> delta
     A Delta of live/log/entries.ts as a dict, without `pinned` ([]). `reached` is the set of names
     that the cell can have touched, or None for all; units that those reach, rebound, new and
     deleted names are found here. When nothing changed, `units` and `dropped` are empty.
-    `tracker.hashes({(address, nbytes): view})` gives the hex SHA-256 that each buffer has now,
-    under the same keys. `tracker.write_blob(view) -> blob` hashes and spools bytes (and
-    keeps no reference to `view`). `limits`: {'quotaBytes': 0 for none, 'outBytes': of one Out
+    `tracker.hashes({(address, nbytes): view})` gives each buffer's SHA-256 under the same key, in
+    hex or as a Digest that is known after `tracker.finish()`.
+    `tracker.write_blob(view) -> blob` hashes and spools bytes (and keeps no reference to `view`).
+    `limits`: {'quotaBytes': 0 for none, 'outBytes': of one Out
     entry, 'unitSeconds': of one call of user code while pickling, 'excluded': names that stay out
     with the reason shown, 'pieces': most buffers of all units}; each may be left out.
 

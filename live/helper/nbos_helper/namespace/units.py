@@ -15,8 +15,10 @@ import gc
 import hashlib
 import pickle
 import types
+from typing import Any
 
 from ..pickling.classes import declared_class
+from ..buffers.hashing import hex_of
 from ..buffers.memory import address_of_buffer
 from ..buffers.packs import Pack, pack
 from ..naming import is_importable, is_made_by_hand, type_name
@@ -266,7 +268,7 @@ class PatchedDump:
     def __init__(self, pickled, patch):
         self.skeleton = pickle.dumps({'v': PATCHED_FORMAT, 'patch': patch}, 5)
         self.digest = hashlib.sha256(self.skeleton).hexdigest()
-        self.hashes, self.views = [pickled['hash']], [b'']
+        self.hashes, self.views = [pickled['hash']], [memoryview(b'')]
 
 
 def is_as_known(dump, record):
@@ -275,8 +277,14 @@ def is_as_known(dump, record):
         dump.findings.has_refused <= record.has_refused
         and dump.digest == record.digest
         and dump.roots == record.roots
-        and dump.hashes == record.hashes
+        and len(dump.hashes) == len(record.hashes)
+        and all(hex_of(dump.hashes[at]) == record.hashes[at] for at in smallest_first(dump))
     )
+
+
+def smallest_first(dump: Any) -> list:
+    """Indexes of a dump's buffers. Other threads hash the large ones meanwhile."""
+    return sorted(range(len(dump.views)), key=lambda at: dump.views[at].nbytes)
 
 
 def join(run, dumps):

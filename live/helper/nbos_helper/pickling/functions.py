@@ -187,25 +187,33 @@ def reduce_module(pickler, module):
         return user_module, ()
     is_listed = is_listed_module(module)
     if is_listed and not is_made_by_hand(module):
-        return import_named, (name, submodules_of(pickler.run, module))
+        return import_named, (name, submodules_of(module))
     pickler.run.frozen.discard(id(module))
     left_out = ('__builtins__', '__loader__', '__spec__')
     state = {key: value for key, value in vars(module).items() if key not in left_out}
     return list_module if is_listed else types.ModuleType, (name,), state
 
 
-def submodules_of(run, module):
+class Submodules:
+    """Top-level package → its public modules, among the modules in `loaded`."""
+
+    loaded: list = []
+    of_package: dict = {}
+
+
+def submodules_of(module):
     """Loaded modules of a package, which `import a.b` adds to it. Not NumPy's and the like."""
     if not hasattr(module, '__path__'):
         return ()
-    if run.submodules is None:
-        run.submodules = {}
-        for name in list(sys.modules):
+    names = list(sys.modules)
+    if names != Submodules.loaded:
+        Submodules.loaded, Submodules.of_package = names, {}
+        for name in names:
             top, dot, rest = name.partition('.')
             if dot and '._' not in name:
-                run.submodules.setdefault(top, []).append(name)
+                Submodules.of_package.setdefault(top, []).append(name)
     prefix = module.__name__ + '.'
-    loaded = run.submodules.get(module.__name__.partition('.')[0], ())
+    loaded = Submodules.of_package.get(module.__name__.partition('.')[0], ())
     return tuple(sorted(name for name in loaded if name.startswith(prefix)))
 
 

@@ -6,6 +6,7 @@ the attributes of an object, so after a move a change of one would not show in t
 
 import copyreg
 import types
+from collections import OrderedDict
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from .made_again import attributes_of
@@ -38,7 +39,11 @@ def reduce_shared(pickler, obj):
 
 def reduce_attribute_dict(pickler, obj):
     """Of a subclass of dict."""
-    return with_dict(obj) if attributes_of(obj) is obj else NotImplemented
+    attributes = attributes_of(obj)
+    if type(obj) is OrderedDict and not attributes and attributes is not obj:
+        # As its own `__reduce__`, in a third of the time. Each module of torch has eleven.
+        return OrderedDict, (), None, None, iter(obj.items())
+    return with_dict(obj) if attributes is obj else NotImplemented
 
 
 def with_dict(obj):

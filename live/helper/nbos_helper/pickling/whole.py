@@ -91,7 +91,8 @@ def with_left_out(pickler: Any, obj: object, reduced: tuple, attributes: dict,
 def left_out(attributes: dict, kept: dict) -> Iterable[str]:
     """A value that the class converted is not left out; one that it emptied is."""
     for key, value in attributes.items():
-        if key not in kept or (is_blank(kept[key]) and not is_blank(value)):
+        if key not in kept or (
+                kept[key] is not value and is_blank(kept[key]) and not is_blank(value)):
             yield key
 
 

@@ -14,7 +14,7 @@ import types
 
 from ..kernel import HELPER
 from ..wire import Placeholder
-from .jobs import background_jobs, parent_of, process_ids, stat_field
+from .jobs import background_jobs, child_ids, stat_field
 
 # Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
 BENIGN_PACKAGES = frozenset(
@@ -122,7 +122,7 @@ def live_processes(idle_workers):
     """Children and background jobs. Asking for any costs microseconds, naming them more."""
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-        children = [pid for pid in process_ids() if parent_of(pid) == os.getpid()]
+        children = child_ids()
     except (ChildProcessError, AttributeError):
         children = []
     return [

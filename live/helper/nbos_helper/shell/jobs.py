@@ -45,6 +45,18 @@ def process_ids() -> list:
     return [int(entry) for entry in os.listdir('/proc') if entry.isdigit()]
 
 
+def child_ids() -> list:
+    """Linux lists them for each thread. Asking every process of a busy host takes much longer."""
+    found = []
+    try:
+        for thread in os.listdir('/proc/self/task'):
+            with open(f'/proc/self/task/{thread}/children') as file:
+                found += map(int, file.read().split())
+    except OSError:
+        return [pid for pid in process_ids() if parent_of(pid) == os.getpid()]
+    return sorted(found)
+
+
 def has_mark(pid: int) -> bool:
     with contextlib.suppress(OSError), open(f'/proc/{pid}/environ', 'rb') as file:
         return Jobs.mark in file.read()
