@@ -129,6 +129,11 @@ class LibraryTables:
             kind = type(value)
             if kind is types.FunctionType or type(name) is not str or name[:2] == '__':
                 continue
+            if name.endswith('_MAPPING') and not issubclass(kind, (type, types.ModuleType)):
+                # The Auto classes of transformers register into an attribute of their mappings.
+                for key, part in list(namespace_of(value).items()):
+                    if type(part) is dict and not part and type(key) is str:
+                        yield from self.new_table((module, name, key), part, False)
             if kind in DICTS or issubclass(kind, dict) and REGISTRY_NAME.search(name):
                 if not CACHE_NAME.search(name):
                     yield from self.new_table((module, name), value, False)

@@ -7,6 +7,7 @@ behind a result never travels: its values do, and `backward()` raises where the 
 import ctypes
 import pickle
 import sys
+from typing import Any
 
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
 from ..naming import loaded
@@ -19,6 +20,7 @@ from .graphs import Fate, search_graph
 
 # The gateway knows this reason by its beginning: see holdsOnlyGraphs in live/log/delta.ts.
 LIVE_GRAPH = 'graph of a tensor: backward() works only in the process that computed it'
+SHARED_MEMORY = 'shared memory: after a move, call share_memory() again'
 # A subclass with one of these keeps its values in its own way.
 OWN_WAYS = {'__torch_dispatch__', '__reduce_ex__', '__reduce__', '__getstate__', '__slots__'}
 
@@ -63,6 +65,8 @@ def take_apart(torch, pickler, tensor):
         if len(reduced) > 2:
             return reduced
         make, arguments = call, reduced
+    if type(tensor) is torch.nn.Parameter and is_shared_with_processes(tensor):
+        pickler.leave_behind(SHARED_MEMORY)
     if node is not None:
         fate, leaves = search_graph(node)
         if fate is None and id(tensor) not in pickler.run.recomputed:
@@ -84,6 +88,15 @@ def is_plain_tensor(torch, tensor):
         and tensor.device.type in ('cpu', 'cuda') and not tensor.is_quantized
         and not tensor.is_conj() and not tensor.is_neg() and not getattr(tensor, 'is_nested', False)
     )
+
+
+def is_shared_with_processes(tensor: Any) -> bool:
+    """After `share_memory()`. A storage that maps a file of weights calls itself shared too."""
+    try:
+        return tensor.is_shared() and not tensor.is_cuda and (
+            untyped_storage(tensor)._get_shared_fd() >= 0)
+    except (RuntimeError, AttributeError):
+        return False
 
 
 def state_of(tensor):

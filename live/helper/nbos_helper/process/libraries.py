@@ -21,7 +21,8 @@ SCALARS = (type(None), bool, int, float, str, bytes)
 PROCESS_NAME = re.compile(
     r'init|loaded|started|regist|patched|installed|import|done|ready|available|pid$', re.I)
 # Private names behind functions such as `disable_progress_bar()`.
-SWITCH_NAME = re.compile('active|abled?|verbos|level|default|validate|debug|allow|strict', re.I)
+SWITCH_NAME = re.compile(
+    'active|abled?|verbos|level|default|validate|debug|allow|strict|strategy', re.I)
 
 
 class Changes:
@@ -60,7 +61,8 @@ def changes_of(table: Table) -> tuple:
     }
     if not table.is_namespace and 'hook' in name.lower():
         return {}, changed
-    code = {key: value for key, value in changed.items() if is_users(key) or is_users(value)}
+    code = {key: value for key, value in changed.items()
+            if is_users(key) or is_users(value) or is_allowlist(value)}
     plain = {key: value for key, value in changed.items() if type(key) is str and is_setting(value)}
     if table in LIBRARIES.registries:
         # Constructors register their classes, and unpickling calls no constructor.
@@ -82,6 +84,12 @@ def is_setting(value: Any) -> bool:
     if type(value) in (tuple, list):
         return all(type(each) in SCALARS for each in value) and len(value) <= 100
     return type(value) in SCALARS
+
+
+def is_allowlist(value: Any) -> bool:
+    """A set of classes with one of the user's among them, as `add_safe_globals` makes it."""
+    members = list(value) if type(value) is set and len(value) <= MOST_ENTRIES else ()
+    return any(map(is_users, members)) and all(map(is_description, members))
 
 
 def is_description(value: Any, depth: int = 4) -> bool:

@@ -45,8 +45,22 @@ def of_torch(torch: types.ModuleType) -> Accessors:
                     torch.is_deterministic_algorithms_warn_only_enabled()),
            lambda both: torch.use_deterministic_algorithms(both[0], warn_only=both[1]))
     yield 'threads', torch.get_num_threads, torch.set_num_threads
+    yield 'interop threads', torch.get_num_interop_threads, torch.set_num_interop_threads
+    for device in ('cpu', 'cuda') if 'get_autocast_dtype' in core else ():
+        yield ('autocast on ' + device, functools.partial(autocast_of, torch, device),
+               functools.partial(set_autocast, torch, device))
     yield 'anomaly', torch.is_anomaly_enabled, torch.set_anomaly_enabled
     yield 'denormals', flushes_denormals, torch.set_flush_denormal
+
+
+def autocast_of(torch: types.ModuleType, device: str) -> tuple:
+    dtype = str(torch.get_autocast_dtype(device)).partition('.')[2]
+    return torch.is_autocast_enabled(device), dtype
+
+
+def set_autocast(torch: types.ModuleType, device: str, both: tuple) -> None:
+    torch.set_autocast_enabled(device, both[0])
+    torch.set_autocast_dtype(device, getattr(torch, both[1]))
 
 
 def spreading(setter: Callable) -> Callable:
@@ -63,6 +77,11 @@ def of_jax(jax: types.ModuleType) -> Accessors:
     for name, holder in jax.config._value_holders.items():
         yield (name, functools.partial(getattr, holder, 'value'),
                functools.partial(jax.config.update, name))
+
+
+def of_multiprocessing(module: types.ModuleType) -> Accessors:
+    yield ('start method', functools.partial(module.get_start_method, allow_none=True),
+           functools.partial(module.set_start_method, force=True))
 
 
 def of_sklearn(sklearn: types.ModuleType) -> Accessors:
@@ -87,7 +106,7 @@ def of_torch_config(config: types.ModuleType) -> Accessors:
 
 
 ACCESSORS = {
-    'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn,
+    'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn, 'multiprocessing': of_multiprocessing,
     'torch._dynamo.config': of_torch_config, 'torch._inductor.config': of_torch_config,
 }
 

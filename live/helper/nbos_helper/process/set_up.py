@@ -29,7 +29,7 @@ SETS_UP = re.compile(
 # Of packages that are left alone otherwise.
 SURELY_SETS_UP = frozenset(
     'addLevelName captureWarnings setLoggerClass setLogRecordFactory setdefaulttimeout'
-    ' register_adapter register_converter'.split())
+    ' register_adapter register_converter add_safe_globals'.split())
 # On a list, dict or set that a library holds.
 CHANGES = frozenset('append extend insert add update remove clear pop discard setdefault'.split())
 # Magics that set something no adapter knows.

@@ -1,5 +1,6 @@
 """The part of wire/ that makes arrays and their memory; its rules hold here too."""
 
+import contextlib
 import importlib
 import sys
 
@@ -46,6 +47,9 @@ def make_array_view(owner, offset, dtype, shape, strides, writeable, cls=None):
             flat = owner.reshape(-1)
         array = numpy.lib.stride_tricks.as_strided(flat[offset // dtype.itemsize:], shape, strides)
     elif type(owner).__module__.partition('.')[0] == 'torch':
+        # As in the process before, this keeps torch from moving the memory under the array.
+        with contextlib.suppress(Exception):
+            owner.detach().numpy()
         memory = numpy.frombuffer(storage_bytes(owner), numpy.uint8)
         array = numpy.ndarray(shape, dtype, memory, offset, strides)
     else:
@@ -69,7 +73,8 @@ def make_storage(content):
     if len(content) == 0:
         return torch.empty(0, dtype=torch.uint8)
     if isinstance(content, bytes) or memoryview(content).readonly:
-        content = bytearray(content)
+        # Only memory that torch has allocated can grow, by `resize_` or `out=`.
+        return torch.frombuffer(bytearray(content), dtype=torch.uint8).clone()
     return torch.frombuffer(content, dtype=torch.uint8)
 
 
