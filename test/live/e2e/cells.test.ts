@@ -91,7 +91,9 @@ live('stdin, completion, inspection, history and kernel_info reach the kernel', 
   assert.is(question.content['prompt'], 'who? ');
   client.send('stdin', 'input_reply', { value: 'Eve', status: 'ok' }, {}, question.header);
   assert.is((await asking.done)['status'], 'ok');
-  const complete = await client.ask('shell', 'complete_request', { code: 'some', cursor_pos: 4 });
+  // Jedi fills its empty cache first, which takes over a minute on a busy machine.
+  const wanted = { code: 'some', cursor_pos: 4 };
+  const complete = await client.ask('shell', 'complete_request', wanted, 300_000);
   const { matches } = complete.content as { matches: string[] };
   assert.ok(matches.includes('someone'), JSON.stringify(complete.content).slice(0, 500));
   const inspect = await client.ask('shell', 'inspect_request', {
