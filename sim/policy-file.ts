@@ -181,7 +181,9 @@ function impossibleTrait(policy: Policy): string | undefined {
 }
 
 function contradiction(policy: Policy): string | undefined {
-  if (Object.hasOwn(POLICIES, policy.name) && POLICIES[policy.name] !== policy)
+  // Files written for 0.1.0 may have taken this name before it was built in.
+  const isTaken = Object.hasOwn(POLICIES, policy.name) && policy.name !== 'culling';
+  if (isTaken && POLICIES[policy.name] !== policy)
     return `name: "${policy.name}" is a built-in policy; choose another name`;
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))
     return 'everyMs and onTimer: one is of no use without the other';

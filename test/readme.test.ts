@@ -38,13 +38,12 @@ test('the manual names every policy', () => {
 test('its figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
   inFolder((dir) => {
     const plain = savedPercent(works(['demo', '--out', 'demo'], dir));
-    const comparison = 'compare --trace demo/working-day --hosts 30 --set reclamation=adobe';
-    const words = [...comparison.split(' '), '--policies', 'reservation,notebookos'];
-    const reclaimed = savedPercent(works(words, dir));
-    for (const percent of [plain, reclaimed]) {
-      assert.match(README, `saves ${Math.round(percent)} %`);
-      assert.match(PAGES.get('docs/performance.md')!, `| ${percent.toFixed(1)} % |`);
-    }
+    const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
+    const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
+    for (const said of [`saves ${Math.round(plain)} %`, `saves ${culled} %`, `${losses} times`])
+      assert.match(README, said);
+    for (const percent of [plain.toFixed(1), culled])
+      assert.match(PAGES.get('docs/performance.md')!, `| ${percent} % |`);
     const drawn = readFileSync(join(dir, 'demo/figures/overview.svg'), 'utf8');
     assert.match(README, `src="${FIGURE}"`);
     assert.is(readFileSync(join(PROJECT_ROOT, FIGURE), 'utf8'), drawn);

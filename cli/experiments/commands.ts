@@ -97,7 +97,7 @@ export function addExperimentCommands(program: Program): void {
   addCommand(
     program,
     'demo',
-    'synthesise a 17.5-hour workload and compare four policies on it (npm start)',
+    'synthesise a 17.5-hour workload and compare five policies on it (npm start)',
     {
       seed: count('seed', 0, 'seed of the workload and of every draw', { default: '1' }),
       out: word('folder of results, replaced', { default: 'results/demo' }),

@@ -10,10 +10,9 @@ export function summaryText(summary: Summary): string {
   const counts = COUNTS.filter((name) => name === 'cells' || summary[name] !== 0);
   const rows = [
     ...['trace', 'policy', ...counts].map((name) => [name, shownValue(summary[name], name)]),
-    ...MEASURES.filter(({ needsSameWork }) => !needsSameWork).map(({ name, label, of }) => [
-      label,
-      shownValue(of(summary), name),
-    ]),
+    ...MEASURES.filter(
+      ({ needsSameWork, isRare, of }) => !needsSameWork && (!isRare || of(summary) > 0),
+    ).map(({ name, label, of }) => [label, shownValue(of(summary), name)]),
   ];
   const remarks = workRemarks(summary).map(({ text }) => `${summary['policy']} ${text}.\n`);
   return textTable(['measure', 'value'], rows, { right: [1] }) + remarks.join('');

@@ -360,6 +360,18 @@ export const OPTIONS = {
       source: 'code',
       meaning: 'custom: idle time; 1.5 times that when nothing was ever executed',
     },
+    reclaimKeepsState: {
+      default: true,
+      source: 'code',
+      meaning: 'a kernel that was stopped gets its variables back from a checkpoint',
+    },
+    rerunLongestMs: {
+      default: 600_000,
+      unit: 'ms',
+      source: 'guess',
+      meaning:
+        'for rerun_gpu_hours: a cell that ran longer saved its result, and need not run again',
+    },
   }),
   ...inGroup('latency', {
     latencySeed: {

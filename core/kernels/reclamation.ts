@@ -2,7 +2,7 @@ import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { stopKernel } from './kernel.ts';
 
-/** Idle reclamation: stops the containers of sessions that nobody uses and keeps their state. */
+/** Idle reclamation: stops the containers of sessions that nobody uses. */
 
 const ADOBE_MS = 1_800_000;
 const COLAB_MS = 5_400_000;
@@ -33,7 +33,7 @@ export function reclaim(state: State, id: number): void {
   if (session === undefined || session.state !== 'open' || session.active !== -1) return;
   if (session.kernel === 'idle') return;
   if (session.lastActiveAt + idleLimit(state, session) > state.now) return;
-  if (session.executed > 0) {
+  if (session.executed > 0 && state.config.reclaimKeepsState) {
     state.effects.push({ kind: 'write-checkpoint', session: id });
     session.checkpointed = true;
   }

@@ -1,4 +1,5 @@
 import { batchFcfs } from './batch-fcfs.ts';
+import { culling } from './culling.ts';
 import { gandiva } from './gandiva.ts';
 import { lcp } from './lcp.ts';
 import { notebookos } from './notebookos.ts';
@@ -12,4 +13,5 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [notebookos.name]: notebookos,
   [lcp.name]: lcp,
   [gandiva.name]: gandiva,
+  [culling.name]: culling,
 };

@@ -7,6 +7,8 @@ export interface Column {
   readonly name: string;
   readonly kind: ColumnKind;
   readonly meaning: string;
+  /** runs of 0.1.0 lack it, and read as empty there */
+  readonly isNew?: true;
 }
 
 /** Units of columns; a share is 0 … 1, '' is a count, a ratio or a text. */
@@ -267,6 +269,19 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     'what users pay: bound GPU-hours x user price + standby replica-hours x standby rate (reservation: allocated GPU-hours x user price)',
   ),
   number('margin', '(revenue - cost) / revenue'),
+  ...[
+    number('waited_hours', 'interactivity delays of all cells, added up'),
+    number(
+      'worst_user_waited_hours',
+      'the same of the user who waited most; without users, of a session',
+    ),
+    number('over_5s_share', 'share of completed cells with a delay over 5 s'),
+    integer('state_losses', 'cells submitted to a kernel that was stopped without its variables'),
+    number(
+      'rerun_gpu_hours',
+      'GPU-hours to run the cells of those kernels again, up to rerunLongestMs each; not part of any other sum',
+    ),
+  ].map((column) => ({ ...column, isNew: true as const })),
 ];
 
 /** Every report of a run folder, by file name. */

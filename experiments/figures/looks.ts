@@ -18,11 +18,11 @@ const BUILT_IN: Readonly<Record<string, Look>> = {
   notebookos: { color: '#4a87f4', dash: '' },
   lcp: { color: '#107f63', dash: '10 3 2 3' },
   gandiva: { color: '#800d66', dash: '5 3' },
+  culling: { color: '#b68f06', dash: '4 2 1 2' },
 };
 
 const ALL: readonly Look[] = [
   { color: '#6b3bc3', dash: '12 3 2 3 2 3' },
-  { color: '#b68f06', dash: '4 2 1 2' },
   { color: '#571009', dash: '7 2' },
   ...Object.values(BUILT_IN),
 ];

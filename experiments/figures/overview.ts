@@ -53,7 +53,7 @@ function hoursAxes(
   shared: Plot.PlotOptions,
 ): DrawnAxes {
   const provisioned = (run: RunColumns) => numberOf(run, 'provisioned_gpu_hours');
-  const bound = (run: RunColumns) => numberOf(run, 'bound_gpu_hours');
+  const busy = (run: RunColumns) => numberOf(run, 'busy_gpu_hours');
   const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => looks.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
   return {
@@ -66,7 +66,7 @@ function hoursAxes(
       x: { domain: [0, Math.max(1e-9, ...runs.map(provisioned))], axis: null },
       marks: [
         Plot.barX([...runs], { ...bar, x2: provisioned, fillOpacity: 0.35 }),
-        Plot.barX([...runs], { ...bar, x2: bound }),
+        Plot.barX([...runs], { ...bar, x2: busy }),
         Plot.text([...runs], {
           ...text,
           x: provisioned,

@@ -1,7 +1,12 @@
 import { OPTIONS, type OptionName } from '../../core/config/options.ts';
 import { shownValue } from '../../sim/record/measures.ts';
 import type { ResultRow } from '../run/result.ts';
-import type { ComparedMeasure, ComparedPolicy, Comparison } from './comparison.ts';
+import {
+  type ComparedMeasure,
+  type ComparedPolicy,
+  type Comparison,
+  measured,
+} from './comparison.ts';
 import type { Table } from './findings.ts';
 import type { Interval } from './statistics.ts';
 import { settingOf } from './verdict.ts';
@@ -25,10 +30,8 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
     isForPeople: true,
     columns: ['measure', ...names],
     rows: withShortfalls(
-      rowsOf(policies, (measured, policy) =>
-        measured.measure.needsSameWork && policy.policy === baseline
-          ? NONE
-          : shownCell(measured, policy),
+      rowsOf(policies, (each, policy) =>
+        each.measure.needsSameWork && policy.policy === baseline ? NONE : shownCell(each, policy),
       ),
       policies,
     ),
@@ -57,7 +60,9 @@ function rowsOf(
       measure.label,
       ...policies.map((policy) => cell(policy.measures[at]!, policy)),
     ])
-    .filter(([, ...cells]) => cells.some((text) => text !== NONE));
+    .filter(([, ...cells], at) =>
+      cells.some((text) => text !== NONE && !(first.measures[at]!.measure.isRare && text === '0')),
+    );
 }
 
 /** Says beside the first measure, GPU-hours, which policies did not keep up with the trace. */
@@ -119,6 +124,11 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
   if (policies.some(({ isSameWork }) => !isSameWork))
     notes.push(`* Not for the same work as ${baseline}'s.`);
   if (policies.length > 1) notes.push(sameWorkNote(baseline));
+  if (policies.some((policy) => measured(policy, 'state_losses').value.mean > 0))
+    notes.push(
+      'To get lost variables back, users are taken to run again all cells of the stopped kernel that ' +
+        'took at most rerunLongestMs (10 min by default). That work is in no other row.',
+    );
   if (seeds > 1)
     notes.push(
       `Means over ${seeds} seeds with 95 % intervals. ` +

@@ -78,7 +78,7 @@ code { font-size: .8rem; overflow-wrap: anywhere; white-space: pre-wrap; }
 
 /** Below the first table only short ones are open. */
 const SHORT_ROWS = 12;
-const MAIN_ROWS = 30;
+const MAIN_ROWS = 40;
 
 /** A report as one HTML file: nothing in it is fetched from anywhere, and nothing in it runs. */
 export function reportPage(page: Page, { figures, looks }: DrawnFigures): string {

@@ -18,6 +18,7 @@ export function inWords(verdicts: readonly Verdict[]): string[] {
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   return [
+    ...againstCulling(mine),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
     ...(delays.length > 0 ? [delaySentence(delays)] : []),
@@ -27,6 +28,26 @@ export function inWords(verdicts: readonly Verdict[]): string[] {
         ]
       : []),
   ];
+}
+
+/**
+ * Platforms usually stop idle kernels, so a comparison with such a policy comes first. It takes the
+ * first other policy besides the baseline.
+ */
+function againstCulling(verdicts: readonly Verdict[]): string[] {
+  const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
+  if (culling === undefined || verdicts.some(({ setting }) => setting !== culling.setting))
+    return [];
+  const losses = Math.max(1, Math.round(culling.stateLosses!));
+  const lost = `users lost their variables ${losses === 1 ? 'once' : `${shortNumber(losses)} times`}`;
+  const other = verdicts.find(
+    ({ policy, baseline }) => ![baseline, culling.policy].includes(policy),
+  );
+  if (culling.policy === culling.baseline || !other?.isSameWork || !culling.isSameWork)
+    return [`Under ${culling.policy}, ${lost}.`];
+  const saved = Math.round(100 * (1 - other.gpuHours / culling.gpuHours));
+  const than = `${fewer({ policy: other.policy, low: saved, high: saved })} GPU-hours than`;
+  return [`${other.policy} needed ${than} ${culling.policy}, under which ${lost}.`];
 }
 
 function hoursSentence({ policy, gpuHours, utilization }: Verdict): string {

@@ -20,6 +20,8 @@ export interface Verdict {
   readonly isSameWork: boolean;
   /** half of the cells started within this time */
   readonly medianDelayMs: number;
+  /** how often users came back to a kernel without its variables */
+  readonly stateLosses?: number;
   /** sentences about work that came late or never */
   readonly remarks: readonly string[];
 }
@@ -38,6 +40,7 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       savedShare: measured(compared, 'saved_share').value.mean,
       isSameWork: compared.isSameWork,
       medianDelayMs: measured(compared, 'delay_p50_ms').value.mean,
+      stateLosses: measured(compared, 'state_losses').value.mean,
       remarks: compared.remarks,
     }));
   });

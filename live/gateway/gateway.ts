@@ -297,10 +297,12 @@ function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }:
 
 /** @throws NbosError policy-invalid */
 export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): void {
-  if (policy.suspends === true)
+  const what =
+    policy.suspends === true ? 'suspends cells' : 'stops kernels without their variables';
+  if (policy.suspends === true || policy.defaults.reclaimKeepsState === false)
     throw new NbosError(
       'policy-invalid',
-      `${policyName} suspends cells: it runs in simulations only`,
+      `${policyName} ${what}: it runs in simulations only`,
       'Choose notebookos, reservation, batch-fcfs or lcp.',
     );
   if (policy.container === 'session' || hasStore) return;

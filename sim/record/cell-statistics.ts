@@ -5,6 +5,7 @@ import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 
 /** GPU sizes that delays are told by: at most 1, at most 4, more; milli-GPUs. */
 const SIZE_BOUNDS = [1000, 4000] as const;
+const NOTICED_DELAY_MS = 5_000;
 
 /** What summary.csv says of completed cells: exact, from one column per measure. */
 export class CellStatistics {
@@ -56,6 +57,8 @@ export class CellStatistics {
       measures[`delay_p${p}_ms`] = quantile(delay, p);
       measures[`tct_p${p}_ms`] = quantile(tct, p);
     }
+    const late = delay.findIndex((ms) => ms > NOTICED_DELAY_MS);
+    measures['over_5s_share'] = share(late === -1 ? 0 : delay.length - late, delay.length);
     measures['delay_mean_ms'] = meanOf(delay);
     measures['tct_mean_ms'] = meanOf(tct);
     measures['slowdown_p50'] = quantile(slowdown, 50);

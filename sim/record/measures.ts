@@ -12,6 +12,8 @@ export interface Measure {
   readonly of: (run: Summary, baseline?: Summary) => number;
   /** it compares with the baseline, which is fair only when both have done the same work */
   readonly needsSameWork?: true;
+  /** 0 under most policies; tables for people show it only where it is not */
+  readonly isRare?: true;
 }
 
 export function summaryValue(summary: Summary | undefined, column: string): number {
@@ -47,12 +49,24 @@ export const MEASURES: readonly Measure[] = [
       summaryValue(baseline, 'provisioned_gpu_hours') - summaryValue(run, 'provisioned_gpu_hours'),
   },
   savedShare('provisioned_gpu_hours', 'saved_share', 'GPU-hours saved, share'),
+  column('oracle_host_gpu_hours', 'GPU-hours, lower bound'),
+  {
+    name: 'lower_bound_multiple',
+    label: 'GPU-hours / lower bound',
+    of: (run) =>
+      summaryValue(run, 'provisioned_gpu_hours') / summaryValue(run, 'oracle_host_gpu_hours'),
+  },
+  { ...column('state_losses', 'times that users lost their variables'), isRare: true },
+  { ...column('rerun_gpu_hours', 'GPU-hours to make them again'), isRare: true },
   column('tct_mean_ms', 'task completion time, mean'),
   column('tct_p50_ms', 'task completion time, median'),
   column('makespan_ms', 'makespan'),
   column('delay_p50_ms', 'interactivity delay, median'),
   column('delay_p95_ms', 'interactivity delay, p95'),
   column('delay_p99_ms', 'interactivity delay, p99'),
+  column('over_5s_share', 'cells that waited over 5 s'),
+  column('waited_hours', 'hours waited in all'),
+  column('worst_user_waited_hours', 'hours waited by the worst-off user'),
   column('tct_p95_ms', 'task completion time, p95'),
   column('tct_p99_ms', 'task completion time, p99'),
   column('immediate_share', 'cells that got GPUs immediately'),

@@ -10,6 +10,7 @@ import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import type { Observer } from '../engine.ts';
 import { CellStatistics } from './cell-statistics.ts';
 import { horizonOf } from './deprecated.ts';
+import { LostState } from './lost-state.ts';
 import type { Timeline } from './timeline.ts';
 
 export interface RecorderTargets {
@@ -52,6 +53,10 @@ export class Recorder implements Observer {
   readonly submittedCells: Uint32Array;
   readonly busyGpuMsOf: Float64Array;
   readonly delaySum: Float64Array;
+  /** delays of the cells that did not complete */
+  readonly vainDelaySum: Float64Array;
+  /** undefined where no kernel loses its variables by being stopped */
+  readonly lostState: LostState | undefined;
   readonly delayMax: Float64Array;
   readonly tctSum: Float64Array;
   readonly lostSum: Float64Array;
@@ -78,6 +83,8 @@ export class Recorder implements Observer {
     this.submittedCells = new Uint32Array(count);
     this.busyGpuMsOf = new Float64Array(count);
     this.delaySum = new Float64Array(count);
+    this.vainDelaySum = new Float64Array(count);
+    this.lostState = config.reclaimKeepsState ? undefined : new LostState(config.rerunLongestMs);
     this.delayMax = new Float64Array(count);
     this.tctSum = new Float64Array(count);
     this.lostSum = new Float64Array(count);
@@ -110,6 +117,7 @@ export class Recorder implements Observer {
 
   after(event: Event, effects: readonly Effect[]): void {
     if (event.kind === 'cell-submitted') this.submittedCells[event.session]!++;
+    if (this.lostState !== undefined) this.watchKernels(event, this.lostState);
     for (let i = 0; i < effects.length; i++) {
       const effect = effects[i]!;
       if (effect.kind === 'reply') {
@@ -124,6 +132,12 @@ export class Recorder implements Observer {
     if (event.kind === 'session-closed') this.noteClosed(event.session, event.at);
   }
 
+  private watchKernels(event: Event, lost: LostState): void {
+    if (event.kind === 'cell-submitted') lost.submitted(event.session);
+    if (event.kind !== 'timer' || event.timer !== 'reclaim') return;
+    if (this.state!.sessions[event.key]?.kernel === 'idle') lost.stopped(event.key);
+  }
+
   /** Counts what was under way when a run was cut at `at`. */
   cut(at: number, runMsOf: (execution: Execution) => number): void {
     for (const execution of this.state!.executions.slots) {
@@ -135,6 +149,7 @@ export class Recorder implements Observer {
         execution.steps[execution.step]! += at - execution.stepSince;
       }
       this.unfinished++;
+      this.vainDelaySum[execution.session]! += delayOf(execution);
       const ranMs = execution.steps[STEP.run]!;
       const gpuMs = ranMs * this.gpuMillisOf(execution);
       this.addBusy(gpuMs, at, ranMs);
@@ -193,6 +208,7 @@ export class Recorder implements Observer {
       this.delaySum[session]! += delay;
       if (delay > this.delayMax[session]!) this.delayMax[session] = delay;
       this.tctSum[session]! += tctOf(execution);
+      this.lostState?.completed(session, durationMs, gpuMillis);
       if (this.targets.counts?.(session) ?? true)
         this.statistics.add(execution, gpuMillis, durationMs, first);
     } else if (status === 'aborted') {
@@ -200,6 +216,7 @@ export class Recorder implements Observer {
     } else {
       this.rejected++;
     }
+    if (status !== 'completed') this.vainDelaySum[session]! += delayOf(execution);
     if (this.targets.cells !== undefined) this.writeCell(execution, status);
     if (this.targets.events !== undefined) {
       this.event(at, 'reply', execution.ranOn, session, cell, gpuMillis, status);

@@ -76,6 +76,9 @@ export function summarize(input: SummaryInput): Summary {
     host_hours: done.hostMs / MS_PER_HOUR,
     ...recorder.statistics.measures(),
     ...money(policy, config, done),
+    ...waits(trace, recorder),
+    state_losses: recorder.lostState?.losses ?? 0,
+    rerun_gpu_hours: (recorder.lostState?.rerunGpuMs ?? 0) / GPU_MS_PER_HOUR,
   };
   const summary: Record<string, string | number> = {};
   for (const { name } of SUMMARY_COLUMNS) summary[name] = measures[name] ?? '';
@@ -85,6 +88,20 @@ export function summarize(input: SummaryInput): Summary {
 
 function share(part: number, whole: number): number | null {
   return whole === 0 ? null : part / whole;
+}
+
+/** Percentiles hide a user who waits for hours once. A session without a user is its own. */
+function waits({ sessions, users }: Trace, recorder: Recorder): Record<string, number> {
+  const byUser = new Float64Array(users.length);
+  let [all, worst] = [0, 0];
+  for (let s = 0; s < sessions.count; s++) {
+    const ms = recorder.delaySum[s]! + recorder.vainDelaySum[s]!;
+    const user = sessions.user[s]!;
+    all += ms;
+    byUser[user]! += ms;
+    worst = Math.max(worst, user === 0 ? ms : byUser[user]!);
+  }
+  return { waited_hours: all / MS_PER_HOUR, worst_user_waited_hours: worst / MS_PER_HOUR };
 }
 
 /** From the first submission to the last reply; null when nothing was answered. */

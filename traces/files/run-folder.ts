@@ -227,7 +227,9 @@ export async function readReport(
   const columns = columnsInFile(name)
     .filter((column) => only?.includes(column.name) ?? true)
     .filter((column) => REPORTS[name].includes(column) || inFile.includes(column.name));
-  const sources = columns.map((column) => migrated[column.name] ?? [column.name]);
+  const sources = columns.map((column) =>
+    column.isNew && !inFile.includes(column.name) ? [] : (migrated[column.name] ?? [column.name]),
+  );
   const required = [...new Set(sources.flat())];
   const fields = sources.map((names) => names.map((source) => required.indexOf(source)));
   const numbers = columns.map((column) => (column.kind === 'text' ? undefined : floats()));

@@ -1,0 +1,35 @@
+/**
+ * How often users come back to a kernel that was stopped without its variables, and what it would
+ * cost to make them again. The cost is counted, not simulated.
+ */
+export class LostState {
+  losses = 0;
+  /** thousandths of a GPU times ms */
+  rerunGpuMs = 0;
+  readonly #longestMs: number;
+  /** by session: the work that made the variables of its present kernel */
+  readonly #work = new Map<number, number>();
+  readonly #stopped = new Set<number>();
+
+  /** @param longestMs a cell that ran longer is taken to have saved its result to a file */
+  constructor(longestMs: number) {
+    this.#longestMs = longestMs;
+  }
+
+  completed(session: number, durationMs: number, gpuMillis: number): void {
+    const again = durationMs <= this.#longestMs ? durationMs * gpuMillis : 0;
+    this.#work.set(session, (this.#work.get(session) ?? 0) + again);
+  }
+
+  stopped(session: number): void {
+    if (this.#work.has(session)) this.#stopped.add(session);
+  }
+
+  /** Variables count as lost only when their user comes back for them. */
+  submitted(session: number): void {
+    if (!this.#stopped.delete(session)) return;
+    this.losses++;
+    this.rerunGpuMs += this.#work.get(session)!;
+    this.#work.delete(session);
+  }
+}

@@ -1,0 +1,69 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { vectorForGpus } from '../../core/books/resources.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { culling } from '../../core/policies/culling.ts';
+import type { Policy } from '../../core/policies/policy.ts';
+import { reservation } from '../../core/policies/reservation.ts';
+import { IDEAL } from '../../sim/chance/ideal.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { simulate } from '../../sim/simulate.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
+
+const MINUTE = 60_000;
+type Notebook = readonly [user: string, openMin: number, cells: readonly (readonly number[])[]];
+
+/** Notebooks of 8 GPUs that open at 0, with cells `[submission, duration]` in minutes. */
+async function summaryOf(policy: Policy, options: PartialConfig, ...notebooks: Notebook[]) {
+  const builder = new TraceBuilder();
+  const shape = vectorForGpus(8_000);
+  for (const [at, [user, openMin, cells]] of notebooks.entries()) {
+    const session = builder.addSession({ id: `s${at}`, startMs: 0, endMs: openMin * MINUTE, user });
+    for (const [submit, duration] of cells)
+      builder.addCell({
+        session,
+        submitMs: submit! * MINUTE,
+        durationMs: duration! * MINUTE,
+        shape,
+      });
+  }
+  const trace = builder.build({ name: 't', source: 't' });
+  return (await simulate({ trace, policy, config: configFor(policy, IDEAL, options) })).summary;
+}
+
+test('culling counts the returns to a stopped kernel, and the short cells that would run again', async () => {
+  // Two long pauses between cells; after the third nobody comes back.
+  const cells = [
+    [0, 6],
+    [10, 60],
+    [200, 3],
+    [210, 6],
+    [400, 6],
+  ];
+  const notebook: Notebook = ['ann', 600, cells];
+  const culled = await summaryOf(culling, {}, notebook);
+  assert.equal([culled['state_losses'], culled['rerun_gpu_hours']], [2, 2]);
+  for (const [policy, options] of [
+    [reservation, {}],
+    [culling, { reclaimKeepsState: true }],
+  ] as const)
+    assert.is((await summaryOf(policy, options, notebook))['state_losses'], 0);
+});
+
+test('a user who is locked out shows in the hours waited, though not in p95', async () => {
+  const busy = Array.from({ length: 98 }, (_, at) => [at, 0.5]);
+  const summary = await summaryOf(
+    reservation,
+    { hosts: 1, fixed: true },
+    ['ann', 120, busy],
+    ['ben', 60, [[0, 60]]],
+    ['ben', 1, [[0, 1]]],
+  );
+  const measures = ['delay_p95_ms', 'waited_hours', 'worst_user_waited_hours', 'over_5s_share'];
+  assert.equal(
+    measures.map((name) => summary[name]),
+    [0, 5, 5, 0.02],
+  );
+});
+
+test.run();
