@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { skipAloud } from '../skip.ts';
-import { refuses, works } from './here.ts';
+import { nbosHere, refuses, works } from './here.ts';
 import { ended, filesBelow, inFolder, start, TIRESIAS } from './nbos.ts';
 
 const HEADER = TIRESIAS.split('\n')[0]!;
@@ -193,6 +193,22 @@ test('a cell bigger than any host is refused, dropped or clipped as told', () =>
       JSON.parse(await works([...words, '--oversize', how, '--json'], dir)).summary.cells;
     assert.is(await cells('clip'), 6);
     assert.is(await cells('drop'), 5);
+  }));
+
+test('trace check refuses what simulate refuses: cores, GPU types, and hosts of one kernel', () =>
+  inFolder(async (dir) => {
+    const check = (row: string, ...more: string[]): string[] => {
+      writeFileSync(join(dir, 'jobs.csv'), `at,run,gpus,cpus,type\n${row}\n`);
+      const columns = 'submit=at,duration=run,gpus=gpus,cpus=cpus,gpu_type=type';
+      return ['trace', 'check', 'jobs.csv', '--columns', columns, ...more];
+    };
+    const failure = async (words: string[]) => (await nbosHere(words, dir)).stderr;
+    assert.match(await failure(check('0,3600,8,128,')), /^trace-oversize: .* 128 cores/);
+    assert.match(await works(check('0,3600,8,128,', '--gpus-per-host', '16'), dir), ': usable');
+    assert.match(await failure(check('0,3600,1,4,H100')), /100 % of the GPU-hours .* never run/);
+    assert.match(await works(check('0,3600,16,4,'), dir), 'warning: spread: ');
+    const kernel = check('0,3600,16,4,', '--policy', 'notebookos');
+    assert.match(await failure(kernel), 'A kernel stays on one host');
   }));
 
 test('configuration and experiment files name file and key', () =>

@@ -60,11 +60,12 @@ async function readEvents({
   const [header] = (await headOf(path)).headers;
   const events: ServerEvent[] = [];
   const onRow = (row: TableRow): void => {
-    const action = row.text(1);
-    if (action !== 'start' && action !== 'stop') {
-      notes.at('events-ignored', 'events that neither start nor stop a server', row, 1);
+    if (row.isEmpty(1) && row.isEmpty(2)) {
+      notes.at('events-ignored', 'events that are not about a server', row, 1);
       return;
     }
+    const action = row.text(1);
+    if (action !== 'start' && action !== 'stop') row.fail(1, 'start or stop');
     // Some versions write the time zone twice, as +00:00Z.
     const atMs = parseInstant(row.text(0).replace(/(\+00:00)Z$/, '$1'));
     if (!(atMs >= 0)) row.fail(0, 'a time such as 2024-03-04T09:00:00Z');
