@@ -114,8 +114,9 @@ scenario(
 scenario(
   'a gateway that follows in the middle of a restore reuses no replica number, and cleans up',
   {},
-  async ({ agents, client, id, restores, toStore, replaceGateway }) => {
+  async ({ agents, id, restores, toStore, replaceGateway }) => {
     await toStore();
+    const client = await replaceGateway();
     agents.startMs = 100;
     client.run('print 1');
     await until(() => restores().length === 1, 'the store is asked');
@@ -131,7 +132,8 @@ scenario(
 scenario(
   'the gateway after a restore does not repeat a reply from before it',
   {},
-  async ({ client, first, kernel, toStore, replaceGateway }) => {
+  async ({ agents, id, client, first, kernel, toStore, replaceGateway }) => {
+    await until(() => agents.groups.get(id)!.replied > 0, 'the old hosts know of the reply');
     await toStore();
     client.ask('complete_request', { code: 'a', cursor_pos: 1 });
     await until(() => kernel.reachable(() => true).length === 3, 'three replicas vote');
