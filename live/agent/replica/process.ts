@@ -327,7 +327,7 @@ export class KernelProcess {
   }
 
   /**
-   * A fresh process tries again. A slow import says nothing against a value. After any other timeout
+   * A fresh process tries again. A slow import says nothing against a value. After other timeouts
    * the units are loaded one at a time, and variables that then time out again are left out.
    */
   #timedOut({ units, watch }: Loading, option: 'applyMs' | 'loadMs'): void {
