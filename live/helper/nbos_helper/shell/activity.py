@@ -125,9 +125,11 @@ def live_processes(idle_workers):
         children = child_ids()
     except (ChildProcessError, AttributeError):
         children = []
+    # One lock of multiprocessing, as tqdm has it, starts a tracker. That never starts a job.
+    may_start_jobs = any(b'.resource_tracker' not in command_line(pid) for pid in children)
     return [
         'process %d (%s) is running' % (pid, command_of(pid))
-        for pid in children + background_jobs(bool(children))
+        for pid in children + background_jobs(may_start_jobs)
         if pid not in idle_workers and not is_benign_child(pid)
     ]
 
