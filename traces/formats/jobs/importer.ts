@@ -104,7 +104,6 @@ export async function importJobs(
     notes.assume('durations-assumed', 'run times are not given: estimated from the application');
   for (const code of ['waiting-included', 'gpus-assumed', 'durations-assumed', 'format-assumed'])
     notes.concerns(code, 'estimated', 'all');
-  if (table.allZero) table.jobs.models.clear((name) => name !== '');
   const reading = await settleUnits(context, format, { ...table, header, found });
   table.openEnds.report(notes, table.jobs, reading);
   const inMinutes = table.submit.isOpen && reading.submitMs === MINUTE_MS;

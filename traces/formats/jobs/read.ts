@@ -202,8 +202,10 @@ class JobReader {
     if (this.#priority !== undefined) jobs.priority.push(priority);
     if (deadline !== undefined) jobs.dueIn.push(deadline >= submit ? deadline - submit : -1);
     if (deadline! < submit) this.#note(row, 'deadline-ignored', 'deadlines before the submission');
-    for (const [names, column] of this.#texts) names.of.push(column.numberIn(row, names.list));
     for (const c of this.#zeroes) if (row.numberOrNaN(c) !== 0) this.#allZero = false;
+    const madeUp = this.#allZero ? jobs.models : undefined;
+    for (const [names, column] of this.#texts)
+      names.of.push(names === madeUp ? 0 : column.numberIn(row, names.list));
   }
 
   #note(row: TableRow, code: string, message: string): void {
