@@ -191,6 +191,9 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
   );
 }
 
+/** These follow from the trace, so they say nothing about how well it is simulated. */
+const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
+
 /** The measures that tell of one run alone. */
 function headlinesOf(
   measures: readonly Measure[],
@@ -198,7 +201,10 @@ function headlinesOf(
   simulated: readonly Summary[],
 ): ComparedHeadline[] {
   return measures
-    .filter(({ needsSameWork }) => !needsSameWork)
+    .filter(
+      ({ name, needsSameWork, isRare }) =>
+        !needsSameWork && !isRare && !OF_THE_BOUND.includes(name),
+    )
     .map((measure) => headlineOf(measure, live, simulated));
 }
 
