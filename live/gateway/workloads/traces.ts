@@ -13,6 +13,11 @@ const NAME = /^[A-Za-z0-9][\w. -]{0,99}$/;
 /** Of uploads that are not checked yet; names of traces never begin so. */
 const PART = '.part-';
 
+/** What `nbos trace check --json` prints. */
+interface Checked extends TraceCheck {
+  findings: (TraceCheck['findings'][number] & { code: string })[];
+}
+
 export interface TracesOptions {
   program: Program;
   /** what was uploaded or made up */
@@ -117,9 +122,13 @@ export class Traces {
   async #checked(path: string): Promise<TraceCheck> {
     const { program, cluster, limits } = this.#options;
     const against = ['--hosts', cluster.hosts, '--gpus-per-host', cluster.gpusPerHost].map(String);
-    const words = ['trace', 'check', path, '--json', ...against];
-    const said = JSON.parse(await program.output(words, limits.traceCheckMs)) as TraceCheck;
-    const { usable, sessions, cells, hours, findings } = said;
+    // The admin says what becomes of large cells when starting a workload, and a replay asks for no
+    // type of GPU, so neither makes a trace unusable here.
+    const words = ['trace', 'check', path, '--json', '--oversize', 'clip', ...against];
+    const said = JSON.parse(await program.output(words, limits.traceCheckMs)) as Checked;
+    const { sessions, cells, hours } = said;
+    const findings = said.findings.filter(({ code }) => code !== 'gpu-type-missing');
+    const usable = findings.every(({ severity }) => severity !== 'error');
     // Where our folders are is nobody's business.
     const told = findings.map(({ severity, message, count, first }) => {
       const bare = (text: string): string => text.replaceAll(path, 'the file');
