@@ -1,8 +1,8 @@
 import type { Logger } from 'pino';
+import { type Asked, HostGpus, type Taken } from '../../../core/cards/host-gpus.ts';
 import { inBackground } from '../../background.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
-import { type Asked, HostGpus, type Taken } from './host-gpus.ts';
 
 type GuardLimits = Pick<AgentLimits, 'gpuContextMb' | 'gpuLookMs'>;
 
