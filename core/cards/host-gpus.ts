@@ -1,8 +1,10 @@
+import type { CardWork, KeptCards } from './kept.ts';
+
 /** A lease as a cell holds it. */
 interface Lease {
   readonly kernel: string;
   readonly cell: number;
-  /** as the gateway's books number them */
+  /** as the scheduler's books number them */
   readonly booked: readonly number[];
   /** what it has of this host, in the order in which the process sees them */
   readonly devices: readonly number[];
@@ -11,6 +13,21 @@ interface Lease {
   /** memory that the cell needs of each device, MB */
   readonly vramMb: number;
 }
+
+/** A process in which CUDA has started. */
+interface Keeper {
+  cards: readonly number[];
+  isParked: boolean;
+  /** tensors and caches on all its cards, without the contexts */
+  usedMb: number;
+  canPark: boolean;
+  canRestart: boolean;
+  /** number of its latest lease on this host: the lowest has been idle longest */
+  turn: number;
+}
+
+/** How a process frees its cards, or its host memory, for another kernel. */
+export type WayOut = 'park' | 'restart';
 
 /** The devices that a cell has, or why it cannot have any and what must happen before. */
 export type Taken = readonly number[] | 'restart-process' | 'busy' | 'unknown-device';
@@ -28,27 +45,35 @@ export interface GpuMemory {
   readonly memoryMb: readonly number[];
   /** that a process with CUDA takes of each device it sees, used or not, MB */
   readonly contextMb: number;
+  /** host memory for parked processes; left out, none is parked */
+  readonly parkedMb?: number;
+  /** a parked process can be restored on other cards of the host */
+  readonly moves?: boolean;
 }
 
 const WHOLE: Asked = { shared: false, vramMb: 0 };
 const UNKNOWN: GpuMemory = { memoryMb: [], contextMb: 0 };
+const NO_WORK: CardWork = { process: 'kept', parkings: 0, restarts: 0 };
 
 /**
- * The GPUs of a host and what runs on them. The gateway's books say how many a cell has, and which
- * cells share one; the host says which they are, so that a kernel has the same ones again: a
- * process with CUDA sees those it had first until it ends, and keeps some of their memory. Its view
- * outlives a gateway, and what is not free in it is not given, whatever the books say.
+ * The GPUs of a host, the cells that lease them and the idle processes that keep them. The
+ * scheduler's books say how many cards a cell has, and which cells share one. This book has the
+ * last word on which cards they are: a cell gets those of its own process, then empty ones, then
+ * those whose keeper has been idle longest. It outlives a gateway, and gives out nothing that is
+ * occupied, whatever the scheduler's books say.
  */
 export class HostGpus {
   readonly count: number;
   readonly #memory: GpuMemory;
   readonly #leases = new Map<string, Lease>();
-  /** by kernel: devices that its process sees, in their order, since CUDA has started in it */
-  readonly #bound = new Map<string, readonly number[]>();
+  readonly #keepers = new Map<string, Keeper>();
   /** of a kernel's process: all devices that it ever had, and those of its latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
-  /** kernels whose process keeps, without a lease, a device that another one needs */
-  readonly #wanted = new Set<string>();
+  /** keepers that another kernel's cell has asked to give way, with that kernel */
+  readonly #wanted = new Map<string, { way: WayOut; by: string }>();
+  /** by kernel: what was done so that its next cell can start */
+  readonly #work = new Map<string, CardWork>();
+  #turns = 0;
   #dead: readonly number[] = [];
   #unwelcome: readonly number[] = [];
 
@@ -74,37 +99,54 @@ export class HostGpus {
 
   /**
    * Leases as many devices to a cell of `kernel` as are `booked`, all or none. `restart-process`
-   * when its process sees others: it must be started anew from its state and `unbind` be called
-   * first. `busy` also while another process keeps what is needed: see `isWanted`.
+   * when its process is bound to others: it must be started anew from its state and `unbind` be
+   * called first. `busy` also while other processes have yet to give way: see `wayOut`. A parked
+   * process must be restored before the cell runs, and `restored` be called.
    */
   take(kernel: string, cell: number, booked: readonly number[], asked: Asked = WHOLE): Taken {
     if (booked.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
       return 'unknown-device';
-    const devices = this.#choose(kernel, booked, asked.shared);
+    this.withdraw(kernel);
+    const devices = this.#choose(kernel, booked, asked);
+    if (devices === 'restart-process') this.#note(kernel, { process: 'rebuilt' });
     if (typeof devices === 'string') return devices;
-    const lease = { kernel, cell, booked, devices, ...asked };
-    const inTheWay = devices.flatMap((id) => this.#inTheWay(id, lease));
-    if (inTheWay.length > 0) {
-      for (const other of inTheWay) this.#wanted.add(other);
-      return 'busy';
-    }
-    if (!devices.every((id) => this.#hasRoom(id, lease))) return 'busy';
-    this.#leases.set(keyOf(kernel, cell), lease);
+    const keeper = this.#keepers.get(kernel);
+    // A parked process returns to all its cards, also when this cell asks for fewer.
+    const needed = keeper?.isParked && devices.length > 0 ? this.#target(keeper, devices) : devices;
+    const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, asked)));
+    for (const other of inTheWay) this.#ask(other, kernel);
+    if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, asked))) return 'busy';
+    this.#leases.set(keyOf(kernel, cell), { kernel, cell, booked, devices, ...asked });
     this.#remember(kernel, devices);
+    if (keeper !== undefined && devices.length > 0) keeper.turn = ++this.#turns;
     return devices;
   }
 
-  #choose(kernel: string, booked: readonly number[], shared: boolean): Taken {
-    const sharing = shared ? this.#sharedAs(kernel, booked) : [];
-    const free = this.#freeFor(kernel);
-    const possible = sharing.length > 0 ? sharing : free.slice(0, booked.length);
-    if (possible.length < booked.length) return 'busy';
+  #target({ cards }: Keeper, devices: readonly number[]): readonly number[] {
+    return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
+  }
+
+  #choose(kernel: string, booked: readonly number[], asked: Asked): Taken {
+    if (booked.length === 0) return [];
+    const sharing = asked.shared ? this.#sharedAs(kernel, booked) : [];
+    const allowed = sharing.length > 0 ? sharing : this.#freeFor(kernel, booked, asked);
+    if (allowed.length < booked.length) return 'busy';
+    const others = allowed.slice(0, booked.length);
+    const keeper = this.#keepers.get(kernel);
+    if (keeper === undefined) return others;
     // A process counts devices from the first that it sees.
-    const seen = this.#bound.get(kernel)?.slice(0, booked.length);
-    if (seen === undefined) return possible;
-    const allowed = sharing.length > 0 ? sharing : free;
-    const fits = seen.length === booked.length && seen.every((id) => allowed.includes(id));
-    return fits ? seen : 'restart-process';
+    const own = keeper.cards.slice(0, booked.length);
+    const needed = keeper.isParked ? keeper.cards : own;
+    if (own.length === booked.length && needed.every((id) => allowed.includes(id))) return own;
+    // The scheduler has seen the end of a neighbour's cell that is still on its way here.
+    const isLate = (id: number): boolean => this.#leasing(id).length > 0 && booked.includes(id);
+    if (own.length === booked.length && own.every((id) => allowed.includes(id) || isLate(id)))
+      if (!asked.shared && own.some(isLate)) return 'busy';
+    if (this.#memory.moves && keeper.isParked && keeper.cards.length === booked.length)
+      return others;
+    // Waiting brings a process no more cards than it has, and no dead one back.
+    const canWait = own.length === booked.length && !own.some((id) => this.#dead.includes(id));
+    return canWait && !keeper.canRestart ? 'busy' : 'restart-process';
   }
 
   /** What others have who share the same devices in the books. */
@@ -116,45 +158,103 @@ export class HostGpus {
     });
   }
 
-  /** Devices without a lease of another kernel: its own, free ones, those that others keep. */
-  #freeFor(kernel: string): number[] {
-    const rank = (id: number): number => {
-      const leasing = this.#leasing(id);
-      if (this.#dead.includes(id)) return -1;
-      if (leasing.length > 0) return leasing.every((each) => each === kernel) ? 0 : -1;
-      if (this.#unwelcome.includes(id)) return 3;
-      return this.#keeping(id).some((other) => other !== kernel) ? 2 : 1;
-    };
-    const free = Array.from({ length: this.count }, (_, id) => ({ id, rank: rank(id) }));
-    const usable = free.filter((each) => each.rank !== -1);
-    return usable.sort((a, b) => a.rank - b.rank || a.id - b.id).map(({ id }) => id);
+  /** Devices that a cell of this kernel could have, the cheapest first. */
+  #freeFor(kernel: string, booked: readonly number[], asked: Asked): number[] {
+    const free: { id: number; cost: number[] }[] = [];
+    for (let id = 0; id < this.count; id++) {
+      if (this.#dead.includes(id) || this.#leasing(id).some((each) => each !== kernel)) continue;
+      const inTheWay = this.#inTheWay(id, kernel, asked).map((each) => this.#keepers.get(each)!);
+      const ways = inTheWay.map((each) => this.#wayOf(each));
+      if (ways.includes(undefined)) continue;
+      // A card that parked processes will want back is less empty than one that none does.
+      const homeOf = [...this.#keepers.values()].filter(({ cards }) => cards.includes(id));
+      const cost = [
+        this.#leasing(id).length > 0 ? 0 : 1,
+        this.#unwelcome.includes(id) ? 1 : 0,
+        ways.includes('restart') ? 2 : Math.min(1, ways.length),
+        booked.includes(id) ? 0 : 1,
+        Math.max(0, ...(inTheWay.length > 0 ? inTheWay : homeOf).map(({ turn }) => turn)),
+      ];
+      free.push({ id, cost });
+    }
+    return free.sort((a, b) => compare(a.cost, b.cost) || a.id - b.id).map(({ id }) => id);
   }
 
   /** Kernels that keep this device without a lease, where there must be none or is no room. */
-  #inTheWay(id: number, lease: Lease): string[] {
-    if (lease.shared && this.#hasRoom(id, lease)) return [];
+  #inTheWay(id: number, kernel: string, asked: Asked): string[] {
+    if (asked.shared && this.#hasRoom(id, kernel, asked)) return [];
     const leasing = this.#leasing(id);
-    return this.#keeping(id).filter((other) => other !== lease.kernel && !leasing.includes(other));
+    return this.#residents(id).filter((other) => other !== kernel && !leasing.includes(other));
   }
 
-  /** Whether contexts and shares of all that are on the device fit with this one. */
-  #hasRoom(id: number, { kernel, shared, vramMb }: Lease): boolean {
+  /** Whether a share fits beside what the other processes on the device hold or may take. */
+  #hasRoom(id: number, kernel: string, { shared, vramMb }: Asked): boolean {
     const memoryMb = this.#memory.memoryMb[id] ?? 0;
     if (memoryMb === 0 || !shared) return true;
-    const contexts = new Set([kernel, ...this.#keeping(id), ...this.#leasing(id)]).size;
-    let needed = vramMb + contexts * this.#memory.contextMb;
+    const promised = new Map([[kernel, vramMb]]);
     for (const each of this.#leases.values())
-      if (each.kernel !== kernel && each.devices.includes(id)) needed += each.vramMb;
+      if (each.kernel !== kernel && each.devices.includes(id))
+        promised.set(each.kernel, each.vramMb);
+    let needed = 0;
+    for (const each of new Set([...promised.keys(), ...this.#residents(id)])) {
+      const { usedMb = 0, cards = [id] } = this.#keepers.get(each) ?? {};
+      needed += this.#memory.contextMb + Math.max(promised.get(each) ?? 0, usedMb / cards.length);
+    }
     return needed <= memoryMb;
   }
 
-  #keeping(id: number): string[] {
-    const bound = [...this.#bound].filter(([, devices]) => devices.includes(id));
-    return bound.map(([kernel]) => kernel);
+  #keptMb({ usedMb, cards }: Keeper): number {
+    return usedMb + cards.length * this.#memory.contextMb;
+  }
+
+  /**
+   * Parked processes that must end so that this one fits the budget, those idle longest first.
+   * Undefined when it cannot fit.
+   */
+  #displaced(keeper: Keeper): string[] | undefined {
+    const parking = [...this.#keepers].filter(
+      ([kernel, each]) =>
+        each !== keeper && (each.isParked || this.#wanted.get(kernel)?.way === 'park'),
+    );
+    let excess = this.#keptMb(keeper) - (this.#memory.parkedMb ?? -1);
+    for (const [, each] of parking) excess += this.#keptMb(each);
+    const displaced: string[] = [];
+    for (const [kernel, each] of parking.sort(([, a], [, b]) => a.turn - b.turn)) {
+      // A process that could end itself does not displace one that was used after it.
+      const yields = each.canRestart && (!keeper.canRestart || each.turn < keeper.turn);
+      if (excess <= 0 || !each.isParked || !yields || this.#isLeasing(kernel)) continue;
+      displaced.push(kernel);
+      excess -= this.#keptMb(each);
+    }
+    return excess <= 0 ? displaced : undefined;
+  }
+
+  #wayOf(keeper: Keeper): WayOut | undefined {
+    if (keeper.canPark && this.#displaced(keeper) !== undefined) return 'park';
+    return keeper.canRestart ? 'restart' : undefined;
+  }
+
+  #ask(other: string, by: string): void {
+    const keeper = this.#keepers.get(other)!;
+    const way = this.#wayOf(keeper);
+    const displaced = way === 'park' ? this.#displaced(keeper)! : [];
+    for (const kernel of displaced) this.#wanted.set(kernel, { way: 'restart', by });
+    if (way !== undefined && displaced.length === 0) this.#wanted.set(other, { way, by });
+  }
+
+  #residents(id: number): string[] {
+    const found: string[] = [];
+    for (const [kernel, { cards, isParked }] of this.#keepers)
+      if (!isParked && cards.includes(id)) found.push(kernel);
+    return found;
   }
 
   #leasing(id: number): string[] {
     return this.cellsOn(id).map(({ kernel }) => kernel);
+  }
+
+  #isLeasing(kernel: string): boolean {
+    return [...this.#leases.values()].some((each) => each.kernel === kernel);
   }
 
   #remember(kernel: string, devices: readonly number[]): void {
@@ -164,6 +264,24 @@ export class HostGpus {
     this.#had.set(kernel, { all, latest: devices });
   }
 
+  #note(kernel: string, work: Partial<CardWork>): void {
+    this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
+  }
+
+  /** Counts it for the cell that asked, if the kernel's process was asked to give way. */
+  #gaveWay(kernel: string, how: 'parkings' | 'restarts'): boolean {
+    const by = this.#wanted.get(kernel)?.by;
+    if (by !== undefined) this.#note(by, { [how]: (this.#work.get(by)?.[how] ?? 0) + 1 });
+    return this.#wanted.delete(kernel);
+  }
+
+  /** What was done for the kernel's cell since the last call. */
+  workFor(kernel: string): CardWork {
+    const work = this.#work.get(kernel) ?? NO_WORK;
+    this.#work.delete(kernel);
+    return work;
+  }
+
   /** Ends a cell's lease, and gives the devices that it had; none when there is no such lease. */
   release(kernel: string, cell: number): readonly number[] {
     const lease = this.#leases.get(keyOf(kernel, cell));
@@ -171,26 +289,66 @@ export class HostGpus {
     return lease?.devices ?? [];
   }
 
-  /** Whether another kernel has asked for what this one's process keeps, since the last call. */
-  isWanted(kernel: string): boolean {
-    return this.#wanted.delete(kernel);
+  /** The kernel's cell no longer waits, so nobody must give way for it. */
+  withdraw(kernel: string): void {
+    for (const [other, { by }] of this.#wanted) if (by === kernel) this.#wanted.delete(other);
+  }
+
+  /** How the kernel's process is to give way to another's cell; undefined while none asks. */
+  wayOut(kernel: string): WayOut | undefined {
+    return this.#wanted.get(kernel)?.way;
+  }
+
+  /** The processes that must give way before this kernel's cell can start. */
+  askedBy(kernel: string): { kernel: string; way: WayOut }[] {
+    const asked = [...this.#wanted].filter(([, { by }]) => by === kernel);
+    return asked.map(([other, { way }]) => ({ kernel: other, way }));
   }
 
   /** CUDA has started in the kernel's process with these devices visible. */
   bind(kernel: string, devices: readonly number[]): void {
-    if (!this.#bound.has(kernel) && devices.length > 0) this.#bound.set(kernel, [...devices]);
+    if (this.#keepers.has(kernel) || devices.length === 0) return;
+    const facts = { isParked: false, usedMb: 0, canPark: false, canRestart: true };
+    this.#keepers.set(kernel, { cards: [...devices], ...facts, turn: ++this.#turns });
   }
 
-  /** The kernel's process has ended: its contexts are gone with it. Leases stay as they are. */
+  /** Updates what is known of a bound process. */
+  describe(
+    kernel: string,
+    facts: Partial<Pick<Keeper, 'usedMb' | 'canPark' | 'canRestart'>>,
+  ): void {
+    const keeper = this.#keepers.get(kernel);
+    if (keeper !== undefined) Object.assign(keeper, facts);
+  }
+
+  /** The process has moved its GPU state into host memory. */
+  parked(kernel: string): void {
+    const keeper = this.#keepers.get(kernel);
+    if (keeper !== undefined) keeper.isParked = true;
+    this.#gaveWay(kernel, 'parkings');
+  }
+
+  /** The GPU state of the process is on cards again: on those that `take` has given its cell. */
+  restored(kernel: string, devices: readonly number[]): void {
+    const keeper = this.#keepers.get(kernel);
+    if (keeper === undefined) return;
+    keeper.cards = this.#target(keeper, devices);
+    keeper.isParked = false;
+    this.#note(kernel, { process: 'restored' });
+  }
+
+  /** The kernel's process has ended, and its memory is free. Leases stay as they are. */
   unbind(kernel: string): void {
-    this.#bound.delete(kernel);
+    this.#keepers.delete(kernel);
     this.#had.delete(kernel);
-    this.#wanted.delete(kernel);
+    if (this.#gaveWay(kernel, 'restarts')) this.#note(kernel, { process: 'rebuilt' });
   }
 
   /** The kernel is gone from this host. */
   forget(kernel: string): void {
     this.unbind(kernel);
+    this.withdraw(kernel);
+    this.#work.delete(kernel);
     for (const [key, lease] of this.#leases) if (lease.kernel === kernel) this.#leases.delete(key);
   }
 
@@ -210,9 +368,14 @@ export class HostGpus {
     return { never, taken: fair.filter(lost) };
   }
 
-  /** Devices that a kernel's process has used with CUDA, which later cells should get again. */
-  boundTo(kernel: string): readonly number[] {
-    return this.#bound.get(kernel) ?? [];
+  /** What the kernel's process keeps; undefined until CUDA has started in it. */
+  keptBy(kernel: string): KeptCards | undefined {
+    const keeper = this.#keepers.get(kernel);
+    if (keeper === undefined) return undefined;
+    const { cards, isParked, canPark, canRestart } = keeper;
+    const onCards = this.#wayOf(keeper) === undefined ? 'stuck' : 'resident';
+    const state = isParked ? 'parked' : onCards;
+    return { state, cards, keptMb: this.#keptMb(keeper), canPark, canRestart };
   }
 
   /** Which kernel has each device for itself, undefined for a free or shared one. */
@@ -223,6 +386,11 @@ export class HostGpus {
       (_, id) => whole.find(({ devices }) => devices.includes(id))?.kernel,
     );
   }
+}
+
+function compare(a: readonly number[], b: readonly number[]): number {
+  const at = a.findIndex((each, index) => each !== b[index]);
+  return at === -1 ? 0 : a[at]! - b[at]!;
 }
 
 function keyOf(kernel: string, cell: number): string {

@@ -1,4 +1,5 @@
 import type { ResourceVector } from '../../core/books/resources.ts';
+import type { CardWork } from '../../core/cards/kept.ts';
 import type { Patience } from './patience.ts';
 
 /** What a kernel's replicated log holds. Every entry is one JSON payload of the Raft log. */
@@ -165,6 +166,8 @@ export interface CellTimings {
   captureMs: number;
   /** blobs on a quorum of hosts */
   saveMs: number;
+  /** left out when no process was parked, restored or rebuilt for the cell */
+  cards?: CardWork;
 }
 
 export type AbortReason =

@@ -1,3 +1,4 @@
+import type { KeptCards } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
@@ -294,6 +295,8 @@ export interface KernelPosition {
   store?: { saved: boolean; since: number; bytes: number };
   /** the GPUs that its running cell holds have done nothing for so long; left out: they work */
   gpuIdleMs?: number;
+  /** what the process keeps of the host's GPUs; left out until CUDA has started in it */
+  kept?: KeptCards;
 }
 
 /** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */

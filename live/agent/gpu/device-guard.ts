@@ -142,7 +142,7 @@ export class DeviceGuard {
     const claim = this.#claims.get(kernel);
     this.#claims.delete(kernel);
     if (claim !== undefined) return claim;
-    return this.gpus.isWanted(kernel) ? { letsGo: true, exit: '' } : undefined;
+    return this.gpus.wayOut(kernel) !== undefined ? { letsGo: true, exit: '' } : undefined;
   }
 
   #attend(kernel: string, pid: number, now: number): void {

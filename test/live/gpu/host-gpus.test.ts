@@ -80,19 +80,18 @@ test('a device that is kept without a lease is asked back before another kernel 
   gpus.take('k1', 1, [0, 1], WHOLE);
   gpus.bind('k1', [0, 1]);
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
-  assert.not(gpus.isWanted('k1'), 'a lease is not asked back');
+  assert.not(gpus.wayOut('k1'), 'a lease is not asked back');
   assert.equal(gpus.release('k1', 1), [0, 1]);
   assert.equal(gpus.release('k1', 1), []);
   assert.equal(gpus.take('k1', 2, [1], WHOLE), [0], 'its own it may have again');
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
-  assert.ok(gpus.isWanted('k1'));
-  assert.not(gpus.isWanted('k1'), 'it is told once');
+  assert.ok(gpus.wayOut('k1'));
   gpus.release('k1', 2);
   assert.is(gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
-  assert.ok(gpus.isWanted('k1'));
+  assert.ok(gpus.wayOut('k1'));
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy', 'it has not ended yet');
   gpus.unbind('k1');
-  assert.not(gpus.isWanted('k1'), 'its next process has nothing');
+  assert.not(gpus.wayOut('k1'), 'its next process has nothing');
   assert.equal(gpus.take('k2', 1, [0], WHOLE), [0]);
 });
 
@@ -107,8 +106,8 @@ test('contexts of CUDA and shares must fit into the memory of a device', () => {
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_500)), [0], 'three contexts fit');
   gpus.release('k3', 1);
   assert.is(gpus.take('k3', 1, [0], shareOf(4_501)), 'busy');
-  assert.not(gpus.isWanted('k1'));
-  assert.ok(gpus.isWanted('k2'), 'a context that only waits makes room');
+  assert.not(gpus.wayOut('k1'));
+  assert.ok(gpus.wayOut('k2'), 'a context that only waits makes room');
   gpus.unbind('k2');
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_501)), [0]);
 });
@@ -117,7 +116,7 @@ test('devices in use bind a kernel to those it could see, and tell what is not i
   const gpus = new HostGpus(3);
   gpus.take('k1', 1, [0, 1], WHOLE);
   assert.equal(gpus.seen('k1', [1]), { never: [], taken: [] });
-  assert.equal(gpus.boundTo('k1'), [0, 1], 'CUDA saw both');
+  assert.equal(gpus.keptBy('k1')?.cards, [0, 1], 'CUDA saw both');
   gpus.release('k1', 1);
   assert.equal(gpus.seen('k1', [1]), { never: [], taken: [] }, 'kept');
   assert.equal(gpus.seen('k1', [1, 2]), { never: [2], taken: [] });
@@ -125,7 +124,7 @@ test('devices in use bind a kernel to those it could see, and tell what is not i
   assert.equal(gpus.seen('k2', [2, 0]), { never: [0], taken: [] });
   gpus.unbind('k1');
   assert.equal(gpus.seen('k1', [1]), { never: [1], taken: [] }, 'a new process had none');
-  assert.equal(gpus.boundTo('k1'), []);
+  assert.equal(gpus.keptBy('k1'), undefined);
 });
 
 test('a device used without CUDA being told of is taken from its user when another has it', async () => {

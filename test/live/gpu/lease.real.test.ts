@@ -83,7 +83,7 @@ testWithPart(
       assert.is(await one.container.tell('open', gpu0), 'ok');
       one.of.release(1);
       await guard.look();
-      assert.equal(guard.gpus.boundTo('k1'), [0]);
+      assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
       const claimOf = ({ of, container }: typeof one): unknown => of.watch(container.pid, 0);
       assert.is(claimOf(one), undefined, 'what nobody else needs may be kept');
 
@@ -99,7 +99,7 @@ testWithPart(
       assert.equal(claimOf(one), { letsGo: false, exit });
       await two.container.tell('open', gpu0);
       await guard.look();
-      assert.equal(guard.gpus.boundTo('k2'), [0, 1]);
+      assert.equal(guard.gpus.keptBy('k2')?.cards, [0, 1]);
       assert.is(claimOf(two), undefined);
     } finally {
       devices.remove();

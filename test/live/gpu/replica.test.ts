@@ -89,7 +89,7 @@ test('a process that keeps a device gives it up for another kernel, with its sta
   await runOn(world, 0, 'x=7', [0]);
   used.push(0);
   await world.run(1_000);
-  assert.equal(guard.gpus.boundTo('k1'), [0]);
+  assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
   const before = host.python;
   used.pop();
   assert.is(guard.gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
