@@ -1,6 +1,7 @@
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Member } from '../kernels/life.ts';
 import { startRequest } from '../kernels/wake-request.ts';
+import { isMove } from './changes.ts';
 import type { Of } from './events.ts';
 import { leave, rest } from './replica.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
@@ -14,6 +15,8 @@ export function reconcile(turn: Turn): void {
   const { kernel } = turn;
   for (const replica of kernel.members.values())
     replica.rest.isCold ||= !kernel.visits && hasEndedLate(replica, turn);
+  // A move to a replica that sleeps ends only once that replica has a process.
+  for (const replica of wakeable(turn)) if (isMove(turn, replica)) wake(turn, replica);
   const goal = wanted(turn);
   if (goal === 'all') wakeOthers(turn);
   else if (goal === 'front') restAll(turn, kernel.front());

@@ -160,16 +160,15 @@ export class Swarm {
   }
 
   /**
-   * Some entries are on their way for so long that the next gateway is there when they commit, but
-   * not the one after it. A log on one host commits at once, and no host hears a former gateway.
+   * Some entries are on their way for so long that later gateways are there when they commit. A log
+   * on one host commits at once.
    */
   #delayProposals(): void {
     const request = this.agents.request.bind(this.agents);
     this.agents.request = async (host, asked) => {
       const gateways = this.#gateways;
       if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
-      if (this.#gateways > gateways + (this.#isSingle ? 0 : 1))
-        throw new NbosError('link-lost', 'closed');
+      if (this.#isSingle && this.#gateways > gateways) throw new NbosError('link-lost', 'closed');
       const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
       this.history.push(
         `${performance.now()}     ${host} ${asked.t} ${kernel.slice(-3)} ${member}`,
@@ -298,7 +297,9 @@ export class Swarm {
 
   async #shutDown(notebook: Notebook, isFinal: boolean): Promise<void> {
     if (notebook.state !== 'open') return;
-    const hasVariables = notebook.acknowledged().length > 0 && !this.#kernelOf(notebook).visits;
+    const copies = this.agents.variablesOf(notebook.kernel);
+    const hasVariables =
+      notebook.acknowledged().some((name) => copies.has(name)) && !this.#kernelOf(notebook).visits;
     notebook.state = 'retained';
     const removed = this.#brain.kernels.remove(notebook.kernel, isFinal);
     const isDeleted = this.#deleted.has(notebook.kernel);
