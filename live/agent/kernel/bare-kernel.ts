@@ -136,7 +136,7 @@ export class BareKernel {
       if (place.isolates) this.#guard = await guardSockets(connection, limits);
       this.#client = new KernelClient(
         this.#guard?.connection ?? connection,
-        limits.frameBytes,
+        limits,
         this.#options.log,
         (channel, message) => this.#message(channel, message),
       );

@@ -6,6 +6,7 @@ import { parseZmqFrames, zmqFrames } from '../../jupyter/zmq-message.ts';
 import { turnBegins } from '../../wire/loop-turns.ts';
 import { receiveAll } from '../../wire/receive.ts';
 import type { Connection } from './connection-file.ts';
+import type { KernelLimits } from './limits.ts';
 import type { Log } from './place.ts';
 
 export type KernelChannel = 'shell' | 'control' | 'stdin' | 'iopub';
@@ -25,11 +26,12 @@ function context(): Context {
   return shared;
 }
 
+type Limits = Pick<KernelLimits, 'frameBytes' | 'unreadMessages'>;
 type OnMessage = (channel: KernelChannel, message: JupyterMessage) => void;
 
 /**
  * The ZMQ side of one kernel. What comes is handed over in order, channel by channel; iopub is read
- * for ever and without a high-water mark, for a kernel drops what a slow reader does not take.
+ * for ever and with a deep queue, because a kernel drops what a slow reader does not take.
  * Nothing is taken from a channel before a message on it was signed with the kernel's key.
  */
 export class KernelClient {
@@ -47,26 +49,32 @@ export class KernelClient {
   #closed = false;
 
   /**
-   * A frame above `maxMessageSize` bytes closes its connection. Without a limit, a frame that no
+   * A frame above `frameBytes` closes its connection. Without a limit, a frame that no
    * Buffer can hold would end the agent's process.
    */
-  constructor(connection: Connection, maxMessageSize: number, log: Log, onMessage: OnMessage) {
+  constructor(connection: Connection, limits: Limits, log: Log, onMessage: OnMessage) {
+    const receiving = {
+      context: context(),
+      maxMessageSize: limits.frameBytes,
+      receiveHighWaterMark: limits.unreadMessages,
+      linger: 0,
+      reconnectInterval: RECONNECT_MS,
+    };
+    const dealer = (endpoint: string, routingId: string): Dealer => {
+      const socket = new Dealer({ ...receiving, routingId, sendHighWaterMark: IN_SOCKET });
+      socket.connect(endpoint);
+      return socket;
+    };
     this.#connection = connection;
     this.#onMessage = onMessage;
     // The kernel asks for input by the identity that the request came from.
     const identity = randomUUID();
     this.#sockets = {
-      shell: dealer(connection.shell, identity, maxMessageSize),
-      control: dealer(connection.control, randomUUID(), maxMessageSize),
-      stdin: dealer(connection.stdin, identity, maxMessageSize),
+      shell: dealer(connection.shell, identity),
+      control: dealer(connection.control, randomUUID()),
+      stdin: dealer(connection.stdin, identity),
     };
-    this.#iopub = new Subscriber({
-      maxMessageSize,
-      context: context(),
-      receiveHighWaterMark: 0,
-      linger: 0,
-      reconnectInterval: RECONNECT_MS,
-    });
+    this.#iopub = new Subscriber(receiving);
     this.#iopub.connect(connection.iopub);
     this.#iopub.subscribe();
     const read = (channel: KernelChannel, socket: Dealer | Subscriber): void => {
@@ -151,18 +159,4 @@ export class KernelClient {
     for (const socket of Object.values(this.#sockets)) socket.close();
     this.#iopub.close();
   }
-}
-
-function dealer(endpoint: string, identity: string, maxMessageSize: number): Dealer {
-  const socket = new Dealer({
-    context: context(),
-    routingId: identity,
-    maxMessageSize,
-    linger: 0,
-    sendHighWaterMark: IN_SOCKET,
-    receiveHighWaterMark: 0,
-    reconnectInterval: RECONNECT_MS,
-  });
-  socket.connect(endpoint);
-  return socket;
 }

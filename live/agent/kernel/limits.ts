@@ -29,6 +29,10 @@ const PROCESS = {
     'largest ZeroMQ frame from a kernel, or message from a container; more closes the connection',
     { min: 2 ** 20, max: 2 ** 31 - 1 },
   ],
+  unreadMessages: [
+    100_000,
+    "messages of a kernel's channel that wait for its agent; the kernel drops further ones",
+  ],
   processLogBytes: [16 * 2 ** 20, "size at which a process's kernel.log is emptied"],
   headStartMs: [
     500,

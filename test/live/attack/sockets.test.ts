@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import { Publisher } from 'zeromq';
 import { KernelClient } from '../../../live/agent/kernel/client.ts';
 import { kernelsFolder, writeConnection } from '../../../live/agent/kernel/connection-file.ts';
+import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { testWithPart } from '../../skip.ts';
@@ -92,7 +93,7 @@ test('who does not know the key of a kernel is not heard', async () => {
   await publisher.bind(connection.iopub);
   const heard: string[] = [];
   const log = pino({ level: 'silent' });
-  const client = new KernelClient(connection, 2 ** 20, log, (_, message) => {
+  const client = new KernelClient(connection, KERNEL_LIMITS, log, (_, message) => {
     heard.push(Buffer.from(message.content).toString());
   });
   try {
@@ -107,6 +108,42 @@ test('who does not know the key of a kernel is not heard', async () => {
       await after(5);
     }
     assert.is(heard[0], '{"text":"own"}');
+  } finally {
+    client.close();
+    publisher.close();
+    rmSync(directory, { recursive: true, force: true });
+  }
+});
+
+test('a busy agent does not queue all that a kernel publishes', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'nba-'));
+  const connection = await writeConnection(directory);
+  // Without a timeout, `send` would not resolve before the loop has turned and the client has read.
+  const publisher = new Publisher({ sendTimeout: 0, sendHighWaterMark: 100 });
+  await publisher.bind(connection.iopub);
+  const heard: string[] = [];
+  const limits = { ...KERNEL_LIMITS, unreadMessages: 100 };
+  const client = new KernelClient(connection, limits, pino({ level: 'silent' }), (_, message) => {
+    heard.push(Buffer.from(message.content).toString());
+  });
+  const send = (text: string): Promise<void> => {
+    const message = messageOf({ header: newHeader('stream', 'x'), content: { text } });
+    return publisher.send(zmqFrames(message, connection.key) as Buffer[]);
+  };
+  const pass = async (text: string): Promise<void> => {
+    while (!heard.at(-1)?.includes(text)) await send(text).then(() => after(5));
+  };
+  try {
+    await pass('first');
+    const busy = new Int32Array(new SharedArrayBuffer(4));
+    for (let sent = 0; sent < 5_000; sent++) {
+      void send('flood'.repeat(200));
+      // ZeroMQ's threads move messages meanwhile, and this loop reads none.
+      if (sent % 50 === 0) Atomics.wait(busy, 0, 0, 2);
+    }
+    await pass('last');
+    const queued = heard.filter((text) => text.includes('flood')).length;
+    assert.ok(queued >= 100 && queued < 1_000, `${queued} messages were queued`);
   } finally {
     client.close();
     publisher.close();
