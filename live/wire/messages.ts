@@ -33,6 +33,8 @@ export type GatewayRequest =
       member: number;
       members: readonly MemberAddress[];
       joins: boolean;
+      /** The member must be on the host already: an empty log must not take the place of its own. */
+      wakes?: boolean;
       /** a standby's process starts with less priority */
       niced: boolean;
       /** pooled process to take, or '' */

@@ -117,7 +117,7 @@ export class Replicas {
 
   /** Resolves once its Raft member exists. Asked twice, it is made once. */
   start(request: Extract<GatewayRequest, { t: 'start-replica' }>): Promise<void> {
-    const { meta, member, members, joins, niced, pooled } = request;
+    const { meta, member, members, joins, wakes, niced, pooled } = request;
     return this.#asTold(meta.kernel, { member, comes: true }, async () => {
       const before = this.#replicas.get(meta.kernel);
       if (before?.member === member) {
@@ -125,6 +125,8 @@ export class Replicas {
         this.#wake(before, pooled);
         return;
       }
+      if (wakes) throw this.#unusable.get(meta.kernel) ?? this.#unknown(meta.kernel);
+      refuseOlder(before, member);
       await this.#purge(meta.kernel);
       await this.#open(meta.kernel, niced, pooled, { meta, member, members, joins });
     });
@@ -194,6 +196,7 @@ export class Replicas {
     return this.#work.run(kernel, async () => {
       const { store, blobs, options } = this.#of;
       const before = this.#replicas.get(kernel);
+      refuseOlder(before, beginning.member);
       if (before === undefined) await this.#purge(kernel);
       await blobs.prepare(kernel);
       const ground: Ground = {
@@ -397,6 +400,16 @@ export class Replicas {
       'It may have moved; `nbos kernels` shows where its replicas are.',
     );
   }
+}
+
+/** Member numbers only grow, so a lower one is asked for by a gateway that is out of date. */
+function refuseOlder(here: Replica | undefined, member: number): void {
+  if (here === undefined || here.member <= member) return;
+  throw new NbosError(
+    'change-refused',
+    `replica ${member} of kernel ${here.kernel} must not replace the newer replica ${here.member}`,
+    'The gateway learns of the newer one from the next heartbeat.',
+  );
 }
 
 export function asNbosError(error: unknown): NbosError {

@@ -11,12 +11,13 @@ export function addresses(kernel: LiveKernel): MemberAddress[] {
     .map(({ member, host }) => ({ member, host }));
 }
 
-/** Unless `how` says otherwise, it has a member that is on its host go on, with a process. */
+/** Starts a process for a member that is on its host. With `how.members`, it makes the member. */
 export function startRequest(
   kernel: LiveKernel,
   { member }: Member,
   how: Partial<StartRequest> = {},
 ): StartRequest {
   const usual = { members: addresses(kernel), joins: false, niced: false, pooled: '' };
-  return { t: 'start-replica', meta: kernel.meta, member, ...usual, ...how };
+  const wakes = how.members === undefined;
+  return { t: 'start-replica', meta: kernel.meta, member, wakes, ...usual, ...how };
 }

@@ -97,6 +97,21 @@ test('another member of the same kernel takes the place of the first', async () 
   assert.is(await codeOf(ask({ t: 'interrupt', kernel: K1, member: 1 })), 'kernel-unknown');
 });
 
+test('a gateway that is out of date cannot replace a replica with an empty one', async () => {
+  // Two gateways have died: replica 7 of the second has replaced 4 after the third heard of 4.
+  await ask(start(K1, 7));
+  const restored = one.replicas.get(K1)!;
+  const wake = (kernel: string) => ({ ...start(kernel, 4), wakes: true });
+  const beginning = { beyond: 0, after: 0, waiting: [], empty: true, isStored: false };
+  const restore = { meta: metaOf(K1), member: 4, pooled: '', ...beginning };
+  assert.is(await codeOf(ask(wake(K1))), 'kernel-unknown');
+  assert.is(await codeOf(ask(start(K1, 4))), 'change-refused');
+  assert.is(await codeOf(ask({ t: 'restore-replica', ...restore })), 'change-refused');
+  assert.equal(restored.said, []);
+  assert.is(await codeOf(ask(wake(K2))), 'kernel-unknown');
+  assert.equal([...one.replicas.values()], [restored]);
+});
+
 test('refusals carry their code and what to do', async () => {
   await ask(start(K1));
   const refusal = await errorOf(ask({ t: 'propose', kernel: K1, entries: [] }));

@@ -173,7 +173,8 @@ export class FakeAgents implements Agents {
       case 'stop-replica':
         // An agent does one thing at a time for a kernel.
         await this.#restores.get(`${host} ${request.kernel}`)?.catch(() => undefined);
-        for (const group of this.#logs.all(request.kernel)) group.members.delete(request.member);
+        for (const { members } of this.#logs.all(request.kernel))
+          if (members.get(request.member)?.host === host) members.delete(request.member);
         if (request.closed) this.saved.delete(request.kernel);
         return undefined;
       case 'rest-replica':
@@ -265,15 +266,16 @@ export class FakeAgents implements Agents {
 
   #start(
     host: string,
-    { meta, member, members, joins }: Extract<GatewayRequest, { t: 'start-replica' }>,
+    { meta, member, members, joins, wakes }: Extract<GatewayRequest, { t: 'start-replica' }>,
   ): void {
     const { kernel } = meta;
     let group = this.groups.get(kernel);
     const before = group?.members.get(member);
-    if (before !== undefined) {
+    if (before?.host === host) {
       this.#wake(kernel, member, before);
       return;
     }
+    if (wakes) throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
     if (group === undefined || (meta.visits === true && !joins)) {
       group = newGroup(new KernelLog(), 0);
       this.groups.set(kernel, group);
