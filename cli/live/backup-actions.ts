@@ -7,7 +7,7 @@ import {
   readBackup,
   restoreBackup,
   writeBackup,
-} from '../../live/gateway/backup.ts';
+} from '../../live/backup.ts';
 import {
   type Arguments,
   demandedText,

@@ -37,7 +37,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
-    'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
+    'live/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
     'live/client/running.ts': ['`PID.json`', 'how commands find a local system'],
   },
   'Hosts and store': {

@@ -3,11 +3,11 @@ import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { backedUpFiles } from '../../backup.ts';
 import { Seal } from '../../stores/seal.ts';
 import type { KeyPair } from '../../wire/keys.ts';
 import type { KeptState, StateVersion } from '../../wire/leadership.ts';
 import { writeWhole } from '../../write-whole.ts';
-import { backedUpFiles } from '../backup.ts';
 
 /** Of what a backup has: all but the addresses, options and key pairs of one gateway. */
 const SHARED = /^(gateway\/.+|keys\/(tokens\.json|admin\.token|(allowed|revoked)\/.+))$/;

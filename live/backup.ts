@@ -2,10 +2,10 @@ import { createHash, randomBytes } from 'node:crypto';
 import { lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../format-version.ts';
-import { succeeds } from '../succeeds.ts';
-import { writeWhole } from '../write-whole.ts';
+import { NbosError } from '../core/errors.ts';
+import { refuseNewer } from './format-version.ts';
+import { succeeds } from './succeeds.ts';
+import { writeWhole } from './write-whole.ts';
 
 const FORMAT = 1;
 const KIND = 'nbos-backup';
