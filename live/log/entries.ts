@@ -45,6 +45,8 @@ export interface KernelMeta {
   file?: string;
   /** ms since the epoch of when the kernel was shut down; 0 or left out: it is in use */
   removedAt?: number;
+  /** Grows with each change of names or `removedAt`, because entries may commit out of order. */
+  annotatedAt?: number;
   /** KERNEL_* and kernelspec variables for the process, already validated */
   env: Readonly<Record<string, string>>;
   cwd: string;
@@ -225,12 +227,13 @@ export interface Annotation {
   jupyterSession?: string;
   file?: string;
   removedAt?: number;
+  annotatedAt?: number;
 }
 
 /** The entry that gives a log all names and marks of `meta`. */
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
-  const { path, name, sessionType, jupyterSession, file, removedAt = 0 } = meta;
-  const names = { path, name, sessionType, jupyterSession, removedAt };
+  const { path, name, sessionType, jupyterSession, file, removedAt = 0, annotatedAt = 0 } = meta;
+  const names = { path, name, sessionType, jupyterSession, removedAt, annotatedAt };
   return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }) };
 }
 

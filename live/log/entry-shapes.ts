@@ -142,6 +142,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     jupyterSession: optional(isText),
     file: optional(isText),
     removedAt: optional(isDuration),
+    annotatedAt: optional(isDuration),
   },
 };
 

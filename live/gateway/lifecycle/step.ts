@@ -84,7 +84,8 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
     if (entry.type === 'reset') resetApplied(turn, index, entry.epoch);
     if (entry.type !== 'create' || life.annotation !== 'logged') return;
     // Names from a gateway before this one may be committed late, and must not undo newer ones.
-    if (!life.isAnnotatedHere) kernel.meta = entry.meta;
+    const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
+    if (!life.isAnnotatedHere && !isOlder) kernel.meta = entry.meta;
     else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
   },
   position: heartbeat,
@@ -177,9 +178,10 @@ function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
   reconcile(turn);
 }
 
-function annotated({ kernel, effects }: Turn, fields: Annotation): void {
+function annotated({ kernel, effects, dateMs }: Turn, fields: Annotation): void {
   const { life } = kernel;
-  kernel.meta = { ...kernel.meta, ...fields };
+  const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
+  kernel.meta = { ...kernel.meta, ...fields, annotatedAt };
   life.isAnnotatedHere = true;
   life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
   if (isListed(kernel)) effects.push({ kind: 'update-list' });

@@ -21,6 +21,8 @@ import { Notebook } from './notebook.ts';
 const STEPS = 40;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
 const BEAT_MS = 250;
+/** Gateways take their numbers from the clock, and no two start in the same moment. */
+const GATEWAY_START_MS = 20;
 const SECOND = { minutes: 1 / 60, days: 1 / 86_400 };
 const LIMITS = {
   beatMs: BEAT_MS,
@@ -363,6 +365,7 @@ export class Swarm {
       this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
     if (this.#inState('open').some(isNowhere)) return;
     before.close();
+    await pause(GATEWAY_START_MS);
     this.#forGc = new Set(this.#deleted);
     const brain = brainOver(this.agents, this.#options);
     this.#brain = brain;
