@@ -20,7 +20,6 @@ import type {
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
-import type { AdminService, DrainAnswer, Health } from './admin-service.ts';
 import type { Brain } from './brain.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
@@ -53,8 +52,18 @@ export interface AdminOptions {
 const SIGHT_MS = 10_000;
 const SHORT_ID = 8;
 
-/** What operators see and do. */
-export class Admin implements AdminService {
+export interface Health {
+  /** false while hosts still report their kernels after a start */
+  ready: boolean;
+  draining: boolean;
+  /** one sentence when not ready or draining, else '' */
+  reason: string;
+}
+
+export type AdminService = Pick<Admin, keyof Admin>;
+
+/** What operators see and do. The routes under /nbos check first who may ask. */
+export class Admin {
   readonly #options: AdminOptions;
   readonly #startedAt = new Date().toISOString();
 
@@ -230,6 +239,7 @@ export class Admin implements AdminService {
     return hostStatus(brain, brain.hosts.revoke(id));
   }
 
+  /** Retained kernels too. */
   knownKernels(): string[] {
     return Array.from(this.#options.brain.table, ({ id }) => id);
   }
@@ -338,7 +348,8 @@ export class Admin implements AdminService {
     return [...decided, ...open].sort((a, b) => a.cell - b.cell);
   }
 
-  async drain(): Promise<DrainAnswer> {
+  /** Takes no new kernels and cells, and waits up to `drainMs` for those that run. */
+  async drain(): Promise<{ running: number }> {
     const { brain, limits } = this.#options;
     brain.draining = true;
     const running = (): number =>

@@ -11,9 +11,8 @@ import { refusalOf } from '../wire/key-proof.ts';
 import { AllowList, keyPair, revoke, revokedKeys } from '../wire/keys.ts';
 import type { AgentHello } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
-import { Admin } from './admin.ts';
-import type { AdminService } from './admin-service.ts';
-import { type HttpServer, serveHttp } from './api/serve.ts';
+import { Admin, type AdminService } from './admin.ts';
+import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
 import { Brain, type Witness } from './brain.ts';
 import { forgottenFile } from './control/forgotten.ts';
 import { exposed } from './exposed.ts';
@@ -21,14 +20,12 @@ import { rememberDrains } from './hosts/drains.ts';
 import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
-import type { HubSettings } from './http/jupyterhub.ts';
 import type { HttpLimits } from './http/limits.ts';
 import { locateIn } from './kernels/notebook.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
-import type { OpenIdSettings } from './openid/provider.ts';
 import { quotasFile } from './quotas.ts';
 import { cellLog } from './record/cell-log.ts';
 import { Journal } from './record/journal.ts';
@@ -41,16 +38,7 @@ import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts
 export interface GatewayOptions {
   /** data directory of the system */
   data: string;
-  http: {
-    host: string;
-    /** 0 for any free one */
-    port: number;
-    /** PEM */
-    tls?: { cert: string; key: string };
-    behindProxy?: boolean;
-    jupyterhub?: HubSettings;
-    openid?: OpenIdSettings;
-  };
+  http: Pick<HttpOptions, 'host' | 'port' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'>;
   /** port on which agents are heard; 0 for any free one */
   linkPort: number;
   /** address on which they are; the loopback when left out */

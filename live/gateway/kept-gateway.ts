@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
-import type { AdminService } from './admin-service.ts';
+import type { AdminService } from './admin.ts';
 import { refuseInsecure } from './api/serve.ts';
 import {
   type Changeable,

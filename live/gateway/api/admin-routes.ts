@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import { within } from '../../within.ts';
-import type { AdminService } from '../admin-service.ts';
+import type { AdminService } from '../admin.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';

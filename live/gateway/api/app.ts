@@ -1,7 +1,7 @@
 import { Hono } from 'hono';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
-import type { AdminService } from '../admin-service.ts';
+import type { AdminService } from '../admin.ts';
 import { contentsRoutes } from '../contents/routes.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';

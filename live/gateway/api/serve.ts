@@ -6,10 +6,11 @@ import { getRequestListener } from '@hono/node-server';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
-import type { AdminService } from '../admin-service.ts';
+import type { AdminService } from '../admin.ts';
 import { Admission } from '../http/admission.ts';
 import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
+import { listen } from '../http/listen.ts';
 import { type HttpMetrics, httpMetrics } from '../http/metrics.ts';
 import { Receiving } from '../http/receiving.ts';
 import { unavailable } from '../http/responses.ts';
@@ -177,34 +178,6 @@ function countGarbage(server: Server, metrics: HttpMetrics): void {
   server.on('connect', (_: IncomingMessage, socket: Duplex) => {
     metrics.refused.inc({ why: 'garbage' });
     socket.destroy();
-  });
-}
-
-function listen(server: Server, { host, port }: HttpOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      if (error.code === 'EADDRINUSE')
-        reject(
-          new NbosError(
-            'port-taken',
-            `port ${port} on ${host} is in use`,
-            'Choose another with --port, or stop what listens there.',
-          ),
-        );
-      else
-        reject(
-          new NbosError(
-            'config-bad-value',
-            `cannot listen on ${host} port ${port}: ${error.message}`,
-            'Choose another with --host and --port.',
-          ),
-        );
-    });
-    server.listen(port, host, () => {
-      server.removeAllListeners('error');
-      server.on('error', () => undefined);
-      resolve();
-    });
   });
 }
 

@@ -1,5 +1,5 @@
 import type { Registry } from 'prom-client';
-import type { AdminService } from '../admin-service.ts';
+import type { AdminService } from '../admin.ts';
 import { Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { AdminService } from '../admin-service.ts';
+import type { AdminService } from '../admin.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { Route } from '../http/responses.ts';

@@ -1,6 +1,5 @@
 import { randomInt, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import type { AgentLinks } from '../../wire/agent-links.ts';
@@ -15,6 +14,7 @@ import {
   type StateVersion,
 } from '../../wire/leadership.ts';
 import { Refusal, unavailable } from '../http/responses.ts';
+import { Waiters } from '../waiters.ts';
 import { StateSeal, sharedFiles, takeFiles } from './shared-state.ts';
 import { Standby, type StandbyOptions } from './standby.ts';
 import { Voters } from './voters.ts';
@@ -62,6 +62,7 @@ export class Leadership {
   #seal: StateSeal | undefined;
   /** what hosts have answered last */
   readonly #answers = new Map<string, FollowAnswer>();
+  readonly #waiters = new Waiters();
   readonly #sending = new Set<string>();
   #state: KeptState = { ...NO_STATE, sealed: '' };
   /** the files of #state, when most voters have them */
@@ -106,7 +107,8 @@ export class Leadership {
     this.#links = standby.links;
     tell('standing by until most voters follow this gateway');
     try {
-      while (!(await this.#takesOver())) await sleep(followMs / ASKS);
+      do await this.#waiters.until(() => this.#isClosed || this.#voters.isMajority);
+      while (!(await this.#takesOver()));
       const lost = new Promise<NbosError>((resolve) => {
         this.#lose = resolve;
       });
@@ -149,6 +151,7 @@ export class Leadership {
 
   close(): void {
     this.#isClosed = true;
+    this.#waiters.changed();
     for (const timer of this.#timers) clearInterval(timer);
   }
 
@@ -174,6 +177,7 @@ export class Leadership {
       const { follows, kept } = answer;
       this.#answers.set(host, answer);
       this.#voters.answered(host, follows, askedAt);
+      this.#waiters.changed();
       if (follows && this.#lose !== undefined) await this.#bringUpToDate(host, kept, links);
     } catch {
       // It is asked again in a moment.
@@ -216,6 +220,7 @@ export class Leadership {
     } catch (error) {
       if (error instanceof NbosError && error.code === 'key-invalid') throw error;
       log.warn({ err: error }, 'the gateway could not take over yet');
+      this.#voters.forget();
       return false;
     }
   }

@@ -2,10 +2,10 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { NbosError } from '../../../core/errors.ts';
 import { AgentLinks } from '../../wire/agent-links.ts';
 import { refusalOf } from '../../wire/key-proof.ts';
 import { AllowList, type KeyPair } from '../../wire/keys.ts';
+import { listen } from '../http/listen.ts';
 import type { Refusal } from '../http/responses.ts';
 
 export interface StandbyOptions {
@@ -67,16 +67,5 @@ function refusing({ host, port, tls }: StandbyOptions['http'], refusal: Refusal)
     response.end(JSON.stringify({ status: 'standby', ...body }));
   };
   const server = tls === undefined ? createServer(listener) : createTlsServer(tls, listener);
-  return new Promise((resolve, reject) => {
-    server.once('error', (error) =>
-      reject(
-        new NbosError(
-          'port-taken',
-          `cannot listen on ${host} port ${port}: ${error.message}`,
-          'Choose another with --host and --port, or stop what listens there.',
-        ),
-      ),
-    );
-    server.listen(port, host, () => resolve(server));
-  });
+  return listen(server, { host, port }).then(() => server);
 }

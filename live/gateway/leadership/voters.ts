@@ -26,6 +26,11 @@ export class Voters {
     else this.#askedAt.delete(host);
   }
 
+  /** Voters count again once they have renewed their promises. */
+  forget(): void {
+    this.#askedAt.clear();
+  }
+
   /** Those that follow this gateway for sure. */
   followers(): string[] {
     const since = this.#now() - this.#sureMs;

@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostStatus, QuotaChange, UserUsage } from '../../../live/admin-types.ts';
-import type { AdminService, Health } from '../../../live/gateway/admin-service.ts';
+import type { AdminService, Health } from '../../../live/gateway/admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/api/serve.ts';
 import type {
   Attachment,
