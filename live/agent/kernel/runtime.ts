@@ -99,6 +99,8 @@ export interface StateUpdate {
   units: readonly Unit[];
   dropped: readonly string[];
   lost?: readonly LostUnit[];
+  /** modules whose import has timed out twice: the variables that need them are left out */
+  hungImports?: readonly string[];
   /** last execution count given */
   count: number;
 }

@@ -42,10 +42,16 @@ export class LoadWatch {
     return Boolean(this.#last?.importing);
   }
 
+  /** The module that the process is importing, '' for none. */
+  get module(): string {
+    const name = this.#last?.importing ?? '';
+    return MODULE_NAME.test(name) ? name : '';
+  }
+
   /** What the process is doing, for people. */
   get activity(): string {
-    const name = this.#last?.importing ?? '';
-    return MODULE_NAME.test(name) ? `loading variables (importing ${name})` : 'loading variables';
+    const { module } = this;
+    return module === '' ? 'loading variables' : `loading variables (importing ${module})`;
   }
 
   tick(): void {

@@ -304,7 +304,7 @@ export class KernelProcess {
     const stallMs = limits.applyMs * 2 ** this.#timeouts + bytes / SLOW_BYTES_PER_MS;
     life.loading = { units: taken, watch: new LoadWatch(runtime, stallMs, now) };
     const update = { reset: false, units: taken, dropped, lost, count: table.log.count };
-    const result = await runtime.apply(update);
+    const result = await runtime.apply({ ...update, hungImports: this.#units.hungImports });
     if (life !== this.#life) return;
     life.loading = undefined;
     // Upgraded packages that it has loaded would mix with their new files.
@@ -327,8 +327,8 @@ export class KernelProcess {
   }
 
   /**
-   * A fresh process tries again. A slow import says nothing against a value. After other timeouts
-   * the units are loaded one at a time, and variables that then time out again are left out.
+   * A fresh process tries again. A module whose import times out twice is left out. After other
+   * timeouts the units are loaded one at a time, and variables that time out again are left out.
    */
   #timedOut({ units, watch }: Loading, option: 'applyMs' | 'loadMs'): void {
     // A standby that computes may only lack CPU time, until a cell waits for it.
@@ -340,6 +340,7 @@ export class KernelProcess {
       );
       this.#failures = 0;
     } else this.#timeouts++;
+    if (watch.module !== '' && this.#units.importTimedOut(watch.module)) this.#failures = 0;
     this.#oneByOne ||= hangs;
     const why = `${watch.activity} took too long; no variable is lost, and raising ${option} gives it more time`;
     this.#giveUp(new NbosError('kernel-timeout', why), why);

@@ -13,6 +13,8 @@ interface Wanted extends Difference {
   readonly lost: LostUnit[];
 }
 
+const IMPORT_TRIES = 2;
+
 /** What one process holds of the table of state, and what it must never be given. */
 export class ProcessUnits {
   readonly #have = new Map<string, number>();
@@ -21,6 +23,8 @@ export class ProcessUnits {
   readonly #quarantine = new Map<string, string>();
   /** the same for units whose loading hung; these get another try after the process has rested */
   readonly #putOff = new Map<string, string>();
+  /** how often the import of a module has timed out since the process last rested */
+  readonly #importTimeouts = new Map<string, number>();
   #behind = false;
   /** revision of the table that `#behind` is about; -1 when what the process has changed since */
   #comparedAt = -1;
@@ -89,8 +93,21 @@ export class ProcessUnits {
     for (const unit of units) this.#putOff.set(keyOf(unit), message);
   }
 
+  /** True when the module is given up now. */
+  importTimedOut(module: string): boolean {
+    const times = (this.#importTimeouts.get(module) ?? 0) + 1;
+    this.#importTimeouts.set(module, times);
+    return times === IMPORT_TRIES;
+  }
+
+  get hungImports(): string[] {
+    const hung = [...this.#importTimeouts].filter(([, times]) => times >= IMPORT_TRIES);
+    return hung.map(([module]) => module);
+  }
+
   retryPutOff(): void {
     this.#putOff.clear();
+    this.#importTimeouts.clear();
   }
 }
 

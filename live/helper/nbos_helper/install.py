@@ -3,6 +3,7 @@
 from .kernel import HELPER
 from .process import (  # noqa: F401 They register.
     figures, libraries, library_settings, native_settings, own_modules, settings, streams,
+    torch_operators,
 )
 from .shell.handlers import install
 

@@ -4,6 +4,7 @@ A table is the namespace of a module or public class, a module's dict, or an obj
 Comparing a table with its copy shows what has changed since, whoever changed it and however.
 """
 
+import contextlib
 import ctypes
 import gc
 import importlib
@@ -72,7 +73,8 @@ class LibraryTables:
         self.modules: set[str] = set()
         self.count = 0
         self.ignored: frozenset = frozenset()
-        # Called after each import that loaded something.
+        # Called before each import, and after each one that loaded something.
+        self.before_import: list[Callable[[], None]] = []
         self.after_import: list[Callable[[], None]] = []
 
     def start(self, ignored_packages: frozenset) -> None:
@@ -83,6 +85,9 @@ class LibraryTables:
 
     def begin_import(self) -> None:
         self.registries = {table: dict.__len__(table.entries) for table in self.registries}
+        for callback in self.before_import:
+            with contextlib.suppress(Exception):
+                callback()
 
     def end_import(self) -> None:
         """What an import has registered is no change: every process that imports it has that."""

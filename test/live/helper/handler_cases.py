@@ -151,6 +151,19 @@ def tampered(kernel):
     return answers
 
 
+def hung_import(kernel):
+    """A module whose import has hung is refused while state loads, and only then."""
+    kernel.execute('import wave as sound; other = 1', {'record': 'hung', 'count': 7})
+    units = [u for u in kernel.record('hung')['delta']['units'] if u['kind'] != 'ambient']
+    kernel.execute('import sys; del sys.modules["wave"]')
+    answer = kernel.ask('nbos_apply_request', {
+        'reset': False, 'units': [{**u, 'version': u['version'] + 1} for u in units],
+        'dropped': [], 'count': 7, 'hungImports': ['wave']})
+    failed = [[each['names'], 'importing wave timed out twice' in each['message']]
+              for each in answer['failed']]
+    return [failed, text_of(*kernel.execute('import wave; print(other)', store_history=False))]
+
+
 def devices(kernel):
     code = 'import os; print(os.environ.get("CUDA_VISIBLE_DEVICES"))'
     seen = []
@@ -245,7 +258,7 @@ if __name__ == '__main__':
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, after_no_room, tampered, devices, bad_requests,
-                     counted_before, syntax_warnings, displays, orphan):
+                     counted_before, syntax_warnings, hung_import, displays, orphan):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

@@ -29,6 +29,7 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       no_room: ['ok', '[4] 2', []],
       after_no_room: true,
       tampered: [[['secret']], [['secret']], [['secret']]],
+      hung_import: [[[['sound'], true]], '1'],
       devices: ['0,2', '', ''],
       bad_requests: [
         "nbos_setup_request: KeyError: 'key'",

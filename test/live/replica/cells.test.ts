@@ -240,7 +240,7 @@ async function withHang(progress: () => LoadProgress): Promise<World> {
   host.makePython = (python) => {
     const load = python.apply.bind(python);
     const apply: typeof load = (update) =>
-      update.units.some(({ id }) => id === 'bad')
+      update.units.some(({ id }) => id === 'bad') && !update.hungImports?.includes('slowlib')
         ? new Promise((_, reject) => world.after(LOAD_MS, () => reject(late)))
         : load(update);
     return Object.assign(python, { apply, progress: async () => progress() });
@@ -265,14 +265,15 @@ for (const { how, progress } of SLOW_LOADS.slice(1))
     await world.close();
   });
 
-test('an import that always times out fails its cell, and the variables stay', async () => {
+test('an import that times out twice is left out, and tried again after a rest', async () => {
   const world = await withHang(SLOW_LOADS[0]!.progress);
   const host = world.hosts[2]!;
-  const decision = await runCell(world, 1, 'model+=1', 3, 7 * LOAD_MS);
-  assert.match(JSON.stringify(decision), /took too long; no variable is lost.*loadMs/);
-  assert.equal(host.replica!.report().unreplicated, []);
-  await runCell(world, 2, 'model+=1', 2);
-  assert.is(world.hosts[1]!.python!.vars.get('model'), 43);
+  assert.is((await runCell(world, 1, 'model+=1', 3, 3 * LOAD_MS))?.type, 'end');
+  assert.equal([host.python!.hungImports, host.python!.vars.get('model')], [['slowlib'], 43]);
+  host.makePython = (python) => python;
+  await host.replica!.rest();
+  assert.is((await runCell(world, 2, 'bad+=1', 3))?.type, 'end');
+  assert.equal(host.python!.hungImports, []);
   await world.close();
 });
 

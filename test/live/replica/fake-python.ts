@@ -48,6 +48,8 @@ export class FakePython implements KernelRuntime {
   sent: string[] = [];
   /** names that it was told to have no value for */
   readonly lost: string[] = [];
+  /** modules that it was last told not to import */
+  hungImports: readonly string[] = [];
   readonly #of: PythonOf;
   readonly #events: KernelEvents;
   #told = new Map<string, string>();
@@ -157,8 +159,9 @@ export class FakePython implements KernelRuntime {
     return { units, dropped, unreplicated: [], pinned, stateBytes: this.vars.size };
   }
 
-  async apply({ units, dropped, lost = [] }: StateUpdate): Promise<ApplyResult> {
+  async apply({ units, dropped, lost = [], hungImports = [] }: StateUpdate): Promise<ApplyResult> {
     this.#live();
+    this.hungImports = hungImports;
     if (this.state === 'busy') throw new Error('state comes to a process that runs');
     await this.#wait(this.#of.applyMs);
     this.#live();

@@ -21,8 +21,11 @@ from .made_again import (
     reduce_prepared, reduce_struct,
 )
 from ..naming import full_name, share_freely
+from .operators import reduce_named_operator, reduce_operator
 from .own_dicts import may_take_dict, reduce_attribute_dict
-from .refused import reduce_placeholder, reduce_refused, refusal_of
+from .refused import (
+    StaysBehind, reduce_placeholder, reduce_refused, reduce_stays_behind, refusal_of,
+)
 from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
 from .training import (
     TableOfLibrary, reduce_data_loader, reduce_hook_handle, reduce_jax_array, reduce_optimizer,
@@ -69,6 +72,7 @@ GENERAL_HANDLERS = (None, reduce_bare, reduce_prepared, reduce_whole, reduce_who
 HANDLERS = {
     TableOfLibrary: reduce_table_of_library,
     Placeholder: reduce_placeholder,
+    StaysBehind: reduce_stays_behind,
     ClassContent: reduce_class_content,
     StorageMemory: reduce_storage_memory,
     types.FunctionType: reduce_function,
@@ -153,6 +157,9 @@ HANDLERS_OF_BASES = {
     'torch._tensor.Tensor': reduce_tensor,
     'torch.Tensor': reduce_tensor,
     'torch._C.Generator': reduce_torch_generator,
+    'torch._library.custom_ops.CustomOpDef': reduce_operator,
+    'torch._ops.OpOverloadPacket': reduce_named_operator,
+    'torch._ops.OpOverload': reduce_named_operator,
     'torch.optim.optimizer.Optimizer': reduce_optimizer,
     'torch.nn.modules.module.Module': reduce_torch_module,
     'torch.utils.hooks.RemovableHandle': reduce_hook_handle,

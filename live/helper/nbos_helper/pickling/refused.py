@@ -2,6 +2,7 @@
 
 import enum
 import sys
+from typing import Any
 
 from .idle_parts import made_again
 from ..naming import full_name, type_name
@@ -122,3 +123,14 @@ def reduce_placeholder(pickler, obj):
     """It moves on as what it is, and stays listed."""
     pickler.findings.notes.append(f'{obj._nbos_what}: {obj._nbos_reason}')
     return NotImplemented
+
+
+class StaysBehind:
+    """Stands for state of a library that has no object, so that the user is told of it."""
+
+    def __init__(self, what: str, reason: str) -> None:
+        self.what, self.reason = what, reason
+
+
+def reduce_stays_behind(pickler: Any, state: StaysBehind) -> tuple:
+    return pickler.placeholder(state.what, state.reason)

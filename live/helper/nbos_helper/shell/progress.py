@@ -1,10 +1,12 @@
-"""What the main thread is doing while it loads variables. The control thread asks this."""
+"""Slow loads: what the main thread is doing, which the control thread asks; imports that hung."""
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import threading
 import time
+from collections.abc import Collection, Iterator
 
 
 def load_progress() -> dict[str, object]:
@@ -30,3 +32,29 @@ def cpu_seconds(thread: int) -> float:
     if hasattr(time, 'pthread_getcpuclockid'):
         return time.clock_gettime(time.pthread_getcpuclockid(thread))
     return time.process_time() - time.thread_time()
+
+
+class HungImports:
+    """A finder for `sys.meta_path` that fails these imports at once."""
+
+    def __init__(self, names: Collection[str]) -> None:
+        self.names = names
+
+    def find_spec(self, name: str, *_: object) -> None:
+        if name in self.names:
+            raise ImportError(
+                f'importing {name} timed out twice (loadMs). The value is still saved: '
+                'to try again, run `nbos sleep` and then a cell', name=name)
+
+
+@contextlib.contextmanager
+def refusing_imports(names: Collection[str]) -> Iterator[None]:
+    """Only the variables that need these modules are then missing. A cell may still import them."""
+    finder = HungImports(names)
+    if names:
+        sys.meta_path.insert(0, finder)
+    try:
+        yield
+    finally:
+        if finder in sys.meta_path:
+            sys.meta_path.remove(finder)

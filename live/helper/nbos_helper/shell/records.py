@@ -18,10 +18,12 @@ from ..kernel import (
 from ..process.libraries import Changes
 from ..process.own_modules import reload_changed
 from ..packages import LOADED_PACKAGES
+from .progress import refusing_imports
 from .reach import ALL_NAMES
 from ..namespace.registry import Registry
 from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
 from ..process.streams import put_streams
+from ..process.torch_contexts import contexts_aside
 from ..pickling.tensors import cuda_has_started
 from .told import note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
@@ -61,7 +63,7 @@ def capture_delta(reached):
 
 def write_record(name, reached):
     """Captures and spools one record; what fails inside is told in it, never to the user's cell."""
-    with HELPER.lock, no_interrupts():
+    with HELPER.lock, no_interrupts(), contexts_aside(is_inside_cell=True):
         record = make_record(reached)
         put_record(name, record, json.dumps(record))
     return record
@@ -69,7 +71,7 @@ def write_record(name, reached):
 
 def add_record(reply, name, reached):
     """Captures a record and puts it into the reply, or into the spool if either is large."""
-    with HELPER.lock, no_interrupts():
+    with HELPER.lock, no_interrupts(), contexts_aside():
         record = make_record(reached)
         text = json.dumps(record)
         if isinstance(reply, dict) and max(len(text), len(str(reply))) <= REPLY_RECORD_BYTES:
@@ -136,7 +138,7 @@ def collect_record():
     if is_known and not activity(REGISTRY.idle_workers):
         return None
     told = HELPER.pinned, HELPER.unreplicated
-    with HELPER.lock, no_interrupts():
+    with HELPER.lock, no_interrupts(), contexts_aside():
         started = time.perf_counter()
         try:
             delta = with_unsent(capture_delta(ALL_NAMES))
@@ -168,7 +170,8 @@ def apply_update(update):
         return {'failed': [], 'outdated': sorted(LOADED_PACKAGES.outdated)}
     units = [unit for unit in update['units'] if unit['kind'] == AMBIENT_KIND]
     # Libraries look for `get_ipython` when they are imported, as in a cell.
-    with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap:
+    with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
+            contexts_aside(), refusing_imports(update.get('hungImports', ())):
         if update['reset']:
             reset_ambient()
             forget_set_up()

@@ -38,6 +38,9 @@ from .objects import (  # noqa: F401 Pickles look for them here.
     ended_cursor, ended_generator, is_blank, library_table, make_alias, make_prepared,
     register_pytree, set_alias, set_whole, with_64_bits,
 )
+from .operators import (  # noqa: F401 Pickles look for them here.
+    make_operator, operator_named, set_operator,
+)
 from .training import (  # noqa: F401 Pickles look for them here.
     GRAPH_LEFT_BEHIND, IdleWorkers, call, in_inference_mode, set_scheduled, set_tensor,
     without_graph,

@@ -4,6 +4,7 @@ import contextlib
 import importlib
 import sys
 
+from ..buffers.growing import let_grow
 from ..buffers.memory import as_shape, flat_memory, storage_bytes
 
 
@@ -73,9 +74,10 @@ def make_storage(content):
     if len(content) == 0:
         return torch.empty(0, dtype=torch.uint8)
     if isinstance(content, bytes) or memoryview(content).readonly:
-        # Only memory that torch has allocated can grow, by `resize_` or `out=`.
         return torch.frombuffer(bytearray(content), dtype=torch.uint8).clone()
-    return torch.frombuffer(content, dtype=torch.uint8)
+    tensor = torch.frombuffer(content, dtype=torch.uint8)
+    let_grow(tensor)
+    return tensor
 
 
 def storage_on_array(array):
