@@ -178,12 +178,13 @@ export class BlobFiles {
     kernel: string,
     parts: readonly { hash: string; path: string; bytes: number }[],
   ): Promise<void> {
-    for (const { hash, path } of parts) {
+    const name = async ({ hash, path }: (typeof parts)[number]): Promise<void> => {
       await this.#removing.get(`${kernel}/${hash}`);
       await rename(path, this.path(kernel, hash));
       // Two names of the same file are left both by a rename of one to the other.
-      await rm(path, { force: true });
-    }
+      await unlink(path).catch(() => undefined);
+    };
+    await pMap(parts, name, { concurrency: SETTLED_AT_ONCE });
     await syncFolder(this.directory(kernel));
     const until = performance.now() + this.#freshMs;
     for (const { hash, bytes } of parts)

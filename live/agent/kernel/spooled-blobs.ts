@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { Blob } from '../../log/entries.ts';
+import { noteChecked } from '../blobs/checked.ts';
 
 /** Ways of a kernel's blobs. */
 export interface BlobFolders {
@@ -44,7 +45,10 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
     await copyFile(from, part);
   }
   // Only now it has a name that the process cannot give to another thing.
-  const isFile = lstatSync(part).isFile();
+  const found = lstatSync(part);
+  const isFile = found.isFile();
+  // The helper has just hashed it. Code that forges a blob spoils only its own kernel's state.
+  if (isFile) noteChecked(found, hash);
   if (isFile) renameSync(part, target);
   else unlinkSync(part);
   await unlink(from).catch(() => undefined);

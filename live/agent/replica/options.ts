@@ -1,6 +1,6 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
 
@@ -13,6 +13,11 @@ const KERNEL = {
   ],
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
+  spareModules: [
+    2_000,
+    'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
+    OR_ZERO,
+  ],
   maxStarts: [5, 'most consecutive failed starts of a process'],
   restartMs: [250, 'backoff before restarting a process; doubles each time'],
   healthyMs: [10_000, 'uptime after which a process counts as started successfully'],

@@ -11,6 +11,7 @@ import type { Logger } from '../raft/options.ts';
 import { Lane, ProcessEnded } from './lane.ts';
 import { LoadWatch } from './load-watch.ts';
 import type { ReplicaLimits } from './options.ts';
+import { Spare } from './spare.ts';
 import type { KernelTable } from './state-table.ts';
 import { type FailedUnit, ProcessUnits } from './units.ts';
 
@@ -81,6 +82,7 @@ export class KernelProcess {
   #timeouts = 0;
   #ending: Promise<void> = Promise.resolve();
   readonly #units = new ProcessUnits();
+  readonly #spare: Spare;
   #oneByOne = false;
   /** when changes are taken over, 0 for never */
   #syncAt = 0;
@@ -89,6 +91,7 @@ export class KernelProcess {
 
   constructor(of: ProcessOf) {
     this.#of = of;
+    this.#spare = new Spare(of.table, of.limits);
   }
 
   /** Another number for each process, 0 while there is none. */
@@ -104,6 +107,12 @@ export class KernelProcess {
     if (this.#life === undefined) return this.#mode === 'resting' ? 'resting' : 'dead';
     if (!this.#life.isUp) return 'starting';
     return this.#isBehind ? 'behind' : 'ready';
+  }
+
+  /** It is behind on purpose, and can be given a cell all the same. */
+  get isSpared(): boolean {
+    const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
+    return this.state === 'behind' && !isAsked && this.#spare.putsOff(this.#units.imports);
   }
 
   /** What the process is doing while a load takes long, for people; '' otherwise. */
@@ -280,11 +289,16 @@ export class KernelProcess {
       this.#inStep(life);
       return;
     }
+    const { isSpared } = this;
+    if (isSpared) this.#tellReady(life);
     life.isSyncing = true;
-    this.use((runtime) => this.#takeOver(life, runtime)).then(
+    this.use((runtime) =>
+      isSpared ? this.#spare.fetch(this.#of.ensure) : this.#takeOver(life, runtime),
+    ).then(
       () => {
         life.isSyncing = false;
-        if (life === this.#life) this.#sync();
+        if (life !== this.#life) return;
+        if (!isSpared || !this.isSpared || this.#spare.lacksFiles) this.#sync();
       },
       (error: unknown) => {
         life.isSyncing = false;
@@ -358,11 +372,14 @@ export class KernelProcess {
     this.#oneByOne = false;
     if (this.#timeouts > 0) this.#failures = 0;
     this.#timeouts = 0;
-    if (!life.isTold) {
-      life.isTold = true;
-      this.#of.tell({ type: 'ready' });
-    }
+    this.#tellReady(life);
     this.#settle(undefined);
+  }
+
+  #tellReady(life: Life): void {
+    if (life.isTold) return;
+    life.isTold = true;
+    this.#of.tell({ type: 'ready' });
   }
 
   #settle(error: NbosError | undefined): void {
@@ -396,11 +413,19 @@ export class KernelProcess {
   }
 
   prioritize(): void {
+    this.#beSpare(false);
     this.#life?.runtime.prioritize();
   }
 
-  standBy(isNext: boolean): void {
+  /** A replica that is no voter yet may have been added for a cell, so it is no spare. */
+  standBy(isNext: boolean, isVoter: boolean): void {
+    this.#beSpare(!isNext && isVoter);
     this.#life?.runtime.standBy(isNext);
+  }
+
+  #beSpare(is: boolean): void {
+    if (this.#spare.is && !is) this.changed();
+    this.#spare.is = is;
   }
 
   /** Ends the process and starts no other before it is asked to. Asked twice, it ends once. */

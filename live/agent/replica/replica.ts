@@ -196,7 +196,8 @@ export class KernelReplica implements Replica, GroupMachine {
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
       if (former === this.member && lives) this.#process.restart();
       const standbys = this.#group.members.filter((each) => each.member !== executor);
-      this.#process.standBy(standbys[0]?.member === this.member);
+      const isVoter = this.#group.node.config.voters.includes(this.member);
+      this.#process.standBy(standbys[0]?.member === this.member, isVoter);
       this.#group.transferTo(executor);
       return;
     }
@@ -225,6 +226,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (cell !== undefined) this.#letGo();
     if (entry.type === 'abort') {
       if (cell?.isInProcess) this.#process.restart();
+      else this.#process.changed();
       return;
     }
     if (cell?.isInProcess) this.#process.took(entry.delta);

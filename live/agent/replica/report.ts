@@ -38,7 +38,8 @@ export class Reporter {
     const { kernel, member, node, applied } = group;
     const learner = node.config.learners.includes(member);
     const role = learner ? 'learner' : node.role === 'pre-candidate' ? 'candidate' : node.role;
-    const { state, pid, slowLoad } = process;
+    const { pid, slowLoad } = process;
+    const state = process.isSpared ? 'ready' : process.state;
     const loading = slowLoad === '' ? {} : { loading: slowLoad };
     return { kernel, member, role, applied, process: state, pid, ...loading, ...saving.standing() };
   }

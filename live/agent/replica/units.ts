@@ -1,6 +1,7 @@
 import { type Difference, differenceOf, inLoadingOrder } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import type { ApplyResult, LostUnit } from '../kernel/runtime.ts';
+import { IMPORTS } from './spare.ts';
 
 /** A unit that a process could not load. */
 export interface FailedUnit {
@@ -25,6 +26,7 @@ export class ProcessUnits {
   readonly #putOff = new Map<string, string>();
   /** how often the import of a module has timed out since the process last rested */
   readonly #importTimeouts = new Map<string, number>();
+  #imports: Unit | undefined;
   #behind = false;
   /** revision of the table that `#behind` is about; -1 when what the process has changed since */
   #comparedAt = -1;
@@ -32,8 +34,14 @@ export class ProcessUnits {
   /** A fresh process has nothing. */
   clear(): void {
     this.#have.clear();
+    this.#imports = undefined;
     this.#failed.clear();
     this.#comparedAt = -1;
+  }
+
+  /** The list of imports that the process has loaded. */
+  get imports(): Unit | undefined {
+    return this.#imports;
   }
 
   get failed(): Iterable<FailedUnit> {
@@ -69,6 +77,7 @@ export class ProcessUnits {
   /** The process has these versions now, or did the change itself. */
   took({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
     this.#comparedAt = -1;
+    this.#imports = units.find(({ id }) => id === IMPORTS) ?? this.#imports;
     for (const id of dropped) {
       this.#have.delete(id);
       this.#failed.delete(id);

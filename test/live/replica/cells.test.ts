@@ -31,6 +31,29 @@ test('cells move between hosts with their variables', async () => {
   await world.close();
 });
 
+test('after heavy imports only the next standby loads, and the other when a cell needs it', async () => {
+  const world = await started();
+  const [, next, spare] = world.hosts;
+  const loaded = (): unknown[] => [next, spare].map((host) => host!.python!.vars.get('x'));
+  await runCell(world, 0, 'x=1;import 100', 1);
+  await world.run(1_000);
+  assert.equal(loaded(), [1, 1]);
+  await runCell(world, 1, `x=2;import 3000;save;sleep 900;large=${LARGE}`, 1);
+  spare!.blobs.clear();
+  await world.run(1_000);
+  assert.equal(loaded(), [2, 1]);
+  assert.equal([spare!.replica!.position().process, spare!.blobs.size], ['ready', 1]);
+  spare!.replica!.fault({ kind: 'kill-replica', kernel: 'k1', member: 3 });
+  await world.run(1_000);
+  assert.equal([...loaded(), spare!.replica!.position().process], [2, undefined, 'ready']);
+  await runCell(world, 2, 'x+=1', 3);
+  await runCell(world, 3, 'x+=1', 1);
+  await world.run(1_000);
+  assert.equal(loaded(), [4, 4], 'a process that has the imports stays in step');
+  await sound(world);
+  await world.close();
+});
+
 test('a process that dies ends its cell with an error, and the next sees what was committed', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1', 1);

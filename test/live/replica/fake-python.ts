@@ -7,6 +7,7 @@ import type {
   KernelRuntime,
   StateUpdate,
 } from '../../../live/agent/kernel/runtime.ts';
+import { IMPORTS } from '../../../live/agent/replica/spare.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, Unit } from '../../../live/log/entries.ts';
 
@@ -31,7 +32,8 @@ let pids = 1000;
 
 /**
  * A kernel whose variables are a map. Code is words between semicolons: `x=5`, `x+=1`, `del x`,
- * `sleep 50`, `print`, `die`, `thread` (pins), `save`, `background` (changes between cells).
+ * `sleep 50`, `print`, `die`, `thread` (pins), `save`, `background` (changes between cells),
+ * `import 500` (so many modules).
  */
 export class FakePython implements KernelRuntime {
   readonly pid = ++pids;
@@ -121,6 +123,7 @@ export class FakePython implements KernelRuntime {
       this.vars.set(name!, how === '=' ? value : Number(this.vars.get(name!) ?? 0) + value);
     } else if (verb === 'del') this.vars.delete(argument!);
     else if (verb === 'sleep') await this.#wait(Number(argument));
+    else if (verb === 'import') this.vars.set(IMPORTS, 'm'.repeat(28 * Number(argument)));
     else if (verb === 'print') this.print(parent);
     else if (verb === 'die') this.die('signal 9');
     else if (verb === 'thread') this.#pinned = true;

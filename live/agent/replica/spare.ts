@@ -1,0 +1,54 @@
+import type { Unit } from '../../log/entries.ts';
+import type { ReplicaLimits } from './options.ts';
+import type { KernelTable } from './state-table.ts';
+
+/** The unit in which the helper lists the modules that cells have imported. */
+export const IMPORTS = 'ambient:imports';
+/** What the name of a module takes in that list, on average. */
+const BYTES_A_MODULE = 28;
+
+/**
+ * A standby after the first is a spare. Libraries such as PyTorch take hundreds of MB in each
+ * process, so a spare keeps only the files of such a kernel, and loads them when it is needed.
+ */
+export class Spare {
+  is = false;
+  readonly #table: KernelTable;
+  readonly #heavyBytes: number;
+  /** units whose files are on this host */
+  readonly #fetched = new WeakSet<Unit>();
+
+  constructor(table: KernelTable, { spareModules }: ReplicaLimits) {
+    this.#table = table;
+    this.#heavyBytes = spareModules * BYTES_A_MODULE;
+  }
+
+  /** Whether a process that has loaded this list of imports is to load nothing now. */
+  putsOff(loaded: Unit | undefined): boolean {
+    const { units, running } = this.#table.log;
+    const wanted = units.get(IMPORTS);
+    if (!this.is || this.#heavyBytes === 0 || wanted === undefined) return false;
+    if (wanted.version === loaded?.version || this.#isHeavy(loaded)) return false;
+    // A running cell announces its imports before anybody knows what they will bring.
+    return running !== undefined || this.#isHeavy(wanted);
+  }
+
+  /** Brings the files of all units to this host, as a load would. */
+  async fetch(ensure: (units: readonly Unit[]) => Promise<void>): Promise<void> {
+    const units = this.#unfetched();
+    await ensure(units);
+    for (const unit of units) this.#fetched.add(unit);
+  }
+
+  get lacksFiles(): boolean {
+    return this.#unfetched().length > 0;
+  }
+
+  #unfetched(): Unit[] {
+    return [...this.#table.log.units.values()].filter((unit) => !this.#fetched.has(unit));
+  }
+
+  #isHeavy(imports: Unit | undefined): boolean {
+    return imports !== undefined && imports.skeleton.bytes >= this.#heavyBytes;
+  }
+}
