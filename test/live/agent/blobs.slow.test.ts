@@ -4,6 +4,7 @@ import { mkdir, readdir, readFile, stat, unlink, utimes, writeFile } from 'node:
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { takeBlobs } from '../../../live/agent/kernel/spooled-blobs.ts';
 import { withChecks } from '../../../live/agent/kernel/state-files.ts';
 import type { Blob } from '../../../live/log/entries.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -102,13 +103,21 @@ test('a process is spared the hash only of files that were checked and not writt
   const unchecked = await spooled(second, bytes(MIB));
   const folder = second.blobs.directory(KERNEL);
   await writeFile(join(folder, damaged.hash), 'damage', { flag: 'r+' });
-  const buffers = [kept, damaged, unchecked];
+  // What the helper has just hashed comes through the spool.
+  const own = await spooled(third, bytes(MIB));
+  await takeBlobs({ spool: third.blobs.directory(KERNEL), shown: folder, blobs: folder }, [own]);
+  const buffers = [kept, damaged, unchecked, own];
   const unit = { id: 'u', version: 1, kind: 'names', names: [], skeleton: kept, buffers } as const;
   const { units } = await withChecks(
     { reset: false, units: [unit], dropped: [], count: 0 },
     folder,
   );
-  assert.equal(units[0]!.buffers, [{ ...kept, checked: true }, damaged, unchecked]);
+  assert.equal(units[0]!.buffers, [
+    { ...kept, checked: true },
+    damaged,
+    unchecked,
+    { ...own, checked: true },
+  ]);
 });
 
 SUITES[1]!('many files are offered for linking a few at a time', async () => {

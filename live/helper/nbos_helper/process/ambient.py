@@ -12,6 +12,7 @@ from os import chdir, getcwd  # A cell may replace those of the module.
 
 from ..shell.activity import BENIGN_PACKAGES
 from ..buffers.blobs import read_blob, write_blob
+from ..buffers.maps import LIBC
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..packages import packages_at_rest
@@ -234,6 +235,9 @@ class Imports:
                 # What is not found here is told by the unit that needs it.
                 with contextlib.suppress(BaseException):
                     importlib.import_module(name)
+        # Imports free much that the allocator would keep, and a standby may never use again.
+        if hasattr(LIBC, 'malloc_trim'):
+            LIBC.malloc_trim(0)
 
 
 @adapter('extensions', early=True)
