@@ -399,6 +399,7 @@ function addImageGroup(program: Program): void {
         tag: word('name of the image (default notebookos/kernel:1)'),
         base: word('image of Debian to begin from (default debian:bookworm-slim)'),
         bootstrap: flag('make the base by debootstrap, where no registry can be reached (root)'),
+        slim: flag('leave out the C++ compiler, which torch.compile needs'),
       },
       async (given) => (await import('./image-actions.ts')).buildKernelImage(given),
     ),

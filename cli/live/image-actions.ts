@@ -28,6 +28,7 @@ export async function buildKernelImage(given: Arguments): Promise<void> {
     tag,
     base,
     bootstrap,
+    slim: isSet(given, 'slim'),
     signal: interruption.signal,
     note: (text) => printNote(given, text),
   });

@@ -2,9 +2,11 @@
 # User 1000 has a name, since programs ask who they run as.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
+# torch.compile and Triton need these.
+ARG COMPILER="g++ python3-dev"
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-    python3-ipykernel python3-numpy python3-pip \
+    python3-ipykernel python3-numpy python3-pip ${COMPILER} \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/* /var/log/apt \
     /usr/share/doc/* /usr/share/man/* \
  && useradd --uid 1000 --home-dir /tmp --no-create-home --shell /bin/bash kernel

@@ -19,6 +19,8 @@ export interface ImageBuild {
   readonly base: string;
   /** make the base with debootstrap */
   readonly bootstrap: boolean;
+  /** leave the compiler out */
+  readonly slim?: boolean;
   readonly signal: AbortSignal;
   readonly note: (text: string) => void;
 }
@@ -38,9 +40,10 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const signal = AbortSignal.any([build.signal, AbortSignal.timeout(BUILD_MS)]);
   const folder = recipeFolder();
   const base = build.bootstrap ? BOOTSTRAPPED_BASE : build.base;
+  const chosen = { ...(base === '' ? {} : { BASE: base }), ...(build.slim ? { COMPILER: '' } : {}) };
   const recipe = createHash('sha256')
     .update(readFileSync(join(folder, 'Dockerfile')))
-    .update(base)
+    .update(JSON.stringify(chosen))
     .digest('hex');
   const before = await imageAt(engine, tag);
   if (before?.recipe === recipe) return { id: before.id, built: false };
@@ -54,7 +57,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
         {
           t: tag,
           labels: { [RECIPE_LABEL]: recipe },
-          buildargs: { ...proxies(), ...(base === '' ? {} : { BASE: base }) },
+          buildargs: { ...proxies(), ...chosen },
           // Packages come the way that the engine's machine itself has; some engines have no other.
           networkmode: 'host',
           forcerm: true,

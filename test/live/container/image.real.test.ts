@@ -45,7 +45,7 @@ async function traces() {
 }
 
 live('an image of the same recipe is not built again', async () => {
-  const { built, image } = JSON.parse(works(build('--bootstrap', '--json')));
+  const { built, image } = JSON.parse(works(build('--bootstrap', '--slim', '--json')));
   assert.equal({ built, image }, { built: false, image: DEFAULT_IMAGE });
 });
 
