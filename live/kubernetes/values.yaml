@@ -44,7 +44,8 @@ gateway:
 
 agents:
   # One DaemonSet for each kind of node. `gpus` are all GPUs that such a node has: Kubernetes then
-  # gives none of them to others. 0 is for nodes without any.
+  # gives none of them to others. 0 is for nodes without any. On a cluster that hands GPUs out by DRA
+  # (Kubernetes 1.34), add `deviceClass: gpu.nvidia.com`.
   pools:
     - name: gpu
       gpus: 8
@@ -63,8 +64,13 @@ agents:
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {}
-  # Of containers with NVIDIA's driver, where that is not the default: nvidia.
+  # Of containers with NVIDIA's driver, where that is not the default, as with GPU Operator 25.10: nvidia.
   runtimeClassName: ""
+  # Asks for the driver by annotation, where GPU Operator runs with its NRI plugin and has no runtime class.
+  cdiAnnotation: false
+  # Lets agents of `kernels: containers` see which kernel uses which GPU. Without it and with a driver
+  # before 595, a kernel that uses a GPU without a lease is not noticed.
+  hostPID: true
   tolerations:
     - {key: nvidia.com/gpu, operator: Exists}
 

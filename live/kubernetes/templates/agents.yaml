@@ -3,6 +3,22 @@
 {{- $contained := eq .Values.kernels "containers" }}
 {{- $path := .Values.agents.storage.path }}
 {{- range $pool := .Values.agents.pools }}
+{{- $hasGpus := gt (int $pool.gpus) 0 }}
+{{- $claims := and $hasGpus $pool.deviceClass }}
+{{- if $claims }}
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaimTemplate
+metadata:
+  name: {{ $name }}-gpus-{{ $pool.name }}
+  labels: {{- include "nbos.labels" $ | nindent 4 }}
+spec:
+  spec:
+    devices:
+      requests:
+        - name: gpus
+          exactly: {deviceClassName: {{ $pool.deviceClass }}, allocationMode: ExactCount, count: {{ int $pool.gpus }}}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -24,8 +40,20 @@ spec:
         {{- include "nbos.labels" $ | nindent 8 }}
         app.kubernetes.io/component: agent
         nbos-pool: {{ $pool.name }}
+      {{- if and $contained $hasGpus $.Values.agents.cdiAnnotation }}
+      annotations:
+        nvidia.cdi.k8s.io/container.engine: management.nvidia.com/gpu=all
+      {{- end }}
     spec:
       {{- include "nbos.pod" $ | nindent 6 }}
+      {{- if and $contained $hasGpus $.Values.agents.hostPID }}
+      # The driver names the processes on a card by their ids on the node.
+      hostPID: true
+      {{- end }}
+      {{- if $claims }}
+      resourceClaims:
+        - {name: gpus, resourceClaimTemplateName: {{ $name }}-gpus-{{ $pool.name }}}
+      {{- end }}
       {{- with $.Values.agents.runtimeClassName }}
       runtimeClassName: {{ . }}
       {{- end }}
@@ -42,12 +70,26 @@ spec:
           restartPolicy: Always
           args: [--host=unix:///var/lib/notebookos/docker.sock, --data-root=/var/lib/notebookos/engine]
           env:
-            - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if gt (int $pool.gpus) 0 }}all{{ else }}void{{ end }}}
+            - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if and $hasGpus (not $claims) }}all{{ else }}void{{ end }}}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: "compute,utility"}
           # It starts containers and binds GPUs of the node to them.
           securityContext: {privileged: true}
+          {{- if $claims }}
+          resources: {claims: [{name: gpus}]}
+          {{- end }}
           startupProbe:
-            exec: {command: [docker, --host=unix:///var/lib/notebookos/docker.sock, version]}
+            exec:
+              command:
+                - sh
+                - -c
+                - |
+                  {{- if $hasGpus }}
+                  command -v nvidia-smi >/dev/null || {
+                    echo "the engine has no NVIDIA driver: set agents.runtimeClassName or agents.cdiAnnotation"
+                    exit 1
+                  }
+                  {{- end }}
+                  docker --host=unix:///var/lib/notebookos/docker.sock version
             periodSeconds: 2
             failureThreshold: 60
           volumeMounts:
@@ -103,7 +145,9 @@ spec:
             periodSeconds: 5
           resources:
             {{- $resources := deepCopy $.Values.agents.resources }}
-            {{- if gt (int $pool.gpus) 0 }}
+            {{- if $claims }}
+            {{- $_ := set $resources "claims" (list (dict "name" "gpus")) }}
+            {{- else if $hasGpus }}
             {{- $limits := merge (dict "nvidia.com/gpu" (int $pool.gpus)) ($resources.limits | default dict) }}
             {{- $_ := set $resources "limits" $limits }}
             {{- end }}

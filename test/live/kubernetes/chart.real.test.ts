@@ -20,6 +20,7 @@ import {
 /** The chart, rendered with values as operators give them, against Kubernetes' own schemas. */
 const test = suite('chart');
 
+const DRA = ['name=a', 'gpus=4', 'deviceClass=gpu.nvidia.com'].map((is) => `agents.pools[0].${is}`);
 const VALUES: Record<string, readonly string[]> = {
   'as it is': [],
   'without privileges': ['kernels=processes', 'agents.pools[0].gpus=2', 'agents.pools[0].name=a'],
@@ -30,6 +31,7 @@ const VALUES: Record<string, readonly string[]> = {
     ...['workspace.existingClaim=our-files', 'priority.className=our-class'],
     ...['ingress.enabled=true', 'ingress.className=nginx', 'monitoring.enabled=true'],
     ...['image.pullSecrets[0]=our-registry', 'agents.runtimeClassName=nvidia'],
+    ...[...DRA, 'agents.cdiAnnotation=true'],
     'gateway.args[0]=--set=hibernateAfterMin=10',
   ],
   'with a second gateway': ['gateway.voters={n1,n2,ip-10-0-0-1.eu-central-1.compute.internal}'],
@@ -82,6 +84,29 @@ testWithPart(test, missingTools, 'only the engine has privileges, and one value 
     assert.ok(volumes.every(({ hostPath }) => hostPath === undefined));
   }
 });
+
+testWithPart(
+  test,
+  missingTools,
+  'agent and engine share a claim, and see processes of GPUs',
+  () => {
+    const agentsOf = (values: readonly string[]): Pod =>
+      podsOf(objectsIn(rendered(values)).filter(({ kind }) => kind === 'DaemonSet'))[0]!;
+    const claiming = agentsOf(DRA);
+    const asked = containersOf([claiming]).map(({ resources }) => [
+      resources?.claims,
+      resources?.limits,
+    ]);
+    const claims = [{ name: 'gpus' }];
+    assert.equal(asked, [
+      [claims, {}],
+      [claims, undefined],
+    ]);
+    assert.is(claiming.hostPID, true);
+    for (const values of [['kernels=processes'], VALUES['without GPUs']!])
+      assert.is(agentsOf(values).hostPID, undefined);
+  },
+);
 
 testWithPart(test, missingTools, 'secrets are those that were named, and none is made then', () => {
   const secretsOf = (objects: Manifest[]) =>

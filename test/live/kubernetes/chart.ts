@@ -21,7 +21,7 @@ export interface Container {
   securityContext: Record<string, unknown>;
   env?: { name: string; value?: string }[];
   volumeMounts: { name: string; mountPath: string }[];
-  resources?: { limits?: Record<string, unknown> };
+  resources?: { limits?: Record<string, unknown>; claims?: object[] };
 }
 
 export interface Pod {
@@ -29,6 +29,7 @@ export interface Pod {
   initContainers?: Container[];
   securityContext: Record<string, unknown>;
   volumes: { name: string; hostPath?: object; secret?: { secretName: string } }[];
+  hostPID?: boolean;
   terminationGracePeriodSeconds?: number;
 }
 
