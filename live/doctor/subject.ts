@@ -1,5 +1,6 @@
 import type { DockerSettings } from '../agent/container/docker-settings.ts';
 import type { Engine } from '../agent/container/engine.ts';
+import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
 import type { Address } from '../client/running.ts';
 
 /** What is looked at: parts that the command line did not name are undefined or ''. */
@@ -21,6 +22,8 @@ export interface Subject {
   ports: readonly number[];
   python: string;
   env: NodeJS.ProcessEnv;
+  /** where NVIDIA's driver is asked, if not in the usual places */
+  nvidia?: NvidiaPlaces;
 }
 
 /** Whether the workspace is a folder of this machine, and no volume of the engine. */

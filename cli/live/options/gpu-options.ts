@@ -38,7 +38,9 @@ export async function gpusOf(
   const inventory = await findGpus({ devices, count });
   const { kind, gpus } = inventory;
   const capacity = capacityOf(gpus.length);
-  if (gpus.every(({ node }) => node === undefined)) return { capacity, gpuAccess: undefined };
+  for (const reason of inventory.leftOut ?? []) log.warn({ reason }, 'a GPU is left out');
+  const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);
+  if (!isReal) return { capacity, gpuAccess: undefined };
   const gpuAccess = new HostGpuAccess(inventory, log, { contained: docker !== undefined });
   const { enforced, reason } = gpuAccess;
   const names = gpus.map(({ name }) => name);

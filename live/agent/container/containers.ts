@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess } from '../gpu/access.ts';
+import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelsFolder } from '../kernel/connection-file.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
@@ -74,16 +75,16 @@ export async function containerFactory(host: ContainerHost): Promise<KernelFacto
   const owner = ownerOf(host.user);
   const security: readonly string[] = info.SecurityOptions ?? [];
   checkUsers(engine, security);
-  const settings: ContainerSettings = {
+  const settings: PlaceParts['settings'] = {
     ...host,
     limits: limitsOn(info, host.limits),
     user: `${owner.uid}:${owner.gid}`,
     seccomp: security.some((option) => option.includes('seccomp')),
-    gpus: host.gpus?.creation(info.ServerVersion) ?? { devices: [], deviceRequests: [], env: {} },
   };
   const searched =
     image.Config.Env?.find((each) => each.startsWith('PATH='))?.slice(5) || USUAL_PATH;
-  const place = new ContainerPlace({ engine, host, settings, owner, searched });
+  const cdi = await cdiDevices(info);
+  const place = new ContainerPlace({ engine, host, settings, cdi, owner, searched });
   const { quotaBytes, log } = host;
   return new KernelFactory({ place, quotaBytes, limits: host.waits ?? {}, log });
 }
@@ -103,7 +104,9 @@ function checkUsers({ place }: Engine, security: readonly string[]): void {
 interface PlaceParts {
   engine: Engine;
   host: ContainerHost;
-  settings: ContainerSettings;
+  settings: Omit<ContainerSettings, 'gpus'>;
+  /** the devices that the engine knows by CDI */
+  cdi: ReadonlySet<string>;
   owner: Owner;
   /** PATH of the image */
   searched: string;
@@ -206,9 +209,10 @@ class ContainerPlace implements KernelPlace {
   }
 
   async #startContainer(request: ContainerRequest): Promise<{ id: string; pid: number }> {
-    const { engine, settings, host } = this.#parts;
+    const { engine, settings, host, cdi } = this.#parts;
     const { image } = settings;
-    const creation = creationOf(settings, request);
+    const gpus = host.gpus?.creation(cdi) ?? { devices: [], deviceRequests: [], env: {} };
+    const creation = creationOf({ ...settings, gpus }, request);
     const what = `start of a kernel from ${image}`;
     const create = (docker: Docker): Promise<Docker.Container> => docker.createContainer(creation);
     const container = await engine.ask(what, create, { image }).catch((error: unknown) => {

@@ -35,8 +35,8 @@ export interface GpuAccess {
   readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
   /** why not, '' when it is */
   readonly reason: string;
-  /** What containers need at their creation; `engineVersion` as the engine tells it, '' unknown. */
-  creation(engineVersion?: string): GpuCreation;
+  /** What a container needs if it is created now; `cdi` is what `cdiDevices` says of its engine. */
+  creation(cdi?: ReadonlySet<string>): GpuCreation;
   /** Takes all devices from a container that has just started: no cell has run in it yet. */
   started(container: GpuUser): Promise<void>;
   /** Before a cell runs: these devices can be opened. Rejects `gpu-lease-failed`. */

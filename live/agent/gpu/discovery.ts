@@ -1,25 +1,26 @@
+import { existsSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
-import { hasCdi, NVIDIA_PLACES, type NvidiaPlaces, nvidiaGpus } from './nvidia.ts';
+import { NVIDIA_PLACES, type NvidiaPlaces, nvidiaCards } from './nvidia.ts';
 
 /** One GPU of a host; its number is its place in the inventory. */
 export interface Gpu {
   readonly name: string;
-  /** among all of the driver, by which CDI names it; 0 for a pretend one */
+  /** among all of the driver, 0 for a pretend one */
   readonly index: number;
   /** NVIDIA's, '' for a pretend one */
   readonly uuid: string;
   /** MB, 0 where it is not known */
   readonly memoryMb: number;
-  /** what a container opens to use it; undefined for one that is only a number */
+  /** what a container opens to use it; undefined for one that is only a number, and on WSL2 */
   readonly node: DeviceNode | undefined;
 }
 
 export interface GpuInventory {
   readonly kind: 'nvidia' | 'pretend' | 'none';
   readonly gpus: readonly Gpu[];
-  /** engines can be told of them by CDI names */
-  readonly cdi: boolean;
+  /** a sentence for each card of the host that cannot be lent */
+  readonly leftOut?: readonly string[];
 }
 
 export interface GpuWishes {
@@ -30,7 +31,6 @@ export interface GpuWishes {
 }
 
 const MOST_GPUS = 31;
-const NONE: GpuInventory = { kind: 'none', gpus: [], cdi: false };
 
 /**
  * The GPUs of this host: the devices named, so many pretend ones, or all that NVIDIA's driver has.
@@ -40,31 +40,42 @@ export async function findGpus(wishes: GpuWishes, places = NVIDIA_PLACES): Promi
   const { devices, count } = wishes;
   if (devices.length > 0 && count !== undefined && count !== devices.length)
     throw invalid(`${count} GPUs were asked for, and ${devices.length} --gpu-device named`);
+  const instance = devices.find((name) => name.startsWith('MIG-'));
+  if (instance !== undefined) throw invalid(`--gpu-device ${instance}: MIG is not supported`);
   if (devices.some((name) => name.startsWith('/') || !/^(nvidia$|GPU-)/.test(name))) {
     const nodes = await deviceNodes(devices);
     const gpus = nodes.map((node) => ({ ...pretend(node.path), node }));
-    return checked({ kind: 'pretend', gpus, cdi: false });
+    return checked({ kind: 'pretend', gpus });
   }
   if (devices.length === 0 && count !== undefined) {
     const gpus = Array.from({ length: count }, () => pretend('pretend'));
-    return checked({ kind: count > 0 ? 'pretend' : 'none', gpus, cdi: false });
+    return checked({ kind: count > 0 ? 'pretend' : 'none', gpus });
   }
   const found = await nvidiaInventory(places);
   return devices.length === 0 || devices.includes('nvidia') ? found : chosen(found, devices);
 }
 
 async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
-  const found = await nvidiaGpus(places);
-  if (found.length === 0) return NONE;
+  const { gpus: found, leftOut } = await nvidiaCards(places);
+  // WSL2 has one device file for all cards, /dev/dxg.
+  const hasNodes = found.every(({ path }) => existsSync(path));
   const gpus = await Promise.all(
-    found.map(async ({ path, ...gpu }) => ({ ...gpu, node: await deviceNode(path) })),
+    found.map(async ({ path, ...gpu }) => ({
+      ...gpu,
+      node: hasNodes ? await deviceNode(path) : undefined,
+    })),
   );
-  return checked({ kind: 'nvidia', gpus, cdi: await hasCdi(places) });
+  return checked({ kind: gpus.length > 0 ? 'nvidia' : 'none', gpus, leftOut });
 }
 
 /** In the order of their bus, as CUDA numbers them. @throws NbosError gpu-device-invalid */
 function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
-  const missing = uuids.find((uuid) => !found.gpus.some((gpu) => gpu.uuid === uuid));
+  // A card that fails must not keep the agent from starting with the same command line.
+  const isLeftOut = (uuid: string): boolean =>
+    (found.leftOut ?? []).some((why) => why.startsWith(`${uuid} `));
+  const missing = uuids.find(
+    (uuid) => !found.gpus.some((gpu) => gpu.uuid === uuid) && !isLeftOut(uuid),
+  );
   if (missing !== undefined) throw invalid(`--gpu-device ${missing}: this host has no such GPU`);
   return { ...found, gpus: found.gpus.filter(({ uuid }) => uuids.includes(uuid)) };
 }

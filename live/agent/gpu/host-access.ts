@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { TurnsByKey } from '../../turns-by-key.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
+import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
   cgroupVersion,
@@ -14,13 +15,21 @@ import {
   type KernelFiles,
   prepareAccess,
 } from './devices-cgroup.ts';
-import type { GpuInventory } from './discovery.ts';
-import { NVIDIA_PLACES, type NvidiaPlaces, nvidiaBusy, nvidiaUsers } from './nvidia.ts';
+import type { Gpu, GpuInventory } from './discovery.ts';
+import {
+  NVIDIA_PLACES,
+  type NvidiaPlaces,
+  nvidiaBusy,
+  nvidiaUsers,
+  tellsHostPids,
+} from './nvidia.ts';
 import { NvidiaHealth, nvidiaPrograms } from './nvidia-health.ts';
 import { descendants, openDevices } from './open-devices.ts';
 
-/** Engines from this version on know CDI names without being set up for them. */
-const CDI_SINCE = 25;
+/** Device files that CUDA opens beside those of its cards. */
+const COMMON_NODES = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools'];
+
+const NO_NODES = 'its cards have no device files of their own, as on WSL2';
 
 const UNSEEN = "processes of containers are not seen: the agent needs the host's pid namespace";
 
@@ -42,7 +51,7 @@ export interface AccessSetting {
 export class HostGpuAccess implements GpuAccess {
   readonly count: number;
   readonly memoryMb: readonly number[];
-  readonly numbers: readonly number[];
+  readonly #isContained: boolean;
   readonly #inventory: GpuInventory;
   readonly #nodes: readonly DeviceNode[];
   readonly #log: Logger;
@@ -63,13 +72,12 @@ export class HostGpuAccess implements GpuAccess {
     this.#nodes = inventory.gpus.flatMap(({ node }) => node ?? []);
     this.count = inventory.gpus.length;
     this.memoryMb = inventory.gpus.map(({ memoryMb }) => memoryMb);
-    // A container sees no others, and counts those that it sees.
-    const counts = contained || inventory.kind !== 'nvidia';
-    this.numbers = inventory.gpus.map(({ index }, place) => (counts ? place : index));
+    this.#isContained = contained;
     this.#log = log;
     this.#files = files;
     this.#nvidia = nvidia;
-    if (this.#nodes.length === 0) this.#reason = 'no device is behind its GPUs';
+    if (this.#nodes.length === 0)
+      this.#reason = inventory.kind === 'nvidia' ? NO_NODES : 'no device is behind its GPUs';
     else
       this.#reason = contained ? prepareAccess(this.#nodes, files) : 'kernels are plain processes';
   }
@@ -82,21 +90,45 @@ export class HostGpuAccess implements GpuAccess {
     return this.#reason;
   }
 
-  creation(engineVersion = ''): GpuCreation {
-    const { kind, gpus, cdi } = this.#inventory;
+  /** CUDA does not count a lost card. A container sees no others, and counts those that it sees. */
+  get numbers(): readonly number[] {
+    const { kind, gpus } = this.#inventory;
+    const counts = this.#isContained || kind !== 'nvidia';
+    return gpus.map(({ index }, place) => {
+      const lostBefore = gpus.slice(0, place).filter((gpu) => this.#isLost(gpu)).length;
+      return (counts ? place : index) - lostBefore;
+    });
+  }
+
+  creation(cdi: ReadonlySet<string> = new Set()): GpuCreation {
+    const { kind, gpus: all } = this.#inventory;
     if (kind !== 'nvidia')
       return { devices: this.#nodes.map(({ path }) => path), deviceRequests: [], env: {} };
-    const named = cdi && Number.parseInt(engineVersion, 10) >= CDI_SINCE;
-    const request = named
-      ? { Driver: 'cdi', DeviceIDs: gpus.map(({ index }) => `nvidia.com/gpu=${index}`) }
-      : {
-          Driver: 'nvidia',
-          DeviceIDs: gpus.map(({ uuid }) => uuid),
-          Capabilities: [['gpu', 'compute', 'utility']],
-        };
     // Numbers of devices mean the same inside and outside, and none is seen before a cell has one.
     const env = { CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: '' };
-    return { devices: [], deviceRequests: [request], env };
+    // A container that asks for a lost card does not start.
+    const gpus = all.filter((gpu) => !this.#isLost(gpu));
+    if (gpus.length === 0) return { devices: [], deviceRequests: [], env };
+    const names = cdiNames(gpus, cdi);
+    if (names !== undefined)
+      return { devices: [], deviceRequests: [{ Driver: 'cdi', DeviceIDs: names }], env };
+    const request = {
+      Driver: 'nvidia',
+      DeviceIDs: gpus.map(({ uuid }) => uuid),
+      Capabilities: [['gpu', 'compute', 'utility']],
+    };
+    // NVIDIA's hook adds devices behind the engine's back. An update of the container, or a reload
+    // of systemd, takes them away again unless the engine was told of them too.
+    const cards = gpus.flatMap(({ node }) => node?.path ?? []);
+    return {
+      devices: [...cards, ...COMMON_NODES.filter(existsSync)],
+      deviceRequests: [request],
+      env,
+    };
+  }
+
+  #isLost({ uuid }: Gpu): boolean {
+    return this.#health?.isLost(uuid) ?? false;
   }
 
   async started(container: GpuUser): Promise<void> {
@@ -124,6 +156,9 @@ export class HostGpuAccess implements GpuAccess {
       const processes = await this.#processesOf(containers);
       return Promise.all(processes.map((pids) => openDevices(pids, this.#nodes, this.#files)));
     }
+    // An id of another pid namespace may be a kernel's by chance.
+    const isForeign = !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
+    if (isForeign) return containers.map(() => []);
     const users = await nvidiaUsers(this.#nvidia);
     if (users.size === 0) return containers.map(() => []);
     const processes = await this.#processesOf(containers);
@@ -147,7 +182,7 @@ export class HostGpuAccess implements GpuAccess {
     const { kind, gpus } = this.#inventory;
     if (kind !== 'nvidia') return gpus.map(() => 'nothing');
     const uuids = gpus.map(({ uuid }) => uuid);
-    this.#health ??= new NvidiaHealth(uuids, this.#nvidia);
+    this.#health ??= new NvidiaHealth(gpus, this.#nvidia);
     const health = await this.#health.look();
     const foreign = await this.#foreign(ours, foreignMb).catch(() => new Map<string, GpuFinding>());
     return uuids.map((uuid) =>

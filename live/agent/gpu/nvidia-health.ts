@@ -1,5 +1,5 @@
 import type { GpuFinding } from './access.ts';
-import { askNvidia, linesOf, type NvidiaPlaces, unusable } from './nvidia.ts';
+import { askNvidia, fieldsOf, linesOf, type NvidiaPlaces, unusable } from './nvidia.ts';
 import { busOf, KernelLog } from './xid-errors.ts';
 
 /**
@@ -18,22 +18,36 @@ const DEADLY_XIDS: ReadonlyMap<number, string> = new Map([
 ]);
 
 /** What nvidia-smi says in place of a value when the card has failed; `[N/A]` means nothing. */
-const FAILED = /GPU is lost|requires reset|Unknown Error/i;
+const FAILED = /GPU is lost|requires reset/i;
+/** A single sensor may fail while the card works. */
+const UNKNOWN = /Unknown Error/i;
 
 /** What tells most of a card's health comes first. Older drivers refuse fields they don't know. */
 const ADVICE = ['gpu_recovery_action', 'ecc.errors.uncorrected.volatile.total', 'name'] as const;
 
+const ECC = 'uncorrectable memory errors since its last reset';
+
+interface Card {
+  readonly uuid: string;
+  readonly index: number;
+}
+
 /** Tells what is wrong with NVIDIA's cards. */
 export class NvidiaHealth {
+  readonly #gpus: readonly Card[];
   readonly #uuids: readonly string[];
   readonly #places: NvidiaPlaces;
   readonly #log: KernelLog;
   /** PCI address of each card by uuid, since a lost card does not tell it any more */
   readonly #buses = new Map<string, string>();
+  /** cards with a deadly Xid error; `isConfirmed`: the driver has asked for a reset too */
+  readonly #halted = new Map<string, { readonly finding: GpuFinding; isConfirmed: boolean }>();
+  readonly #lost = new Set<string>();
   #advice = 0;
 
-  constructor(uuids: readonly string[], places: NvidiaPlaces) {
-    this.#uuids = uuids;
+  constructor(gpus: readonly Card[], places: NvidiaPlaces) {
+    this.#gpus = gpus;
+    this.#uuids = gpus.map(({ uuid }) => uuid);
     this.#places = places;
     this.#log = new KernelLog(places.kernelLog);
   }
@@ -43,20 +57,34 @@ export class NvidiaHealth {
    * Rejects `gpu-unusable` when the driver tells nothing of any card.
    */
   async look(): Promise<Map<string, GpuFinding | undefined>> {
-    const xids = await this.#log.next();
-    const lost = xids.flatMap(({ bus, number }): [string, GpuFinding][] => {
-      const what = DEADLY_XIDS.get(number);
-      const uuid = this.#uuidAt(bus);
-      return what === undefined || uuid === undefined
-        ? []
-        : [[uuid, dead(`Xid ${number}, ${what}`)]];
-    });
+    for (const { bus, number } of await this.#log.next()) {
+      const [what, uuid] = [DEADLY_XIDS.get(number), this.#uuidAt(bus)];
+      if (what === undefined || uuid === undefined) continue;
+      const finding = dead(`Xid ${number}, ${what}; reset the card and restart the agent`);
+      this.#halted.set(uuid, { finding, isConfirmed: false });
+    }
     // A card that is lost can keep the driver from answering at all.
     const told = await this.#askDriver().catch((error: unknown) => {
-      if (lost.length === 0) throw error;
+      if (this.#halted.size === 0) throw error;
       return [];
     });
-    return new Map([...told, ...lost]);
+    const found = new Map(told);
+    for (const [uuid, halted] of this.#halted) {
+      // A driver that has stopped complaining was reset. One that never did tells of no reset.
+      const isWell = found.has(uuid) && found.get(uuid) === undefined;
+      if (halted.isConfirmed && isWell) this.#halted.delete(uuid);
+      else {
+        const said = found.get(uuid);
+        halted.isConfirmed ||= said?.cause === 'dead' || said?.reason.startsWith(ECC) === true;
+        found.set(uuid, halted.finding);
+      }
+    }
+    return found;
+  }
+
+  /** Whether the driver could not reach the card at the last look. */
+  isLost(uuid: string): boolean {
+    return this.#lost.has(uuid);
   }
 
   async #askDriver(): Promise<Map<string, GpuFinding | undefined>> {
@@ -65,11 +93,12 @@ export class NvidiaHealth {
       answer = await this.#answer();
     } catch (error) {
       // One lost card can keep nvidia-smi from telling of the others, but then it names that card.
-      const uuid = this.#uuidAt(busOf((error as Error).message));
+      const uuid = this.#namedIn((error as Error).message);
       if (uuid === undefined) throw error;
+      this.#lost.add(uuid);
       return new Map([[uuid, dead('the driver cannot reach it')]]);
     }
-    const lines = linesOf(answer).map((line) => line.split(',').map((field) => field.trim()));
+    const lines = linesOf(answer).map(fieldsOf);
     const listed = new Map(lines.map(([uuid, ...fields]) => [uuid, fields]));
     if (!this.#uuids.some((uuid) => listed.has(uuid)))
       throw unusable(this.#places, 'it lists none of the GPUs that were there');
@@ -77,20 +106,27 @@ export class NvidiaHealth {
   }
 
   #judge(uuid: string, fields: readonly string[] | undefined): GpuFinding | undefined {
+    const isLost = fields === undefined || fields.some((field) => field.includes('GPU is lost'));
+    if (isLost) this.#lost.add(uuid);
+    else this.#lost.delete(uuid);
     if (fields === undefined) return dead('nvidia-smi does not list it any more');
     const [bus = '', , , advice = ''] = fields;
     if (busOf(bus) !== '') this.#buses.set(uuid, busOf(bus));
     const failure = fields.find((field) => FAILED.test(field));
     if (failure !== undefined) return dead(`nvidia-smi says ${failure}`);
+    const unknown = fields.find((field) => UNKNOWN.test(field));
+    return this.#adviceOf(advice) ?? (unknown ? doubtful(`nvidia-smi says ${unknown}`) : undefined);
+  }
+
+  #adviceOf(advice: string): GpuFinding | undefined {
     switch (ADVICE[this.#advice]) {
       case 'gpu_recovery_action':
-        if (/^(Reset|Reboot)$/.test(advice)) return dead(`the driver asks for: ${advice}`);
+        if (/^((GPU )?Reset|(Node )?Reboot)$/.test(advice))
+          return dead(`the driver asks for: ${advice}`);
         // The driver wants what runs there to finish, and nothing new to begin.
         return advice.startsWith('Drain') ? doubtful(`the driver asks for: ${advice}`) : undefined;
       case 'ecc.errors.uncorrected.volatile.total':
-        return Number(advice) > 0
-          ? doubtful(`uncorrectable memory errors since its last reset: ${advice}`)
-          : undefined;
+        return Number(advice) > 0 ? doubtful(`${ECC}: ${advice}`) : undefined;
       default:
         return undefined;
     }
@@ -106,6 +142,13 @@ export class NvidiaHealth {
         if (!isRefused || this.#advice === ADVICE.length - 1) throw error;
         this.#advice++;
       }
+  }
+
+  /** nvidia-smi names a lost card by its PCI address, or else as `GPU1`. */
+  #namedIn(message: string): string | undefined {
+    const index = Number(/device handle for GPU(\d+):/.exec(message)?.[1]);
+    if (busOf(message) !== '') return this.#uuidAt(busOf(message));
+    return this.#gpus.find((gpu) => gpu.index === index)?.uuid;
   }
 
   #uuidAt(bus: string): string | undefined {

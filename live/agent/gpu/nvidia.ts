@@ -22,8 +22,6 @@ export interface NvidiaPlaces {
   readonly limitMs: number;
   /** the driver's folder with one of each card */
   readonly cards: string;
-  /** folders of the Container Device Interface */
-  readonly cdi: readonly string[];
   /** where Linux tells what the driver has written into its log; /dev/kmsg when left out */
   readonly kernelLog?: string;
 }
@@ -32,36 +30,70 @@ export const NVIDIA_PLACES: NvidiaPlaces = {
   program: 'nvidia-smi',
   limitMs: 10_000,
   cards: '/proc/driver/nvidia/gpus',
-  cdi: ['/etc/cdi', '/var/run/cdi'],
 };
 
 const FORMAT = '--format=csv,noheader,nounits';
 const MOST_OUTPUT_BYTES = 1_048_576;
+/** What nvidia-smi says, in place of all its answer, when one card is lost. */
+const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
+/** Drivers from this version on tell process ids as the one who asks sees them. */
+const OWN_PIDS_SINCE = 595;
+
+/** The cards that can be lent, and a sentence for each other one. */
+export interface NvidiaCards {
+  readonly gpus: NvidiaGpu[];
+  readonly leftOut: string[];
+}
 
 /**
  * The NVIDIA GPUs of this host, none where there is no driver.
  * @throws NbosError gpu-unusable when there is one that does not answer
  */
-export async function nvidiaGpus(places = NVIDIA_PLACES): Promise<NvidiaGpu[]> {
+export async function nvidiaCards(places = NVIDIA_PLACES): Promise<NvidiaCards> {
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
-  const answer = await askNvidia(places, fields);
-  if (answer === undefined) return [];
-  const gpus = await Promise.all(
-    linesOf(answer).map(async (line) => {
-      const [index, uuid, bus, memory, ...name] = line.split(',').map((field) => field.trim());
-      if (!/^\d+$/.test(index ?? '') || !/^GPU-[\w-]+$/.test(uuid ?? ''))
-        throw unusable(places, `it answered "${line.slice(0, 80)}"`);
-      const minor = await minorOf(places, bus ?? '', index!);
-      return {
-        index: Number(index),
-        uuid: uuid!,
-        memoryMb: Number(memory) || 0,
-        name: name.join(', '),
-        path: `/dev/nvidia${minor}`,
-      };
-    }),
-  );
-  return gpus.sort((a, b) => a.index - b.index);
+  const { text = '', lost } = await askAroundLost(places, fields);
+  const all = await Promise.all(linesOf(text).map((line) => cardOf(places, line)));
+  const divided = all.length === 0 ? [] : await dividedCards(places);
+  const leftOut = [
+    ...lost.map((card) => `${card} is lost: the driver cannot reach it until a reboot`),
+    ...divided.map((uuid) => `${uuid} is in MIG mode, which is not supported`),
+  ];
+  const gpus = all.filter(({ uuid }) => !divided.includes(uuid));
+  return { gpus: gpus.sort((a, b) => a.index - b.index), leftOut };
+}
+
+export async function nvidiaGpus(places = NVIDIA_PLACES): Promise<NvidiaGpu[]> {
+  return (await nvidiaCards(places)).gpus;
+}
+
+async function cardOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
+  const [index = '', uuid = '', bus = '', memory, ...name] = fieldsOf(line);
+  if (line.includes('(nvgpu)'))
+    throw new NbosError(
+      'gpu-unusable',
+      `${name.join(', ')} is the GPU of a Jetson board, which is not supported`,
+      'Run this host without GPUs, with --gpus-per-host 0.',
+    );
+  if (!/^\d+$/.test(index) || !/^GPU-[\w-]+$/.test(uuid))
+    throw unusable(places, `it answered "${line.slice(0, 80)}"`);
+  const path = `/dev/nvidia${await minorOf(places, bus, index)}`;
+  return { index: Number(index), uuid, memoryMb: Number(memory) || 0, name: name.join(', '), path };
+}
+
+/** UUIDs of cards in MIG mode: a process could use one instance, but not the card. */
+async function dividedCards(places: NvidiaPlaces): Promise<string[]> {
+  const answer = await askNvidia(places, '--query-gpu=uuid,mig.mode.current').catch((error) => {
+    // Drivers before 450 know no MIG.
+    if (!(error as Error).message.includes('not a valid field')) throw error;
+  });
+  const modes = linesOf(answer ?? '').map(fieldsOf);
+  return modes.flatMap(([uuid, mode]) => (mode === 'Enabled' ? [uuid!] : []));
+}
+
+/** Whether the driver tells process ids of the first pid namespace, whoever asks. */
+export async function tellsHostPids({ cards }: NvidiaPlaces): Promise<boolean> {
+  const text = await readFile(join(cards, '../version'), 'utf8').catch(() => '');
+  return Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE;
 }
 
 /** Which GPUs each process uses, by uuid; processes of this host's numbering. */
@@ -84,26 +116,50 @@ export async function nvidiaBusy(places = NVIDIA_PLACES): Promise<Map<string, nu
   return new Map(told.map(([uuid, percent]) => [uuid!, Number(percent)]));
 }
 
-/** Whether an engine can be told of the GPUs by their CDI names. */
-export async function hasCdi(places = NVIDIA_PLACES): Promise<boolean> {
-  const folders = places.cdi.map((folder) => readdir(folder).catch(() => [] as string[]));
-  const names = (await Promise.all(folders)).flat();
-  return names.some((name) => /nvidia.*\.(ya?ml|json)$/.test(name));
-}
-
 /** The number in /dev/nvidiaN is not always the index. */
 async function minorOf({ cards }: NvidiaPlaces, bus: string, index: string): Promise<string> {
   const folder = bus.toLowerCase().replace(/^0000(?=[0-9a-f]{4}:)/, '');
   if (!/^[0-9a-f:.]+$/.test(folder)) return index;
-  const text = await readFile(join(cards, folder, 'information'), 'utf8').catch(() => '');
-  return /^Device Minor:\s*(\d+)\s*$/m.exec(text)?.[1] ?? index;
+  return /^Device Minor:\s*(\d+)\s*$/m.exec(await informationOf(cards, folder))?.[1] ?? index;
+}
+
+function informationOf(cards: string, bus: string): Promise<string> {
+  return readFile(join(cards, bus, 'information'), 'utf8').catch(() => '');
 }
 
 /**
  * What nvidia-smi answers: a line for each GPU or process. Undefined when there is no nvidia-smi,
  * since the host has no driver then. Rejects `gpu-unusable`.
  */
-export function askNvidia(places: NvidiaPlaces, fields: string): Promise<string | undefined> {
+export async function askNvidia(places: NvidiaPlaces, fields: string): Promise<string | undefined> {
+  return (await askAroundLost(places, fields)).text;
+}
+
+/** One lost card fails every query as a whole, so the cards are then asked one by one. */
+async function askAroundLost(
+  places: NvidiaPlaces,
+  fields: string,
+): Promise<{ text: string | undefined; lost: string[] }> {
+  try {
+    return { text: await runQuery(places, [fields]), lost: [] };
+  } catch (error) {
+    if (!ONE_IS_LOST.test((error as Error).message)) throw error;
+    const cards = await cardNames(places);
+    const ask = (card: string) => runQuery(places, [fields, '-i', card]).catch(() => undefined);
+    const answers = await Promise.all(cards.map(ask));
+    if (answers.every((answer) => answer === undefined)) throw error;
+    return { text: answers.join(''), lost: cards.filter((_, at) => answers[at] === undefined) };
+  }
+}
+
+/** Of each card that the driver has met: its UUID, or else its PCI address. */
+async function cardNames({ cards }: NvidiaPlaces): Promise<string[]> {
+  const nameOf = async (bus: string): Promise<string> =>
+    /^GPU UUID:\s*(GPU-[\w-]+)\s*$/m.exec(await informationOf(cards, bus))?.[1] ?? bus;
+  return Promise.all((await readdir(cards).catch(() => [])).map(nameOf));
+}
+
+function runQuery(places: NvidiaPlaces, words: readonly string[]): Promise<string | undefined> {
   const { program, limitMs } = places;
   const options = {
     timeout: limitMs,
@@ -111,7 +167,7 @@ export function askNvidia(places: NvidiaPlaces, fields: string): Promise<string 
     maxBuffer: MOST_OUTPUT_BYTES,
   } as const;
   return new Promise((resolve, reject) => {
-    execFile(program, [fields, FORMAT], options, (error, stdout, stderr) => {
+    execFile(program, [...words, FORMAT], options, (error, stdout, stderr) => {
       if (error === null) resolve(stdout);
       else if (error.code === ('ENOENT' as never)) resolve(undefined);
       else if (error.killed) reject(unusable(places, `it did not answer within ${limitMs} ms`));
@@ -121,6 +177,10 @@ export function askNvidia(places: NvidiaPlaces, fields: string): Promise<string 
       }
     });
   });
+}
+
+export function fieldsOf(line: string): string[] {
+  return line.split(',').map((field) => field.trim());
 }
 
 export function linesOf(text: string): string[] {

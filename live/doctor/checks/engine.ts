@@ -20,6 +20,8 @@ const INFO = z.object({
   PidsLimit: z.boolean().default(true),
   CpuCfsQuota: z.boolean().default(true),
   Runtimes: z.record(z.string(), z.unknown()).nullish(),
+  CDISpecDirs: z.array(z.string()).nullish(),
+  DiscoveredDevices: z.array(z.object({ ID: z.string() })).nullish(),
   SystemTime: z.string().default(''),
 });
 

@@ -1,29 +1,53 @@
-import { hasCdi, nvidiaGpus } from '../../agent/gpu/nvidia.ts';
-import { type Check, ok, problem, type Told } from '../finding.ts';
-import { infoOf } from './engine.ts';
+import { cdiDevices, cdiNames } from '../../agent/gpu/cdi.ts';
+import { findGpus, type Gpu } from '../../agent/gpu/discovery.ts';
+import { type Check, ok, problem, type Told, warning } from '../finding.ts';
+import { type EngineInfo, infoOf } from './engine.ts';
+
+const TOOLKIT =
+  'Install nvidia-container-toolkit, then: sudo nvidia-ctk runtime configure --runtime=docker ' +
+  '&& sudo systemctl restart docker.';
 
 /** GPUs of this machine, and whether containers can be given them. */
 export const GPUS: Check = {
   name: 'gpus',
   after: 'engine',
   applies: () => true,
-  async look({ engine }) {
-    const gpus = await nvidiaGpus();
+  async look({ engine, nvidia }) {
+    const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
+    const told = leftOut.map((why) => warning(`${why}; it is left out`, cureOf(why)));
+    if (gpus.length === 0 && told.length > 0) return told;
     if (gpus.length === 0)
       return [ok('no NVIDIA GPU and driver here: a host can declare pretend GPUs')];
     const names = [...new Set(gpus.map(({ name }) => name))].join(', ');
     const found = `${gpus.length} NVIDIA GPUs (${names})`;
-    if (engine === undefined) return [ok(found)];
-    return [await reachTold(found, Object.keys((await infoOf(engine)).Runtimes ?? {}))];
+    if (gpus[0]!.node === undefined)
+      told.push(
+        warning(
+          'the cards have no device files of their own, as on WSL2: leases are not enforced',
+          'Give this host only to users who trust each other.',
+        ),
+      );
+    const reach =
+      engine === undefined ? ok(found) : await reachTold(found, gpus, await infoOf(engine));
+    return [reach, ...told];
   },
 };
 
-async function reachTold(found: string, runtimes: readonly string[]): Promise<Told> {
-  if (await hasCdi()) return ok(`${found}, given to containers by CDI`);
-  if (runtimes.includes('nvidia')) return ok(`${found}, given to containers by runtime nvidia`);
+function cureOf(why: string): string {
+  const [card] = why.split(' ');
+  return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${card} -mig 0` : 'Reboot.';
+}
+
+/** As the agent decides it; see `creation` of HostGpuAccess. */
+async function reachTold(found: string, gpus: readonly Gpu[], info: EngineInfo): Promise<Told> {
+  if (cdiNames(gpus, await cdiDevices(info))) return ok(`${found}, given to containers by CDI`);
+  if ('nvidia' in (info.Runtimes ?? {}))
+    return ok(`${found}, given to containers by runtime nvidia`);
+  const cdi = info.CDISpecDirs?.length
+    ? `no CDI specification in ${info.CDISpecDirs.join(', ')} names them all`
+    : 'its CDI is off';
   return problem(
-    `${found}, which the engine cannot give to containers`,
-    'Install nvidia-container-toolkit, then: sudo nvidia-ctk runtime configure --runtime=docker ' +
-      '&& sudo systemctl restart docker.',
+    `${found}, which the engine cannot give to containers: it has no runtime nvidia, and ${cdi}`,
+    TOOLKIT,
   );
 }

@@ -4,10 +4,11 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { cdiDevices, type EngineCdi } from '../../../live/agent/gpu/cdi.ts';
 import { deviceNodes, numberOf } from '../../../live/agent/gpu/device-node.ts';
 import { cellMemoryMb, findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
-import { hasCdi, nvidiaBusy, nvidiaGpus, nvidiaUsers } from '../../../live/agent/gpu/nvidia.ts';
+import { nvidiaBusy, nvidiaGpus, nvidiaUsers } from '../../../live/agent/gpu/nvidia.ts';
 import { refusal } from './refusal.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbg-'));
@@ -18,7 +19,7 @@ function driver(script: string, limitMs = 5_000) {
   const program = join(mkdtempSync(join(folder, 'driver-')), 'nvidia-smi');
   writeFileSync(program, `#!/bin/sh\n${script}\n`);
   chmodSync(program, 0o755);
-  return { program, limitMs, cards: join(folder, 'cards'), cdi: [join(folder, 'cdi')] };
+  return { program, limitMs, cards: join(folder, 'cards') };
 }
 
 const TWO_CARDS = `case "$1" in
@@ -65,38 +66,42 @@ test('a host without a driver has none; a driver that fails or hangs is told', a
   assert.match(await refusal(nvidiaGpus(odd)), /gpu-unusable: .*"No devices were found"/);
 });
 
-test('engines are told of GPUs by requests, or by CDI names where both sides know them', async () => {
-  assert.is(await hasCdi(driver('')), false);
-  mkdirSync(join(folder, 'cdi'));
-  writeFileSync(join(folder, 'cdi', 'nvidia.yaml'), '');
-  assert.is(await hasCdi(driver('')), true);
-  const gpu = { name: 'card', index: 0, uuid: 'GPU-aa11', memoryMb: 81_559, node: undefined };
-  const inventory = {
-    kind: 'nvidia',
-    gpus: [gpu, { ...gpu, index: 3, uuid: 'GPU-bb22' }],
-  } as const;
-  const plain = new HostGpuAccess({ ...inventory, cdi: false }, log);
-  const requested = {
-    Driver: 'nvidia',
-    DeviceIDs: ['GPU-aa11', 'GPU-bb22'],
-    Capabilities: [['gpu', 'compute', 'utility']],
+test('engines are told of GPUs by CDI only where they have it switched on', async () => {
+  const node = (minor: number) => ({ path: `/dev/nvidia${minor}`, number: `195:${minor}` });
+  const gpu = { name: 'card', index: 0, uuid: 'GPU-aa11', memoryMb: 81_559, node: node(0) };
+  const gpus = [gpu, { ...gpu, index: 3, uuid: 'GPU-bb22', node: node(3) }];
+  const inventory = { kind: 'nvidia', gpus } as const;
+  const access = new HostGpuAccess(inventory, log, { contained: false });
+  const specs = mkdtempSync(join(folder, 'cdi-'));
+  const toldTo = async (engine: EngineCdi, ...devices: string[]): Promise<unknown[]> => {
+    const listed = devices.map((name) => `- containerEdits: {}\n  name: "${name}"\n`).join('');
+    writeFileSync(join(specs, 'nvidia.yaml'), `devices:\n${listed}kind: nvidia.com/gpu\n`);
+    const [request] = access.creation(await cdiDevices(engine)).deviceRequests;
+    return Object.values(request!).slice(0, 2).flat();
   };
-  assert.equal(plain.creation('28.2.2').deviceRequests, [requested]);
-  assert.is(plain.creation().env['CUDA_DEVICE_ORDER'], 'PCI_BUS_ID');
-  const named = new HostGpuAccess({ ...inventory, cdi: true }, log);
-  assert.equal(named.creation('20.10.24').deviceRequests, [requested]);
-  const byName = { Driver: 'cdi', DeviceIDs: ['nvidia.com/gpu=0', 'nvidia.com/gpu=3'] };
-  assert.equal(named.creation('25.0.1').deviceRequests, [byName]);
-  assert.equal(named.numbers, [0, 1], 'a container counts those that it has');
-  const seeing = new HostGpuAccess({ ...inventory, cdi: true }, log, { contained: false });
-  assert.equal(seeing.numbers, [0, 3], 'a process sees those of other hosts, too');
-  assert.is(cellMemoryMb({ ...inventory, cdi: true }, 500), 2 * 81_059);
+  const [on, all] = [{ CDISpecDirs: [specs] }, ['0', '3', 'GPU-aa11', 'GPU-bb22', 'all']];
+  const byHook = ['nvidia', 'GPU-aa11', 'GPU-bb22'];
+  const byUuid = ['cdi', 'nvidia.com/gpu=GPU-aa11', 'nvidia.com/gpu=GPU-bb22'];
+  assert.equal(await toldTo({}, ...all), byHook, 'Docker 24');
+  assert.equal(await toldTo({ CDISpecDirs: [] }, ...all), byHook, 'Docker 25 to 28.1');
+  assert.equal(await toldTo(on, ...all), byUuid);
+  assert.equal(await toldTo(on, '0', '3'), ['cdi', 'nvidia.com/gpu=0', 'nvidia.com/gpu=3']);
+  assert.equal(await toldTo(on, '0', '3', 'GPU-aa11', 'GPU-old'), byHook, 'a card was replaced');
+  const DiscoveredDevices = byUuid.slice(1).map((ID) => ({ ID }));
+  assert.equal(await toldTo({ CDISpecDirs: ['/elsewhere'], DiscoveredDevices }), byUuid);
+  const { devices, env } = access.creation();
+  assert.equal(devices.slice(0, 2), ['/dev/nvidia0', '/dev/nvidia3'], 'an update keeps these');
+  assert.is(env['CUDA_DEVICE_ORDER'], 'PCI_BUS_ID');
+  assert.equal(access.numbers, [0, 3], 'a process sees those of other hosts, too');
+  const nodeless = { ...inventory, gpus: gpus.map((each) => ({ ...each, node: undefined })) };
+  assert.equal(new HostGpuAccess(nodeless, log).numbers, [0, 1], 'a container counts its own');
+  assert.is(cellMemoryMb(inventory, 500), 2 * 81_059);
 });
 
 test("what the driver's list of processes says is found of a kernel and its children", async () => {
   const gpu = { name: 'card', index: 0, uuid: 'GPU-aa11', memoryMb: 0, node: undefined };
   const gpus = [gpu, { ...gpu, index: 1, uuid: 'GPU-bb22' }];
-  const inventory = { kind: 'nvidia', gpus, cdi: false } as const;
+  const inventory = { kind: 'nvidia', gpus } as const;
   // Its parent is the process of this test.
   const busy = new HostGpuAccess(inventory, log, { nvidia: driver('echo "$PPID, GPU-bb22"') });
   const [mine, other] = [process.pid, 2 ** 22 + 1].map((pid) => ({ id: 'k', pid }));

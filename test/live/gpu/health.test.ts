@@ -21,6 +21,7 @@ const folder = mkdtempSync(join(tmpdir(), 'nbh-'));
 const log = pino({ level: 'silent' });
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
+const CURE = '; reset the card and restart the agent';
 const WELL = [
   'GPU-aa, 00000000:3B:00.0, 41, P0, None',
   'GPU-bb, 00000000:5E:00.0, [N/A], P8, None',
@@ -53,10 +54,10 @@ esac`;
   const gpus = ['GPU-aa', 'GPU-bb'].map((uuid, index) => ({
     ...{ name: 'card', index, uuid, memoryMb: 80_000, node: undefined },
   }));
-  const access = new HostGpuAccess({ kind: 'nvidia', gpus, cdi: false }, log, {
+  const access = new HostGpuAccess({ kind: 'nvidia', gpus }, log, {
     files: { proc: file('proc'), cgroups: file('cgroups') },
     nvidia: {
-      ...{ program: file('nvidia-smi'), limitMs: 5_000, cards: file('none'), cdi: [] },
+      ...{ program: file('nvidia-smi'), limitMs: 5_000, cards: file('none') },
       kernelLog: file('kmsg'),
     },
   });
@@ -77,6 +78,12 @@ test('cards that are lost, need a reset or are not listed are dead', async () =>
       'GPU-bb, 00000000:5E:00.0, 41, P0, Drain and Reset',
       { cause: 'doubtful', reason: 'the driver asks for: Drain and Reset' },
     ],
+    ['GPU-bb, 00000000:5E:00.0, 41, P0, GPU Reset', dead('the driver asks for: GPU Reset')],
+    ['GPU-bb, 00000000:5E:00.0, 41, P0, Node Reboot', dead('the driver asks for: Node Reboot')],
+    [
+      'GPU-bb, 00000000:5E:00.0, [Unknown Error], P0, None',
+      { cause: 'doubtful', reason: 'nvidia-smi says [Unknown Error]' },
+    ],
     ['GPU-bb, 00000000:5E:00.0, [N/A], [N/A], [N/A]', 'nothing'],
     ['GPU-cc, 00000000:5E:00.0, 41, P0, None', dead('nvidia-smi does not list it any more')],
   ];
@@ -91,6 +98,8 @@ test('a driver that cannot go on because of one card names it; else it tells of 
   await access.check([], 100);
   says(['Unable to determine the device handle for GPU1: 0000:5E:00.0: Unknown Error'], 15);
   const unreachable = { cause: 'dead', reason: 'the driver cannot reach it' };
+  assert.equal(await access.check([], 100), ['unknown', unreachable]);
+  says(['Unable to determine the device handle for GPU1: GPU is lost.  Reboot the system'], 15);
   assert.equal(await access.check([], 100), ['unknown', unreachable]);
   for (const line of ['Failed to initialize NVML: Driver/library version mismatch', '']) {
     says([line], line === '' ? 0 : 18);
@@ -121,8 +130,37 @@ test("Xid errors count from now on, and not those of a user's program", async ()
   // The driver has stopped to answer because of it.
   says(['no answer'], 9);
   appendFileSync(file('kmsg'), xid('5e', '79, pid=7, name=python3, GPU has fallen off the bus.'));
-  const fallen = { cause: 'dead', reason: 'Xid 79, it has fallen off the bus' };
+  const fallen = { cause: 'dead', reason: `Xid 79, it has fallen off the bus${CURE}` };
   assert.equal(await access.check([], 100), ['unknown', fallen]);
+});
+
+test('a deadly Xid error counts until the driver shows that the card was reset', async () => {
+  const { access, says, file } = twoCards();
+  const second = async (fields: string): Promise<unknown> => {
+    says([WELL[0]!, `GPU-bb, 00000000:5E:00.0, ${fields}`]);
+    return (await access.check([], 100))[1];
+  };
+  await second('41, P0, None');
+  appendFileSync(file('kmsg'), '4,1,1,-;NVRM: Xid (PCI:0000:5e:00): 95, pid=1, Uncontained\n');
+  const halted = { cause: 'dead', reason: `Xid 95, an uncontained memory error${CURE}` };
+  for (const fields of ['41, P0, None', '[Unknown Error], P0, None', '41, P0, None'])
+    assert.equal(await second(fields), halted, fields);
+  assert.equal(await second('41, P0, Reset'), halted);
+  assert.is(await second('41, P0, None'), 'nothing');
+});
+
+test('process ids of a driver before 595 mean nothing in another pid namespace', async () => {
+  const { access, file } = twoCards();
+  writeFileSync(file('programs'), '41, GPU-bb\n');
+  const used = async (version: string): Promise<unknown> => {
+    const line = `NVRM version: NVIDIA UNIX Open Kernel Module for x86_64  ${version}  Release\n`;
+    writeFileSync(file('version'), line);
+    return (await access.usedBy([{ id: 'k', pid: 41 }]))[0];
+  };
+  assert.equal(await used('580.105.08'), [1]);
+  rmSync(file('proc/self/ns/pid'));
+  symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
+  assert.equal([await used('580.105.08'), await used('595.45.04')], [[], [1]]);
 });
 
 test('programs that are no kernels of ours are foreign when they hold memory', async () => {
