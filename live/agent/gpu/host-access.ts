@@ -90,14 +90,11 @@ export class HostGpuAccess implements GpuAccess {
     return this.#reason;
   }
 
-  /** CUDA does not count a lost card. A container sees no others, and counts those that it sees. */
+  /** A container counts the cards that it has, and it has no lost one. */
   get numbers(): readonly number[] {
     const { kind, gpus } = this.#inventory;
-    const counts = this.#isContained || kind !== 'nvidia';
-    return gpus.map(({ index }, place) => {
-      const lostBefore = gpus.slice(0, place).filter((gpu) => this.#isLost(gpu)).length;
-      return (counts ? place : index) - lostBefore;
-    });
+    if (!this.#isContained && kind === 'nvidia') return gpus.map(({ index }) => index);
+    return gpus.map((_, place) => gpus.slice(0, place).filter((gpu) => !this.#isLost(gpu)).length);
   }
 
   creation(cdi: ReadonlySet<string> = new Set()): GpuCreation {
