@@ -120,11 +120,11 @@ test('a window keeps every session open in it, clipped, with the cells submitted
           startMs: Math.max(a, s.startMs) - a,
           endMs: Math.min(b, s.endMs) - a,
           cells: s.cells
-            .filter((c) => c.submitMs >= a && c.submitMs < b)
+            .filter((c) => (c.submitMs >= a || c.submitMs + c.durationMs > a) && c.submitMs < b)
             .map((c) => ({
               ...c,
-              submitMs: c.submitMs - a,
-              durationMs: Math.min(c.durationMs, b - c.submitMs),
+              submitMs: Math.max(a, c.submitMs) - a,
+              durationMs: Math.min(c.submitMs + c.durationMs, b) - Math.max(a, c.submitMs),
             })),
         });
       }
@@ -328,7 +328,7 @@ testOnTrace(test, 'tiresias.csv.gz', 'reserved GPU-hours of the real file by cut
   assert.is(splitSessions(trace, { onGpuChange: true }).sessions.count, 456);
 });
 
-test('a window of batch jobs keeps those submitted in it, and no claims without work', () => {
+test('a window of batch jobs keeps the rest of those that began before it', () => {
   const builder = new TraceBuilder();
   for (const [id, startMs, endMs] of [
     ['before', 0, 5_000],
@@ -340,8 +340,9 @@ test('a window of batch jobs keeps those submitted in it, and no claims without 
     builder.addCell({ session, submitMs: startMs, durationMs, shape: vectorForGpus(1_000) });
   }
   const whole = builder.build({ name: 'jobs', source: 'test' });
-  const { sessions, originMs } = sample(whole, { fromMs: 1_000, windowMs: 4_000, seed: 1 });
-  assert.equal([sessions.ids, originMs], [['in'], 1_000]);
+  const { sessions, cells, originMs } = sample(whole, { fromMs: 1_000, windowMs: 4_000, seed: 1 });
+  assert.equal([sessions.ids, originMs], [['before', 'in'], 1_000]);
+  assert.equal([...cells.durationMs], [4_000, 3_000]);
 });
 
 test.run();

@@ -13,6 +13,8 @@ export interface SessionChange extends SessionTimes {
   /** first cell kept and the one after the last, as indexes into the trace's cells */
   readonly from?: number;
   readonly to?: number;
+  /** cells in between that are left out */
+  readonly skips?: (cell: number) => boolean;
   /** new submission time of a cell of the trace */
   readonly submitMs?: (cell: number) => number;
   /** new run time of a cell of the trace */
@@ -63,6 +65,7 @@ export class TraceCopy {
       ...((change.keepShape ?? all) ? { shape } : {}),
     });
     for (let c = from; c < to; c++) {
+      if (change.skips?.(c)) continue;
       this.#builder.addCell({
         ...cellOf(this.#trace, c, session),
         submitMs: change.submitMs?.(c) ?? cells.submitMs[c]!,

@@ -14,12 +14,13 @@ const START_PAD_MS = 2 * MINUTE_MS;
 /**
  * The part of a trace in [fromMs, toMs): every session open in it, idle ones too, from max(from,
  * start) to min(to, end), with the cells submitted in it; time 0 is `fromMs` and the trace ends at
- * `toMs`. A cell that still runs at `toMs` ends there, so that the window is a whole piece of work:
- * else one long cell would keep hosts up for days after it. Sessions keep what they claim.
+ * `toMs`. The rest of a cell that runs at `fromMs` is submitted at 0, unless `begun` is 'dropped'.
+ * A cell that still runs at `toMs` ends there, so that the window is a whole piece of work: else
+ * one long cell would keep hosts up for days after it. Sessions keep what they claim.
  *
  * @throws NbosError trace-unreachable when the window is not inside the trace or holds no session
  */
-export function windowOf(trace: Trace, fromMs: number, toMs: number): Trace {
+export function windowOf(trace: Trace, fromMs: number, toMs: number, begun: Begun = 'kept'): Trace {
   if (!(fromMs >= 0 && toMs > fromMs && toMs <= trace.endMs))
     throw new NbosError(
       'trace-unreachable',
@@ -27,8 +28,11 @@ export function windowOf(trace: Trace, fromMs: number, toMs: number): Trace {
         `trace "${trace.name}" of ${hours(trace.endMs)}`,
       'Choose a shorter or earlier window.',
     );
-  return copyWindow(trace, fromMs, toMs, sessionsOpenIn(trace, fromMs, toMs));
+  return copyWindow(trace, fromMs, toMs, sessionsOpenIn(trace, fromMs, toMs), begun);
 }
+
+/** What becomes of the cells that began before a window and still run in it. */
+type Begun = 'kept' | 'dropped';
 
 export interface SampleRequest {
   /** length of the window; default the whole trace */
@@ -38,6 +42,7 @@ export interface SampleRequest {
   /** most GPUs reserved at one moment by the sessions kept; default no limit */
   readonly peakGpus?: number | undefined;
   readonly seed: number;
+  readonly begun?: Begun;
 }
 
 /**
@@ -51,7 +56,7 @@ export function sample(trace: Trace, request: SampleRequest): Trace {
   const slackMin = Math.floor((trace.endMs - windowMs) / MINUTE_MS);
   const place = streamOf(request.seed, 'window');
   const fromMs = request.fromMs ?? Math.floor(place() * (Math.max(0, slackMin) + 1)) * MINUTE_MS;
-  const window = windowOf(trace, fromMs, fromMs + windowMs);
+  const window = windowOf(trace, fromMs, fromMs + windowMs, request.begun);
   if (peakGpus === undefined) return window;
   const order = shuffledSessions(window, streamOf(request.seed, 'sessions'));
   const kept = longestWithin(window, order, peakGpus * 1000);
@@ -153,24 +158,8 @@ export function padSessions(trace: Trace, endPadMs: number): Trace {
   return copy.build(endPadMs > 0 ? `ends + ${formatDuration(endPadMs)}` : '', trace.endMs);
 }
 
-/** Whether each session is one job: open while its only cell runs. */
-function isOfJobs({ sessions, cells }: Trace): boolean {
-  const { count, startMs, endMs, firstCell } = sessions;
-  for (let s = 0; s < count; s++) {
-    const submitMs = cells.submitMs[s]!;
-    const isJob = firstCell[s + 1] === s + 1 && startMs[s] === submitMs;
-    if (!isJob || endMs[s] !== submitMs + cells.durationMs[s]!) return false;
-  }
-  return true;
-}
-
-/** Jobs submitted before the window have no work in it, so they would only claim GPUs. */
 function sessionsOpenIn(trace: Trace, fromMs: number, toMs: number): Uint32Array {
   const { count, startMs, endMs } = trace.sessions;
-  if (isOfJobs(trace))
-    return Uint32Array.from({ length: count }, (_, s) => s).filter(
-      (s) => startMs[s]! >= fromMs && startMs[s]! < toMs,
-    );
   return Uint32Array.from({ length: count }, (_, s) => s).filter(
     (s) =>
       startMs[s]! < toMs &&
@@ -184,6 +173,7 @@ export function copyWindow(
   fromMs: number,
   toMs: number,
   kept: ArrayLike<number>,
+  begun: Begun = 'kept',
 ): Trace {
   const { sessions, cells } = trace;
   if (kept.length === 0)
@@ -193,22 +183,24 @@ export function copyWindow(
       'Choose another window.',
     );
   const copy = new TraceCopy(trace, new TraceBuilder());
-  const isCut = toMs < trace.endMs;
+  const lastMs = toMs < trace.endMs ? toMs : Number.POSITIVE_INFINITY;
+  const startOf = (c: number): number => Math.max(fromMs, cells.submitMs[c]!);
+  const endOf = (c: number): number => cells.submitMs[c]! + cells.durationMs[c]!;
+  const isIn = (c: number): boolean =>
+    cells.submitMs[c]! >= fromMs || (begun === 'kept' && endOf(c) > fromMs);
   for (let k = 0; k < kept.length; k++) {
     const s = kept[k]!;
-    let from = sessions.firstCell[s]!;
+    const from = sessions.firstCell[s]!;
     let to = sessions.firstCell[s + 1]!;
-    while (from < to && cells.submitMs[from]! < fromMs) from++;
     while (to > from && cells.submitMs[to - 1]! >= toMs) to--;
     copy.session(s, {
       startMs: Math.max(0, sessions.startMs[s]! - fromMs),
       endMs: Math.min(toMs, sessions.endMs[s]!) - fromMs,
       from,
       to,
-      submitMs: (c) => cells.submitMs[c]! - fromMs,
-      ...(isCut && {
-        durationMs: (c) => Math.min(cells.durationMs[c]!, toMs - cells.submitMs[c]!),
-      }),
+      skips: (c) => !isIn(c),
+      submitMs: (c) => startOf(c) - fromMs,
+      durationMs: (c) => Math.min(endOf(c), lastMs) - startOf(c),
       keepShape: true,
     });
   }

@@ -90,8 +90,11 @@ function drawWindow(
   const places = (FILE_HOURS - hours - 2 * margin) * 60;
   const fromMs = Math.floor(margin * 60 + uniform() * places) * MINUTE_MS;
   const seed = Math.floor(uniform() * 0x100000000);
-  if (peakGpus !== undefined) return sample(population, { windowMs, fromMs, peakGpus, seed });
-  const window = windowOf(population, fromMs, fromMs + windowMs);
+  // The remainders of cells that began earlier would not have the profile's run times.
+  const begun = 'dropped';
+  if (peakGpus !== undefined)
+    return sample(population, { windowMs, fromMs, peakGpus, seed, begun });
+  const window = windowOf(population, fromMs, fromMs + windowMs, begun);
   if (window.sessions.count < sessions) return undefined;
   const order = Uint32Array.from({ length: window.sessions.count }, (_, s) => s);
   const kept = shuffle(order, uniform).subarray(0, sessions).sort();
