@@ -10,6 +10,7 @@ import { POLICIES } from '../core/policies/index.ts';
 import { PLACEMENTS } from '../core/policies/placements/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { checkConfig, parseConfig } from '../traces/files/config.ts';
+import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
 
 export interface ResolvedPolicy {
@@ -88,7 +89,8 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
     const reason = first.find((line) => /:\d+:\d+/.test(line)) ?? first[0];
     throw new NbosError('policy-invalid', `${path}: it cannot be loaded: ${reason}`);
   }
-  const policy = guardPolicy(checkPolicy(unwrapDefault(loaded), path), path);
+  const own = checkPolicy(unwrapDefault(loaded), path);
+  const policy = noteForesight(guardPolicy(own, path), own, readFileSync(file, 'utf8'));
   return { policy, hash: hashWithImports(file), file };
 }
 

@@ -1,5 +1,6 @@
 import { NbosError } from '../core/errors.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import { noteForesight } from './foresight.ts';
 
 type Pure = (...values: never[]) => unknown;
 
@@ -48,7 +49,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
       );
     };
   }
-  return guarded as unknown as Policy;
+  return noteForesight(guarded as unknown as Policy, policy);
 }
 
 function failure(error: unknown, name: string, where: string): NbosError {

@@ -31,15 +31,15 @@ function run(action: Action): (given: Arguments) => Promise<void> {
 const EXPERIMENT: OptionTable = {
   file: {
     type: 'string',
-    describe: 'experiment file (JSON), or paper, sensitivity, scale, faults',
+    describe: 'experiment file (JSON), or paper, frontier, sensitivity, scale, faults',
     demandOption: true,
   },
 };
 
 /** What the experiments that come with the program take. */
 const STUDY: OptionTable = {
-  trace: word('workload of paper, sensitivity or faults (default: a synthetic one)'),
-  seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of paper, sensitivity, scale or faults'),
+  trace: word('workload of paper, frontier, sensitivity or faults (default: a synthetic one)'),
+  seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
 };
 
 /** `nbos compare | experiment | report | fidelity | demo`. */

@@ -79,6 +79,8 @@ function countAllocated(
   sign: 1 | -1,
 ): void {
   state.totals.allocatedGpuMillis += sign * gpuMillis;
+  const isFirstOrLast = host.allocated.gpuMillis === (sign === 1 ? gpuMillis : 0);
+  if (gpuMillis > 0 && isFirstOrLast) state.totals.usedHostGpuMillis += sign * host.spec.gpuMillis;
   if (state.policy.billing === 'reserved') bill(state, host, sign * gpuMillis);
   fact(state, sign === 1 ? 'allocate' : 'release', host.id, session, cell, gpuMillis, '');
 }

@@ -95,6 +95,7 @@ function wantsRound(state: State): boolean {
 function scaleIn(state: State): void {
   const { scaling, config, now } = state;
   const excess = state.up.length - upperLimit(state);
+  state.totals.surplusGpuMillis = 0;
   if (excess <= 0) scaling.excessSince = -1;
   else if (scaling.excessSince === -1) scaling.excessSince = now;
   if (excess <= 0 || now - scaling.excessSince < config.scaleInHoldMs) return;
@@ -105,6 +106,8 @@ function scaleIn(state: State): void {
     else if (!drainWhole(state, host)) continue;
     left--;
   }
+  const kept = left === 0 ? 0 : state.up.length - upperLimit(state);
+  state.totals.surplusGpuMillis = kept * state.hostTypes[0]!.gpus * 1000;
 }
 
 /** Where the hosts with fewest replicas cannot be emptied, others are not tried in this round. */

@@ -263,7 +263,10 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
   number('delay_p50_8gpu_ms', 'delay of cells of more than 4 GPUs, median'),
   number('lost_gpu_hours', 'GPU-hours of run time lost to faults'),
   number('host_hours', 'hours of hosts, until done_ms'),
-  number('cost', 'what the provider pays: host-hours x price of their type, until done_ms'),
+  number(
+    'cost',
+    'what the provider pays: host-hours x price of their type, booting included, until done_ms',
+  ),
   number(
     'revenue',
     'what users pay: bound GPU-hours x user price + standby replica-hours x standby rate (reservation: allocated GPU-hours x user price)',
@@ -281,6 +284,15 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
       'rerun_gpu_hours',
       'GPU-hours to run the cells of those kernels again, up to rerunLongestMs each; not part of any other sum',
     ),
+    number('paid_gpu_hours', 'provisioned_gpu_hours + booting_gpu_hours: what savings compare'),
+    number('booting_gpu_hours', 'GPUs of hosts x the time from their request until they were up'),
+    number('fragment_gpu_hours', 'free GPUs of hosts that have given others away x time'),
+    number(
+      'standby_gpu_hours',
+      'GPUs of idle hosts that would be released, if their replicas had somewhere to go, x time',
+    ),
+    number('buffer_gpu_hours', 'GPUs of all other idle hosts x time'),
+    integer('knows_future', '1 if the policy is told how long cells will run, else 0'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

@@ -11,6 +11,10 @@ export interface Totals {
   allocatedGpuMillis: number;
   /** what running cells use */
   boundGpuMillis: number;
+  /** all GPUs of the hosts that have given some away */
+  usedHostGpuMillis: number;
+  /** GPUs of the hosts that the last scaling round wanted to release and could not empty */
+  surplusGpuMillis: number;
   demandedGpuMillis: number;
   subscribedGpuMillis: number;
   standbyReplicas: number;
@@ -22,6 +26,9 @@ export interface Totals {
   provisionedGpuMs: number;
   allocatedGpuMs: number;
   boundGpuMs: number;
+  usedHostGpuMs: number;
+  /** of the surplus hosts that have given nothing away */
+  surplusGpuMs: number;
   demandedGpuMs: number;
   standbyMs: number;
   priceMs: number;
@@ -53,6 +60,8 @@ export function newTotals(): Totals {
     provisionedGpuMillis: 0,
     allocatedGpuMillis: 0,
     boundGpuMillis: 0,
+    usedHostGpuMillis: 0,
+    surplusGpuMillis: 0,
     demandedGpuMillis: 0,
     subscribedGpuMillis: 0,
     standbyReplicas: 0,
@@ -62,6 +71,8 @@ export function newTotals(): Totals {
     provisionedGpuMs: 0,
     allocatedGpuMs: 0,
     boundGpuMs: 0,
+    usedHostGpuMs: 0,
+    surplusGpuMs: 0,
     demandedGpuMs: 0,
     standbyMs: 0,
     priceMs: 0,
@@ -100,6 +111,9 @@ export function advanceTotals(totals: Totals, at: number, replicas: number): voi
   totals.provisionedGpuMs += totals.provisionedGpuMillis * elapsed;
   totals.allocatedGpuMs += totals.allocatedGpuMillis * elapsed;
   totals.boundGpuMs += totals.boundGpuMillis * elapsed;
+  totals.usedHostGpuMs += totals.usedHostGpuMillis * elapsed;
+  const unused = totals.provisionedGpuMillis - totals.usedHostGpuMillis;
+  totals.surplusGpuMs += Math.min(totals.surplusGpuMillis, unused) * elapsed;
   totals.demandedGpuMs += totals.demandedGpuMillis * elapsed;
   totals.standbyMs += totals.standbyReplicas * elapsed;
   totals.priceMs += totals.pricePerHour * elapsed;

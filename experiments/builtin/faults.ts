@@ -65,7 +65,7 @@ const LOST: Measure = {
   of: (run) => summaryValue(run, 'lost_gpu_hours'),
 };
 
-const SHOWN = ['delay_p95_ms', 'provisioned_gpu_hours'];
+const SHOWN = ['delay_p95_ms', 'paid_gpu_hours'];
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows, [NOT_COMPLETED, LOST, ...MEASURES]);

@@ -4,6 +4,7 @@ import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { readExperiment } from '../matrix/matrix.ts';
 import { faultStudy } from './faults.ts';
+import { frontierStudy } from './frontier.ts';
 import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
 import { sensitivityStudy } from './sensitivity.ts';
@@ -16,6 +17,7 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   sensitivity: sensitivityStudy,
   scale: scaleStudy,
   faults: faultStudy,
+  frontier: frontierStudy,
 };
 
 /**

@@ -19,19 +19,35 @@ function grouped(value: number): string {
 }
 
 /** Seconds as people say them: '2 ms', '0.5 s', '20 s', '5 min', '3 h', '2 d'. */
-export function durationLabel(seconds: number): string {
+export function durationLabel(seconds: number, digits = 3): string {
   if (!Number.isFinite(seconds)) return '–';
   if (seconds === 0) return '0';
-  if (seconds < 0.1) return `${trim((seconds * 1000).toPrecision(3))} ms`;
-  if (seconds < 60) return `${trim(seconds.toPrecision(3))} s`;
-  if (seconds < 3600) return `${trim((seconds / 60).toPrecision(3))} min`;
-  if (seconds < 86_400) return `${trim((seconds / 3600).toPrecision(3))} h`;
-  return `${trim((seconds / 86_400).toPrecision(3))} d`;
+  const shown = (value: number): number => Number(value.toPrecision(digits));
+  if (seconds < 0.1) return `${shown(seconds * 1000)} ms`;
+  if (seconds < 60) return `${shown(seconds)} s`;
+  if (seconds < 3600) return `${shown(seconds / 60)} min`;
+  if (seconds < 86_400) return `${shown(seconds / 3600)} h`;
+  return `${shown(seconds / 86_400)} d`;
 }
 
 /** ms with two significant digits: '0.22 s'. */
 export function roughly(ms: number): string {
-  return durationLabel(Number(ms.toPrecision(2)) / 1000);
+  return durationLabel(ms / 1000, 2);
+}
+
+const MOST_EXTRA_DIGITS = 8;
+
+/** The shortest form in which no two different `values` look alike. */
+export function distinctForm(
+  values: readonly number[],
+  form: (value: number, extraDigits: number) => string,
+): (value: number) => string {
+  const different = [...new Set(values)];
+  const collide = (extra: number): boolean =>
+    new Set(different.map((value) => form(value, extra))).size < different.length;
+  let extra = 0;
+  while (extra < MOST_EXTRA_DIGITS && collide(extra)) extra++;
+  return (value) => form(value, extra);
 }
 
 /** Ticks of a logarithmic axis of durations, in seconds, that people read without thinking. */

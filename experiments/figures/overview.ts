@@ -1,4 +1,5 @@
 import * as Plot from '@observablehq/plot';
+import { paidGpuHours } from '../../sim/record/measures.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './document.ts';
 import type { Figure } from './figure.ts';
@@ -17,7 +18,7 @@ export function overviewFigure(runs: readonly RunColumns[]): Figure {
     name: 'overview',
     title,
     caption:
-      'GPU-hours are those of all hosts that are up; in full colour those that ran cells, faint those that stood by. The delay of a cell lasts from its submission until its code runs.',
+      'GPU-hours are those of all hosts that are up or boot; in full colour those that ran cells, faint those that stood by. The delay of a cell lasts from its submission until its code runs.',
     policies: runs.map(({ label }) => label),
     draw: (looks) => [rowsPanel(title, runs, looks)],
   };
@@ -52,7 +53,8 @@ function hoursAxes(
   marginLeft: number,
   shared: Plot.PlotOptions,
 ): DrawnAxes {
-  const provisioned = (run: RunColumns) => numberOf(run, 'provisioned_gpu_hours');
+  const paid = (run: RunColumns) => paidGpuHours(run.summary);
+  const bound = [numberOf(runs[0]!, 'oracle_host_gpu_hours')].filter(Number.isFinite);
   const busy = (run: RunColumns) => numberOf(run, 'busy_gpu_hours');
   const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => looks.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
@@ -63,14 +65,21 @@ function hoursAxes(
       ...shared,
       marginLeft,
       marginRight: 10 + textWidth('12,34'),
-      x: { domain: [0, Math.max(1e-9, ...runs.map(provisioned))], axis: null },
+      x: { domain: [0, Math.max(1e-9, ...bound, ...runs.map(paid))], axis: null },
       marks: [
-        Plot.barX([...runs], { ...bar, x2: provisioned, fillOpacity: 0.35 }),
+        Plot.barX([...runs], { ...bar, x2: paid, fillOpacity: 0.35 }),
         Plot.barX([...runs], { ...bar, x2: busy }),
+        Plot.ruleX(bound, { stroke: INK, strokeDasharray: '2 2' }),
+        Plot.text(bound, {
+          x: (hours: number) => hours,
+          frameAnchor: 'bottom',
+          text: (hours: number) => `lower bound: ${shortNumber(hours)}`,
+          dy: 16,
+        }),
         Plot.text([...runs], {
           ...text,
-          x: provisioned,
-          text: (run: RunColumns) => shortNumber(provisioned(run)),
+          x: paid,
+          text: (run: RunColumns) => shortNumber(paid(run)),
           textAnchor: 'start',
           dx: 5,
         }),
@@ -137,6 +146,6 @@ function delayAxes(all: readonly RunColumns[], looks: Looks, shared: Plot.PlotOp
 
 function wordsOf(run: RunColumns): string {
   const [half, most] = ['delay_p50_ms', 'delay_p95_ms'].map((name) => roughly(numberOf(run, name)));
-  const hours = shortNumber(numberOf(run, 'provisioned_gpu_hours'));
+  const hours = shortNumber(paidGpuHours(run.summary));
   return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 95 % within ${most}.`;
 }

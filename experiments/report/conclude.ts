@@ -15,7 +15,7 @@ import { firstSetting, policyFigures } from './run-figures.ts';
 import type { Interval } from './statistics.ts';
 import { settingOf, verdictsOf } from './verdict.ts';
 
-const BARS = ['provisioned_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
+const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MOST_GROUPS_IN_BARS = 8;
 /** More comparisons than this are read in intervals.csv, not one table after the other. */
 const MOST_OVERVIEWS = 8;

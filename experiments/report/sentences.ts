@@ -1,11 +1,11 @@
-import { roughly, shortNumber } from '../figures/index.ts';
+import { distinctForm, durationLabel, shortNumber } from '../figures/index.ts';
 import type { Verdict } from './verdict.ts';
 
 /** More policies than this are not told one by one. */
 const MOST_NAMED = 5;
 
 /**
- * The result in words: GPU-hours, against the baseline where there are others, then delays. Where a
+ * The result in words: the largest difference, GPU-hours against the baseline, then delays. Where a
  * policy has several verdicts (other traces, clusters or options), its range is told.
  */
 export function inWords(verdicts: readonly Verdict[]): string[] {
@@ -13,41 +13,110 @@ export function inWords(verdicts: readonly Verdict[]): string[] {
   const mine = verdicts.filter((verdict) => verdict.baseline === baseline);
   const others = mine.filter(({ policy }) => policy !== baseline);
   const comparable = others.filter(({ isSameWork }) => isSameWork);
-  const saved = rangesOf(comparable, ({ savedShare }) => Math.round(100 * savedShare));
+  const saved = rangesOf(comparable, ({ savedShare }) => savedShare);
   const unlike = new Set(others.map(({ policy }) => policy));
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
+  const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
   return [
-    ...againstCulling(mine),
+    ...(againstCulling(mine) ?? largestDifference(mine)),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
     ...(delays.length > 0 ? [delaySentence(delays)] : []),
-    ...(unlike.size > 0
-      ? [
-          `${joined([...unlike])} did not do the same work as ${baseline}: do not compare GPU-hours.`,
-        ]
-      : []),
+    ...about(unlike, `did not do the same work as ${baseline}: do not compare GPU-hours.`),
+    ...about(seers, 'knew how long each cell would run, which no live system does.'),
   ];
+}
+
+function about(policies: ReadonlySet<string>, predicate: string): string[] {
+  return policies.size === 0 ? [] : [`${joined([...policies])} ${predicate}`];
+}
+
+const TIMES = [
+  ['medianDelayMs', 'half of the cells started within'],
+  ['p95DelayMs', '95 % of the cells started within'],
+  ['p99DelayMs', '99 % of the cells started within'],
+  ['meanTctMs', 'a cell was answered on average after'],
+] as const;
+
+/** Added to both times of a ratio, because nobody cares that 0.2 s are 70 times 3 ms. */
+const NOTICED_MS = 10_000;
+
+interface Gap {
+  /** logarithm of the ratio: below 0 where the policy is better */
+  readonly size: number;
+  /** '95 % of the cells started within 26 s, against 2 h' */
+  readonly text: string;
+}
+
+/** The time in which two policies differ most; undefined when their GPU-hours differ more. */
+function timeGap(own: Verdict, other: Verdict): Gap | undefined {
+  let largest: Gap | undefined;
+  let toBeat = Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
+  for (const [name, words] of TIMES) {
+    const [a, b] = [own[name] ?? Number.NaN, other[name] ?? Number.NaN];
+    const size = Math.log((a + NOTICED_MS) / (b + NOTICED_MS));
+    if (!(Math.abs(size) > toBeat)) continue;
+    toBeat = Math.abs(size);
+    const time = timeForm([a, b]);
+    largest = { size, text: `${words} ${time(a)}, against ${time(b)}` };
+  }
+  return largest;
+}
+
+/**
+ * A difference in time that is larger than every saving. The first policy after the baseline is
+ * the subject of a comparison; that a further one is slower is no news.
+ */
+function largestDifference(verdicts: readonly Verdict[]): string[] {
+  const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
+  const savings = others.map(({ savedShare }) => Math.abs(Math.log(1 - savedShare)) || 0);
+  let toBeat = Math.max(0, ...savings);
+  let sentences: string[] = [];
+  for (const own of others) {
+    const { policy, baseline, setting } = own;
+    const base = verdicts.find((each) => each.policy === baseline && each.setting === setting);
+    const gap = base && timeGap(own, base);
+    if (gap === undefined || Math.abs(gap.size) <= toBeat) continue;
+    if (gap.size > 0 && policy !== others[0]!.policy) continue;
+    toBeat = Math.abs(gap.size);
+    sentences = [`Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.`];
+  }
+  return sentences;
 }
 
 /**
  * Platforms usually stop idle kernels, so a comparison with such a policy comes first. It takes the
  * first other policy besides the baseline.
  */
-function againstCulling(verdicts: readonly Verdict[]): string[] {
+function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
   const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
   if (culling === undefined || verdicts.some(({ setting }) => setting !== culling.setting))
-    return [];
+    return undefined;
   const losses = Math.max(1, Math.round(culling.stateLosses!));
   const lost = `users lost their variables ${losses === 1 ? 'once' : `${shortNumber(losses)} times`}`;
   const other = verdicts.find(
     ({ policy, baseline }) => ![baseline, culling.policy].includes(policy),
   );
   if (culling.policy === culling.baseline || !other?.isSameWork || !culling.isSameWork)
-    return [`Under ${culling.policy}, ${lost}.`];
-  const saved = Math.round(100 * (1 - other.gpuHours / culling.gpuHours));
-  const than = `${fewer({ policy: other.policy, low: saved, high: saved })} GPU-hours than`;
-  return [`${other.policy} needed ${than} ${culling.policy}, under which ${lost}.`];
+    return [...largestDifference(verdicts), `Under ${culling.policy}, ${lost}.`];
+  const saved = 1 - other.gpuHours / culling.gpuHours;
+  const range = { policy: other.policy, low: saved, high: saved };
+  const than = `${fewer(range, percentForm([range]))} GPU-hours than ${culling.policy}`;
+  const gap = timeGap(other, culling);
+  return [`${other.policy} needed ${than}, under which ${lost}${gap ? `; ${gap.text}` : ''}.`];
+}
+
+type Form = (value: number) => string;
+
+function timeForm(times: readonly number[]): Form {
+  return distinctForm(times, (ms, extra) => durationLabel(ms / 1000, 2 + extra));
+}
+
+/** A share in percent. One that is not 0 does not look like 0. */
+function percentForm(ranges: readonly Range[]): Form {
+  const shares = [0, ...ranges.flatMap(({ low, high }) => [low, high])];
+  return distinctForm(shares, (share, extra) => String(Number((100 * share).toFixed(extra))));
 }
 
 function hoursSentence({ policy, gpuHours, utilization }: Verdict): string {
@@ -76,24 +145,24 @@ function rangesOf(verdicts: readonly Verdict[], of: (verdict: Verdict) => number
 function savedSentence(saved: readonly Range[], baseline: string): string {
   if (saved.length > MOST_NAMED) {
     const most = saved.reduce((a, b) => (b.high > a.high ? b : a));
-    return `${most.policy} needed the fewest GPU-hours: ${fewer(most)} than ${baseline} for the same work.`;
+    return `${most.policy} needed the fewest GPU-hours: ${fewer(most, percentForm([most]))} than ${baseline} for the same work.`;
   }
   const [first, ...rest] = saved;
-  const start = `${first!.policy} needed ${fewer(first!)} GPU-hours than ${baseline} for the same work`;
-  return `${joined([start, ...rest.map((each) => `${each.policy} ${fewer(each)}`)])}.`;
+  const percent = percentForm(saved);
+  const start = `${first!.policy} needed ${fewer(first!, percent)} GPU-hours than ${baseline} for the same work`;
+  return `${joined([start, ...rest.map((each) => `${each.policy} ${fewer(each, percent)}`)])}.`;
 }
 
 /** '58 % fewer', '40 to 67 % fewer', 'between 3 % more and 20 % fewer'. */
-function fewer({ low, high }: Range): string {
-  if (low < 0 && high > 0) return `between ${-low} % more and ${high} % fewer`;
-  const [from, to] = high > 0 ? [low, high] : [-high, -low];
+function fewer({ low, high }: Range, percent: Form): string {
+  if (low < 0 && high > 0) return `between ${percent(-low)} % more and ${percent(high)} % fewer`;
+  const [from, to] = (high > 0 ? [low, high] : [-high, -low]).map(percent);
   const word = high > 0 || low === 0 ? 'fewer' : 'more';
   return from === to ? `${to} % ${word}` : `${from} to ${to} % ${word}`;
 }
 
 function delaySentence(delays: readonly Range[]): string {
   const start = 'Half of the cells started within';
-  if (delays.length === 1) return `${start} ${within(delays[0]!)}.`;
   const named =
     delays.length > MOST_NAMED
       ? [
@@ -101,12 +170,11 @@ function delaySentence(delays: readonly Range[]): string {
           delays.reduce((a, b) => (b.high > a.high ? b : a)),
         ]
       : delays;
+  const time = timeForm(named.flatMap(({ low, high }) => [low, high]));
+  const within = ({ low, high }: Range): string =>
+    low === high ? time(low) : `${time(low)} to ${time(high)}`;
+  if (delays.length === 1) return `${start} ${within(delays[0]!)}.`;
   return `${start} ${joined(named.map((each) => `${within(each)} under ${each.policy}`))}.`;
-}
-
-function within({ low, high }: Range): string {
-  const [from, to] = [low, high].map(roughly);
-  return from === to ? to! : `${from} to ${to}`;
 }
 
 function joined(parts: readonly string[]): string {

@@ -20,6 +20,12 @@ export interface Verdict {
   readonly isSameWork: boolean;
   /** half of the cells started within this time */
   readonly medianDelayMs: number;
+  /** absent from reports of earlier versions, like the members below */
+  readonly p95DelayMs?: number;
+  readonly p99DelayMs?: number;
+  readonly meanTctMs?: number;
+  /** it was told how long each cell would run, which no live system knows */
+  readonly knowsFuture?: boolean;
   /** how often users came back to a kernel without its variables */
   readonly stateLosses?: number;
   /** sentences about work that came late or never */
@@ -35,11 +41,15 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       policy: compared.policy,
       baseline,
       setting,
-      gpuHours: measured(compared, 'provisioned_gpu_hours').value.mean,
+      gpuHours: measured(compared, 'paid_gpu_hours').value.mean,
       utilization: measured(compared, 'utilization').value.mean,
       savedShare: measured(compared, 'saved_share').value.mean,
       isSameWork: compared.isSameWork,
       medianDelayMs: measured(compared, 'delay_p50_ms').value.mean,
+      p95DelayMs: measured(compared, 'delay_p95_ms').value.mean,
+      p99DelayMs: measured(compared, 'delay_p99_ms').value.mean,
+      meanTctMs: measured(compared, 'tct_mean_ms').value.mean,
+      knowsFuture: measured(compared, 'knows_future').max > 0,
       stateLosses: measured(compared, 'state_losses').value.mean,
       remarks: compared.remarks,
     }));

@@ -12,7 +12,7 @@ export interface Measure {
   readonly of: (run: Summary, baseline?: Summary) => number;
   /** it compares with the baseline, which is fair only when both have done the same work */
   readonly needsSameWork?: true;
-  /** 0 under most policies; tables for people show it only where it is not */
+  /** 0 under many policies; tables for people show it only where it is not */
   readonly isRare?: true;
 }
 
@@ -25,37 +25,59 @@ function column(name: string, label: string): Measure {
   return { name, label, of: (run) => summaryValue(run, name) };
 }
 
+/** Runs of earlier versions did not count the time in which hosts boot. */
+export function paidGpuHours(summary: Summary | undefined): number {
+  const paid = summaryValue(summary, 'paid_gpu_hours');
+  return Number.isNaN(paid) ? summaryValue(summary, 'provisioned_gpu_hours') : paid;
+}
+
 /** (baseline - run) / baseline */
-function savedShare(of: string, name: string, label: string): Measure {
+function savedShare(of: (run?: Summary) => number, name: string, label: string): Measure {
   return {
     name,
     label,
     needsSameWork: true,
     of: (run, baseline) => {
-      const base = summaryValue(baseline, of);
-      return base > 0 ? (base - summaryValue(run, of)) / base : Number.NaN;
+      const base = of(baseline);
+      return base > 0 ? (base - of(run)) / base : Number.NaN;
     },
   };
 }
 
+/** The parts of the GPU-hours that are paid for, beside those bound to running cells. */
+const IDLE_HOURS: readonly Measure[] = [
+  {
+    name: 'held_idle_gpu_hours',
+    label: 'GPU-hours held by idle kernels',
+    of: (run: Summary) =>
+      summaryValue(run, 'allocated_gpu_hours') - summaryValue(run, 'bound_gpu_hours'),
+  },
+  column('fragment_gpu_hours', 'GPU-hours idle on busy hosts'),
+  column('buffer_gpu_hours', 'GPU-hours of buffer hosts'),
+  column('standby_gpu_hours', 'GPU-hours of hosts kept by standbys'),
+  column('booting_gpu_hours', 'GPU-hours of booting hosts'),
+].map((measure) => ({ ...measure, isRare: true }));
+
 /** What tables and reports of runs show, in this order. */
 export const MEASURES: readonly Measure[] = [
   column('provisioned_gpu_hours', 'GPU-hours provisioned'),
+  { name: 'paid_gpu_hours', label: 'GPU-hours paid, with booting', of: paidGpuHours },
   {
     name: 'saved_gpu_hours',
     label: 'GPU-hours saved',
     needsSameWork: true,
-    of: (run, baseline) =>
-      summaryValue(baseline, 'provisioned_gpu_hours') - summaryValue(run, 'provisioned_gpu_hours'),
+    of: (run, baseline) => paidGpuHours(baseline) - paidGpuHours(run),
   },
-  savedShare('provisioned_gpu_hours', 'saved_share', 'GPU-hours saved, share'),
+  savedShare(paidGpuHours, 'saved_share', 'GPU-hours saved, share'),
   column('oracle_host_gpu_hours', 'GPU-hours, lower bound'),
   {
     name: 'lower_bound_multiple',
     label: 'GPU-hours / lower bound',
-    of: (run) =>
-      summaryValue(run, 'provisioned_gpu_hours') / summaryValue(run, 'oracle_host_gpu_hours'),
+    of: (run) => paidGpuHours(run) / summaryValue(run, 'oracle_host_gpu_hours'),
   },
+  column('bound_gpu_hours', 'GPU-hours bound to running cells'),
+  ...IDLE_HOURS,
+  { ...column('knows_future', 'knows run times in advance (1: yes)'), isRare: true },
   { ...column('state_losses', 'times that users lost their variables'), isRare: true },
   { ...column('rerun_gpu_hours', 'GPU-hours to make them again'), isRare: true },
   column('tct_mean_ms', 'task completion time, mean'),
@@ -71,13 +93,16 @@ export const MEASURES: readonly Measure[] = [
   column('tct_p99_ms', 'task completion time, p99'),
   column('immediate_share', 'cells that got GPUs immediately'),
   column('reuse_share', 'cells that reused the executor'),
-  column('bound_gpu_hours', 'GPU-hours bound to running cells'),
   column('utilization', 'bound / provisioned GPU-hours'),
   column('migrations', 'migrations'),
   column('cold_starts', 'cold starts'),
   column('subscription_ratio_max', 'largest subscription ratio'),
   column('cost', "provider's cost"),
-  savedShare('cost', 'saved_cost_share', "provider's cost saved, share"),
+  savedShare(
+    (run) => summaryValue(run, 'cost'),
+    'saved_cost_share',
+    "provider's cost saved, share",
+  ),
   column('revenue', 'revenue'),
   column('margin', 'margin'),
   column('trace_end_provisioned_gpu_hours', 'when the trace ends: GPU-hours provisioned'),

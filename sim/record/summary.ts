@@ -6,7 +6,9 @@ import type { Totals } from '../../core/record/totals.ts';
 import type { Oracle } from '../../traces/inspect/oracle.ts';
 import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { knowsFuture } from '../foresight.ts';
 import { deprecatedSummary } from './deprecated.ts';
+import { costOf, hourColumns } from './hours.ts';
 import type { Recorder } from './recorder.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
@@ -59,7 +61,7 @@ export function summarize(input: SummaryInput): Summary {
     oracle_host_gpu_hours: oracleHostGpuMs(input.oracle, traceEndMs, gpusPerHost) / MS_PER_HOUR,
     trace_end_provisioned_gpu_hours: atTraceEnd.provisionedGpuMs / GPU_MS_PER_HOUR,
     trace_end_busy_gpu_hours: recorder.busyGpuMsAtTraceEnd / GPU_MS_PER_HOUR,
-    trace_end_cost: atTraceEnd.priceMs / MS_PER_HOUR,
+    trace_end_cost: costOf(state, atTraceEnd),
     utilization: share(done.boundGpuMs, done.provisionedGpuMs),
     migrations: done.migrations,
     drain_migrations: done.drainMigrations,
@@ -75,7 +77,9 @@ export function summarize(input: SummaryInput): Summary {
     lost_gpu_hours: done.lostGpuMs / GPU_MS_PER_HOUR,
     host_hours: done.hostMs / MS_PER_HOUR,
     ...recorder.statistics.measures(),
-    ...money(policy, config, done),
+    ...hourColumns(state, done),
+    ...money(state, done),
+    knows_future: Number(knowsFuture(policy, config)),
     ...waits(trace, recorder),
     state_losses: recorder.lostState?.losses ?? 0,
     rerun_gpu_hours: (recorder.lostState?.rerunGpuMs ?? 0) / GPU_MS_PER_HOUR,
@@ -118,8 +122,9 @@ function openedSessions({ sessions }: State): number {
  * Cost, revenue and margin, in dollars. Users pay a multiple of what the GPUs that they are billed
  * for cost the provider, and a small rate for each standby at the mean cost of a GPU.
  */
-function money(policy: Policy, config: Config, totals: Totals): Record<string, number | null> {
-  const cost = totals.priceMs / MS_PER_HOUR;
+function money(state: State, totals: Totals): Record<string, number | null> {
+  const { policy, config } = state;
+  const cost = costOf(state, totals);
   const billed = totals.billedPriceMs / MS_PER_HOUR;
   const gpuHourCost = share(totals.priceMs * 1000, totals.provisionedGpuMs) ?? 0;
   const standby = policy.billing === 'reserved' ? 0 : totals.standbyMs / MS_PER_HOUR;

@@ -91,10 +91,8 @@ test('a comparison has its earlier fields and files, with savings against reserv
       .filter((run) => run.policy === policy)
       .map((run) => Number(run.summary[column]));
   const mean = ([a, b]: number[]) => (a! + b!) / 2;
-  const base = of('reservation', 'provisioned_gpu_hours');
-  const saved = mean(
-    of('lcp', 'provisioned_gpu_hours').map((own, at) => 100 * (1 - own / base[at]!)),
-  );
+  const base = of('reservation', 'paid_gpu_hours');
+  const saved = mean(of('lcp', 'paid_gpu_hours').map((own, at) => 100 * (1 - own / base[at]!)));
   assert.is.not(saved, 0);
 
   const lcp = comparison.policies[0]!;

@@ -87,10 +87,10 @@ test('policies are compared with the first, on the same draws', async () => {
   for (const { measure, difference } of compared[0]!.measures)
     if (!Number.isNaN(difference.mean)) assert.is(difference.mean, 0, measure.name);
   const saved = measured(compared[2]!, 'saved_gpu_hours');
-  const provisioned = measured(compared[2]!, 'provisioned_gpu_hours');
+  const paid = measured(compared[2]!, 'paid_gpu_hours');
   assert.is(saved.value.count, 3);
   assert.ok(saved.value.mean > 0);
-  assert.ok(Math.abs(saved.value.mean + provisioned.difference.mean) < 1e-9);
+  assert.ok(Math.abs(saved.value.mean + paid.difference.mean) < 1e-9);
   assert.ok(saved.value.low <= saved.value.mean && saved.value.mean <= saved.value.high);
 });
 

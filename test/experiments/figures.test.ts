@@ -176,15 +176,10 @@ test('numbers and durations are short', () => {
     '2.5M',
   ]);
   assert.is(shortNumber(Number.NaN), '–');
-  assert.equal([0.001, 0.1, 1, 60, 300, 3600, 172_800].map(durationLabel), [
-    '1 ms',
-    '0.1 s',
-    '1 s',
-    '1 min',
-    '5 min',
-    '1 h',
-    '2 d',
-  ]);
+  assert.equal(
+    [0.001, 0.1, 1, 60, 300, 3600, 172_800].map((s) => durationLabel(s)),
+    ['1 ms', '0.1 s', '1 s', '1 min', '5 min', '1 h', '2 d'],
+  );
 });
 
 test.run();

@@ -63,4 +63,27 @@ test('a run alone is told by itself, and an experiment without verdicts has no s
   assert.equal(inWords([]), []);
 });
 
+test('the largest difference comes first, whichever measure it is in', () => {
+  const base = { ...BASE, p95DelayMs: 7_200_000 };
+  const quick = { ...verdict('a', 0.004, 3), p95DelayMs: 26_000 };
+  assert.equal(inWords([base, quick]).slice(0, 2), [
+    'Under a, 95 % of the cells started within 26 s, against 2 h under reservation.',
+    'a needed 0.4 % fewer GPU-hours than reservation for the same work.',
+  ]);
+  const cheap = { ...verdict('a', 0.6, 3), p95DelayMs: 7_000_000 };
+  assert.match(inWords([base, cheap])[0]!, 'a needed 60 % fewer');
+});
+
+test('different numbers never look alike', () => {
+  assert.equal(inWords([BASE, verdict('a', 0.579, 216), verdict('b', 0.582, 224)]), [
+    'a needed 57.9 % fewer GPU-hours than reservation for the same work and b 58.2 % fewer.',
+    'Half of the cells started within 3 ms under reservation, 0.216 s under a and 0.224 s under b.',
+  ]);
+});
+
+test('a policy that knows the future is named', () => {
+  const sentences = inWords([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
+  assert.match(sentences.at(-1)!, 'a knew how long each cell would run');
+});
+
 test.run();

@@ -16,7 +16,7 @@ import { dataFile, refuses, scratchFolder } from '../traces/scratch.ts';
 import { finalFiles } from './fakes.ts';
 
 const SCRATCH = scratchFolder();
-const WORKLOAD = { profile: 'adobe-15s', sessions: 20, hours: 6 };
+const WORKLOAD = { profile: 'adobe-15s', sessions: 20, hours: 6 } as const;
 
 test('jobs and shards give the files of one process, with the simulator too', async () => {
   const matrix = parseExperiment(
@@ -102,6 +102,29 @@ test('paper prints the figures of the paper beside ours', async () => {
     meansOf('saved_pct'),
     meansOf('saved_share').map((share) => 100 * share),
   );
+});
+
+test('frontier marks exactly the settings that no other of their policy beats', async () => {
+  const study = findStudy('frontier', { seeds: 1 });
+  const traces = [{ label: 'small', spec: { synthesize: { ...WORKLOAD, sessions: 12 } } }];
+  const out = join(SCRATCH, 'frontier');
+  await runExperiment({ ...study, matrices: [{ ...study.matrices[0]!, traces }] }, { out });
+  const files = finalFiles(out);
+  assert.match(files['figures/frontier.svg']!, /lower bound: \d+/);
+  const rows = files['frontier.csv']!.trim().split('\n').slice(1);
+  const settings = rows.map((row) => {
+    const [policy, , isUnbeaten, , hours, , p99] = row.split(',');
+    return { policy, isUnbeaten: isUnbeaten === '1', hours: Number(hours), p99: Number(p99) };
+  });
+  assert.ok(settings.some(({ isUnbeaten }) => !isUnbeaten));
+  for (const own of settings) {
+    const better = settings.filter(
+      (other) => other.policy === own.policy && other.hours <= own.hours && other.p99 <= own.p99,
+    );
+    if (own.isUnbeaten)
+      assert.ok(better.every(({ hours, p99 }) => hours === own.hours && p99 === own.p99));
+    assert.ok(better.some(({ isUnbeaten }) => isUnbeaten));
+  }
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {

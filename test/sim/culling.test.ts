@@ -7,6 +7,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { reservation } from '../../core/policies/reservation.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { configFor } from '../../sim/policy-file.ts';
+import { guardPolicy } from '../../sim/policy-guard.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 
@@ -64,6 +65,30 @@ test('a user who is locked out shows in the hours waited, though not in p95', as
     measures.map((name) => summary[name]),
     [0, 5, 5, 0.02],
   );
+});
+
+test('the hours that are paid for are split by what the GPUs did', async () => {
+  const options = { minHosts: 1, bufferHosts: 2, hostStartMeanMs: 6 * MINUTE, hostStartSdMs: 0 };
+  const notebook: Notebook = ['ann', 60, [[0, 15]]];
+  const cluster = { ...options, gpusPerHost: 12, emptyHostHoldMs: 60 * MINUTE };
+  // Three hosts boot for 6 minutes. Then two have a notebook each for an hour, and one is spare.
+  const summary = await summaryOf(reservation, cluster, notebook, notebook);
+  const parts = ['bound', 'allocated', 'fragment', 'buffer', 'standby', 'booting', 'paid'];
+  const hours = parts.map((part) => Number(Number(summary[`${part}_gpu_hours`]).toFixed(6)));
+  assert.equal(hours, [4, 16, 8, 12, 0, 3.6, 39.6]);
+});
+
+test('a policy that reads how long a cell will run is marked', async () => {
+  const ordered = (order: NonNullable<Policy['order']>) =>
+    guardPolicy({ ...reservation, order }, 'mine.ts');
+  for (const [policy, queueOrder, marked] of [
+    [ordered((a, b) => a.expectedMs - b.expectedMs), 'policy', 1],
+    [ordered((a, b) => a.servedMs - b.servedMs), 'policy', 0],
+    [reservation, 'sjf', 1],
+  ] as const) {
+    const summary = await summaryOf(policy, { queueOrder }, ['ann', 1, [[0, 1]]]);
+    assert.is(summary['knows_future'], marked);
+  }
 });
 
 test.run();

@@ -1,0 +1,119 @@
+import * as Plot from '@observablehq/plot';
+import { backdrop, drawPanel, type Point, seriesLine } from './document.ts';
+import type { Figure } from './figure.ts';
+import { type Looks, ORACLE } from './looks.ts';
+import { durationLabel, durationTicks, roughly, shortNumber } from './numbers.ts';
+import { GRID, INK, PAPER } from './theme.ts';
+
+/** One policy under one setting of its options. */
+export interface Setting {
+  readonly policy: string;
+  readonly isDefault: boolean;
+  readonly gpuHours: number;
+  readonly delayMs: number;
+}
+
+export interface FrontierPanel {
+  /** which delay it is, such as 'p99' */
+  readonly delay: string;
+  readonly settings: readonly Setting[];
+}
+
+/** The settings that no other beats in both GPU-hours and delay, quickest first. */
+export function unbeaten<S extends Pick<Setting, 'gpuHours' | 'delayMs'>>(all: readonly S[]): S[] {
+  const kept: S[] = [];
+  for (const each of all.toSorted((a, b) => a.delayMs - b.delayMs || a.gpuHours - b.gpuHours))
+    if (each.gpuHours < (kept.at(-1)?.gpuHours ?? Number.POSITIVE_INFINITY)) kept.push(each);
+  return kept;
+}
+
+/** What each policy must pay for a given delay, above the lower bound of `boundHours`. */
+export function frontierFigure(panels: readonly FrontierPanel[], boundHours: number): Figure {
+  const policies = [...new Set(panels.flatMap(({ settings }) => settings.map((s) => s.policy)))];
+  return {
+    name: 'frontier',
+    title: 'GPU-hours against delay',
+    caption:
+      "Each dot is one setting of a policy's options, and a ring its defaults. A line joins the settings that no other of that policy beats in both measures. Lower left is better.",
+    policies,
+    draw: (looks) => panels.map((panel) => drawFrontier(panel, policies, boundHours, looks)),
+  };
+}
+
+const MULTIPLES = [1, 1.25, 1.5, 2, 3, 4, 6, 8, 12, 16, 32, 64];
+
+function drawFrontier(
+  { delay, settings }: FrontierPanel,
+  policies: readonly string[],
+  boundHours: number,
+  looks: Looks,
+): string {
+  // Both axes are linear in the exponent. Delays below 1 ms are drawn at 1 ms.
+  const pointOf = ({ delayMs, gpuHours }: Setting): Point => ({
+    x: Math.log10(Math.max(1, delayMs) / 1000),
+    y: Math.log10(gpuHours / boundHours),
+  });
+  const points = settings.map(pointOf);
+  const range = (values: number[], pad: number) => [
+    Math.min(...values) - pad,
+    Math.max(...values) + pad,
+  ];
+  const across = range([0, ...points.map(({ x }) => x)], 0.15);
+  const up = range([0, ...points.map(({ y }) => y)], 0.05);
+  const ticks = durationTicks(across[0]!, across[1]!, 330);
+  const levels = MULTIPLES.map(Math.log10).filter((level) => level <= up[1]!);
+  const own = (policy: string) => settings.filter((each) => each.policy === policy);
+  const marksOf = (policy: string): Plot.Markish[] => {
+    const look = looks.get(policy)!;
+    const best = unbeaten(own(policy)).map(pointOf);
+    const defaults = own(policy).filter(({ isDefault }) => isDefault);
+    const dots = { x: 'x', y: 'y', fill: look.color, r: 3 };
+    return [
+      Plot.dot(own(policy).map(pointOf), { ...dots, r: 2.5, fillOpacity: 0.35 }),
+      seriesLine(best, look),
+      Plot.dot(best, dots),
+      Plot.dot(defaults.map(pointOf), { ...dots, r: 4.5, fill: PAPER, stroke: look.color }),
+    ];
+  };
+  const wordsOf = (policy: string): string => {
+    const told = unbeaten(own(policy)).map(
+      ({ gpuHours, delayMs }) => `${shortNumber(gpuHours)} GPU-hours at ${roughly(delayMs)}`,
+    );
+    return `${policy}: ${told.join(', ')}.`;
+  };
+  return drawPanel({
+    title: `GPU-hours against the ${delay} of the delay`,
+    words: policies.map(wordsOf).join(' '),
+    legend: policies.map((label) => ({ label, look: looks.get(label)! })),
+    axes: [
+      {
+        height: 270,
+        options: {
+          ...{ marginLeft: 44, marginRight: 20, marginTop: 24, marginBottom: 38 },
+          x: {
+            label: `Delay until code runs, ${delay}`,
+            domain: across,
+            ticks,
+            tickFormat: (tick: number) => durationLabel(10 ** tick),
+          },
+          y: {
+            label: 'GPU-hours, as a multiple of the lower bound',
+            domain: up,
+            ticks: levels,
+            tickFormat: (tick: number) => `${shortNumber(10 ** tick)}×`,
+          },
+          marks: [
+            ...backdrop('x', ticks),
+            Plot.gridY(levels, { stroke: GRID, strokeOpacity: 1 }),
+            Plot.ruleY([0], { stroke: INK, strokeWidth: 1.5, strokeDasharray: ORACLE.dash }),
+            Plot.text([`lower bound: ${shortNumber(boundHours)} GPU-hours`], {
+              ...{ y: () => 0, frameAnchor: 'left', textAnchor: 'start', dx: 6, dy: 9 },
+              fontSize: 11,
+            }),
+            ...policies.flatMap(marksOf),
+          ],
+        },
+      },
+    ],
+  });
+}

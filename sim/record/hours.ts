@@ -1,0 +1,38 @@
+import type { State } from '../../core/books/state.ts';
+import type { Totals } from '../../core/record/totals.ts';
+
+const MS_PER_HOUR = 3_600_000;
+const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
+
+/**
+ * What hosts cost before they were up, until `untilMs`. A host that never came up costs nothing,
+ * and the hosts of a fixed cluster do not boot on demand.
+ */
+function bootingOf(state: State, untilMs: number): { gpuMs: number; priceMs: number } {
+  const booting = { gpuMs: 0, priceMs: 0 };
+  if (state.config.fixed) return booting;
+  for (const { requestedAt, upAt, spec, type } of state.hosts) {
+    const ms = Math.max(0, Math.min(upAt, untilMs) - requestedAt);
+    booting.gpuMs += ms * spec.gpuMillis;
+    booting.priceMs += ms * state.hostTypes[type]!.pricePerHour;
+  }
+  return booting;
+}
+
+/** Where the GPU-hours go. With `allocated_gpu_hours`, the parts add up to `paid_gpu_hours`. */
+export function hourColumns(state: State, totals: Totals): Record<string, number> {
+  const { provisionedGpuMs, usedHostGpuMs, allocatedGpuMs, surplusGpuMs } = totals;
+  const { gpuMs } = bootingOf(state, totals.at);
+  return {
+    paid_gpu_hours: (provisionedGpuMs + gpuMs) / GPU_MS_PER_HOUR,
+    booting_gpu_hours: gpuMs / GPU_MS_PER_HOUR,
+    fragment_gpu_hours: (usedHostGpuMs - allocatedGpuMs) / GPU_MS_PER_HOUR,
+    standby_gpu_hours: surplusGpuMs / GPU_MS_PER_HOUR,
+    buffer_gpu_hours: (provisionedGpuMs - usedHostGpuMs - surplusGpuMs) / GPU_MS_PER_HOUR,
+  };
+}
+
+/** What the provider has paid up to the moment of `totals`, in dollars. */
+export function costOf(state: State, totals: Totals): number {
+  return (totals.priceMs + bootingOf(state, totals.at).priceMs) / MS_PER_HOUR;
+}
