@@ -35,7 +35,8 @@ export function Cluster({
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
 }) {
-  const names = new Map(notebooks.map(({ id, name }) => [id, name]));
+  const letters = lettersOf(notebooks.toSorted((a, b) => (a.id < b.id ? -1 : 1)));
+  const names = new Map(notebooks.map(({ id, name }) => [id, { name, letters: letters.get(id)! }]));
   return (
     <section aria-labelledby="cluster">
       <h2 id="cluster">Hosts and GPUs</h2>
@@ -54,7 +55,7 @@ export function Cluster({
   );
 }
 
-function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, string> }) {
+function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holder> }) {
   const { id, state, note, gpus, replicas } = host;
   const hasCopy = chosen.value !== '' && replicas.includes(chosen.value);
   return (
@@ -71,7 +72,7 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, strin
             place={`GPU ${device} of ${id}`}
             note={note}
             state={state}
-            name={names.get(gpu.notebook)}
+            holder={names.get(gpu.notebook)}
           />
         ))}
         {gpus.length === 0 && <span class="help">no GPUs</span>}
@@ -86,13 +87,19 @@ interface GpuProps {
   /** what is to be said of its host */
   note: string;
   state: HostRowState;
-  name: string | undefined;
+  holder: Holder | undefined;
 }
 
-function Gpu({ gpu, place, note, state, name }: GpuProps) {
+interface Holder {
+  name: string;
+  letters: string;
+}
+
+function Gpu({ gpu, place, note, state, holder }: GpuProps) {
   const { notebook } = gpu;
   const isHeld = gpu.state === 'cell' || gpu.state === 'reserved';
-  if (isHeld && name !== undefined) {
+  if (isHeld && holder !== undefined) {
+    const { name, letters } = holder;
     const what = gpu.state === 'cell' ? `runs a cell of ${name}` : `kept for ${name}`;
     const isChosen = chosen.value === notebook;
     return (
@@ -102,7 +109,7 @@ function Gpu({ gpu, place, note, state, name }: GpuProps) {
         title={`${place}: ${what}`}
         aria-label={`${place}: ${what}`}
         aria-pressed={isChosen}
-        data-letters={lettersOf(name)}
+        data-letters={letters}
         onClick={() => choose(notebook)}
       />
     );

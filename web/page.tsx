@@ -4,11 +4,11 @@ import { Activity } from './activity.tsx';
 import { Cluster } from './cluster.tsx';
 import { follow, status, trouble } from './follow.ts';
 import { Health } from './health.tsx';
-import { chosen, isOver, journalTrouble, startModel, view } from './model/model.ts';
+import { chosen, isOver, journalTrouble, run, startModel, view } from './model/model.ts';
 import { Notebook } from './notebook.tsx';
 import { Notebooks } from './notebooks.tsx';
 import { hostRows, notebookRows } from './rows.ts';
-import { PastBanner, Time } from './time.tsx';
+import { Time, TimeBar } from './time.tsx';
 import { Workloads } from './workloads/workloads.tsx';
 
 export function Page() {
@@ -26,6 +26,12 @@ export function Page() {
     <>
       <header>
         <h1>NotebookOS</h1>
+        {now !== undefined && (
+          <span>
+            {run.value === undefined ? 'Policy ' : `${run.value.name} under `}
+            <b>{now.policy}</b>
+          </span>
+        )}
         <span class="help">Who uses which GPU, what waits, and why</span>
         <span class="help who">
           {told?.user !== undefined &&
@@ -36,7 +42,7 @@ export function Page() {
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}
       </p>
-      <PastBanner />
+      <TimeBar />
       {now !== undefined && now.note !== '' && (
         <p role="note" class="recorded">
           {now.note}

@@ -2,7 +2,7 @@ import { useSignalEffect } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import UPlot from 'uplot';
 import type { Chart } from './model/chart.ts';
-import { answer, chart, isOver, moment, span, view } from './model/model.ts';
+import { answer, chart, isOver, moment, run, span, view } from './model/model.ts';
 import { WhatIfForm } from './what-if.tsx';
 
 const HEIGHT = 220;
@@ -30,20 +30,24 @@ export function clockText(atMs: number): string {
   return atMs > FIRST_DATE_MS ? new Date(atMs).toLocaleTimeString() : momentText(atMs);
 }
 
-/** Says that the page shows the past, and leads back; nothing while it shows the present. */
-export function PastBanner() {
-  if (moment.value === undefined) return null;
+/** The slider of time. It stays at the top of the window, beside whatever it changes. */
+export function TimeBar() {
+  const at = moment.value;
+  const now = chart.value;
+  if (at === undefined && now === undefined) return null;
   return (
-    <p role="status" class="past">
-      <span>
-        {isOver.value ? 'You see this run at ' : 'You see the past: '}
-        <b>{momentText(moment.value)}</b>.
-        {!isOver.value && ' Nothing here changes until you go back.'}
+    <div class={at === undefined || isOver.value ? 'timebar' : 'timebar past'}>
+      <span role="status">
+        {at === undefined &&
+          (isOver.value ? 'You see the end of this run.' : 'You see the present.')}
+        {at !== undefined && (isOver.value ? 'You see this run at ' : 'You see the past: ')}
+        {at !== undefined && <b>{momentText(at)}</b>}
       </span>
-      <button type="button" onClick={() => go(undefined)}>
+      {now !== undefined && <Slider {...now} />}
+      <button type="button" disabled={at === undefined} onClick={() => go(undefined)}>
         {isOver.value ? 'To its end' : 'Back to now'}
       </button>
-    </p>
+    </div>
   );
 }
 
@@ -58,7 +62,7 @@ export function Time() {
     <section class="wide time">
       <h2>Time</h2>
       <p class="help">
-        Move the slider, or click into the chart: the whole page shows that moment.
+        Click into the chart, or move the slider at the top: the whole page shows that moment.
       </p>
       <fieldset class="spans">
         <legend class="hidden">How far back</legend>
@@ -78,8 +82,7 @@ export function Time() {
         {now?.isLoading && <span class="help">earlier hours are being read …</span>}
       </fieldset>
       <Lines />
-      {now !== undefined && <Slider {...now} />}
-      {now !== undefined && <Saved {...now} />}
+      {now !== undefined && <Hours {...now} />}
       <WhatIfForm />
     </section>
   );
@@ -107,19 +110,26 @@ function Slider({ times }: Chart) {
 
 const WHOLE = { maximumFractionDigits: 0 };
 
-/** GPU-hours that hosts did not have to be there for, because notebooks do not keep their GPUs. */
-function Saved({ totals }: Chart) {
-  const { provisionedGpuHours, heldGpuHours, reservedGpuHours, gpuHourCost } = totals;
-  const saved = reservedGpuHours - provisionedGpuHours;
-  const dollars = Math.round(saved * gpuHourCost);
-  const worth = dollars === 0 ? '' : `, worth $${dollars.toLocaleString()}`;
-  const hours = (value: number): string =>
-    `${value.toLocaleString([], value < 10 ? { maximumSignificantDigits: 2 } : WHOLE)} GPU-hours`;
+function hours(value: number): string {
+  const digits = Math.abs(value) < 10 ? { maximumSignificantDigits: 2 } : WHOLE;
+  return `${value.toLocaleString([], digits)} GPU-hours`;
+}
+
+/** A saving needs a run of another policy, so only that of a run's report is called one. */
+function Hours({ totals }: Chart) {
+  const { provisionedGpuHours, heldGpuHours, reservedGpuHours } = totals;
+  const saved = run.value?.saved;
   return (
     <p>
-      In this time there were {hours(provisionedGpuHours)}. Cells held {hours(heldGpuHours)}; with
-      GPUs reserved for each open notebook it would have been {hours(reservedGpuHours)}.
-      {saved > 0.05 && <b>{` Saved: ${hours(saved)}${worth}.`}</b>}
+      In this time, hosts were up for {hours(provisionedGpuHours)}. Cells held {hours(heldGpuHours)}
+      , and the open notebooks asked for {hours(reservedGpuHours)}.{' '}
+      {saved !== undefined && (
+        <b>
+          {saved.gpuHours < 0 ? 'The whole run needed ' : 'The whole run saved '}
+          {hours(Math.abs(saved.gpuHours))} {saved.gpuHours < 0 ? 'more than' : 'against'}{' '}
+          {saved.against}.
+        </b>
+      )}
     </p>
   );
 }

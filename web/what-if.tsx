@@ -1,23 +1,25 @@
 import { signal } from '@preact/signals';
-import type { Option } from '../core/config/option.ts';
-import { OPTIONS, type OptionName } from '../core/config/options.ts';
+import { OPTIONS } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { WhatIfAnswer } from './model/chart.ts';
 import { answer, chart, view, wanted } from './model/model.ts';
 
-/** Options that one word or number can say, and that the cluster's other fields do not. */
-const CHANGEABLE = (Object.keys(OPTIONS) as OptionName[]).filter(
-  (name) => name !== 'hosts' && 'type' in OPTIONS[name] && isPlain(OPTIONS[name]),
-);
-
-function isPlain({ type }: Option): boolean {
-  return type === 'integer' || type === 'number' || type === 'boolean' || type === 'choice';
-}
+/** The options that change results most: their words, and how many of their own units make one. */
+const CHANGEABLE = {
+  bufferHosts: ['spare hosts', 1],
+  replicas: ['copies of each notebook', 1],
+  gpusPerHost: ['GPUs in each host', 1],
+  prewarmPerHost: ['warm processes on each host', 1],
+  scaleInHoldMs: ['minutes until an idle host is released', 60_000],
+  reclaimAfterMs: ['minutes until culling stops an idle kernel', 60_000],
+  hostStartMeanMs: ['seconds for a host to boot', 1_000],
+} as const;
+type Changeable = keyof typeof CHANGEABLE;
 
 /** What the form holds; '' for as it is. */
 const policy = signal('');
 const hosts = signal('');
-const option = signal<OptionName | ''>('');
+const option = signal<Changeable | ''>('');
 const value = signal('');
 
 function start(event: Event): void {
@@ -25,8 +27,11 @@ function start(event: Event): void {
   const now = view.value;
   wanted.value = {
     policy: policy.value || (now?.policy ?? 'notebookos'),
-    hosts: Number(hosts.value) || (now?.totals.hosts ?? 1),
-    options: option.value === '' ? {} : { [option.value]: read(option.value, value.value) },
+    hosts: Number(hosts.value),
+    options:
+      option.value === ''
+        ? {}
+        : { [option.value]: Number(value.value) * CHANGEABLE[option.value][1] },
   };
 }
 
@@ -53,7 +58,7 @@ export function WhatIfForm() {
           type="number"
           min="1"
           max="10000"
-          placeholder={`${view.value?.totals.hosts ?? ''}`}
+          placeholder="as many"
           value={hosts.value}
           onInput={({ currentTarget }) => (hosts.value = currentTarget.value)}
         />{' '}
@@ -73,77 +78,41 @@ export function WhatIfForm() {
   );
 }
 
-/** Any one option besides, with its value. */
+/** One option besides, with its value. */
 function OptionFields() {
-  const choose = (name: OptionName | ''): void => {
-    option.value = name;
-    value.value = name === '' ? '' : String(OPTIONS[name].default);
+  const name = option.value;
+  const choose = (next: Changeable | ''): void => {
+    option.value = next;
+    value.value =
+      next === '' ? '' : String(Math.round(OPTIONS[next].default / CHANGEABLE[next][1]));
   };
   return (
-    <>
-      <label>
-        with{' '}
-        <select onChange={({ currentTarget }) => choose(currentTarget.value as OptionName | '')}>
-          <option value="">no other option</option>
-          {CHANGEABLE.map((name) => (
-            <option key={name}>{name}</option>
-          ))}
-        </select>
-      </label>
-      {option.value !== '' && (
-        <ValueField
-          option={OPTIONS[option.value]}
-          value={value.value}
-          onChange={(next) => (value.value = next)}
-        />
-      )}
-    </>
-  );
-}
-
-interface ValueFieldProps {
-  readonly option: Option;
-  readonly value: string;
-  readonly onChange: (value: string) => void;
-}
-
-function ValueField({ option, value, onChange }: ValueFieldProps) {
-  const { type, meaning, unit } = option;
-  const words = type === 'choice' ? option.choices : ['true', 'false'];
-  return (
-    <span title={meaning}>
-      ={' '}
-      {type === 'integer' || type === 'number' ? (
+    <span>
+      with{' '}
+      {name !== '' && (
         <input
           type="number"
-          aria-label={meaning}
-          min={option.min}
-          max={option.max}
+          aria-label={CHANGEABLE[name][0]}
+          min={Math.max(0, Math.ceil(OPTIONS[name].min / CHANGEABLE[name][1]))}
+          max={Math.floor(OPTIONS[name].max / CHANGEABLE[name][1])}
           required
-          step={type === 'integer' ? 1 : 'any'}
-          value={value}
-          onInput={({ currentTarget }) => onChange(currentTarget.value)}
+          value={value.value}
+          onInput={({ currentTarget }) => (value.value = currentTarget.value)}
         />
-      ) : (
-        <select
-          aria-label={meaning}
-          value={value}
-          onChange={({ currentTarget }) => onChange(currentTarget.value)}
-        >
-          {words.map((word) => (
-            <option key={word}>{word}</option>
-          ))}
-        </select>
       )}{' '}
-      {unit}
+      <select
+        aria-label="Another change"
+        onChange={({ currentTarget }) => choose(currentTarget.value as Changeable | '')}
+      >
+        <option value="">no other change</option>
+        {Object.entries(CHANGEABLE).map(([each, [words]]) => (
+          <option key={each} value={each}>
+            {words}
+          </option>
+        ))}
+      </select>
     </span>
   );
-}
-
-function read(name: OptionName, text: string): unknown {
-  const { type } = OPTIONS[name] as Option;
-  if (type === 'boolean') return text === 'true';
-  return type === 'choice' ? text : Number(text);
 }
 
 /** Compares two simulations with each other; the recorded figures stand apart. */

@@ -6,6 +6,7 @@ import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import { RUN_FILE } from '../../traces/files/run-folder.ts';
 import { type Arguments, demandedText, numberOf, printNote, printResult } from '../arguments.ts';
 import { untilInterrupted } from '../live/serve/until-interrupted.ts';
+import { aboutRun } from './about.ts';
 import { recordedParts, simulatedParts } from './parts.ts';
 import { serveView } from './serve.ts';
 
@@ -18,7 +19,7 @@ export async function viewRun(given: Arguments): Promise<void> {
       ? await recordedParts(folder, run)
       : await simulatedParts(given, folder, run);
     if (note !== '') printNote(given, note);
-    const { url, close } = await serveView(folder, numberOf(given, 'port') ?? 0);
+    const { url, close } = await serveView(folder, numberOf(given, 'port') ?? 0, aboutRun(run));
     printResult(given, `Open ${url}\nCtrl-C ends it.`, { url, note });
     await untilInterrupted();
     close();

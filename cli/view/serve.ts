@@ -3,6 +3,7 @@ import type { AddressInfo } from 'node:net';
 import { type HttpBindings, serve } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
+import type { ViewedRun } from '../../core/record/history.ts';
 import { pageRoutes } from '../../live/gateway/api/page.ts';
 import { Streams } from '../../live/gateway/api/stream.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
@@ -20,7 +21,7 @@ export interface ViewServer {
  * Shows the journal in a folder with the page of a live system: on the loopback only, and only to
  * who has the token. The browser swaps it for a cookie.
  */
-export async function serveView(folder: string, port: number): Promise<ViewServer> {
+export async function serveView(folder: string, port: number, run: ViewedRun): Promise<ViewServer> {
   const token = randomBytes(24).toString('hex');
   const app = new Hono<ApiEnvironment & { Bindings: HttpBindings }>();
   const cookie = `nbos-view-${token.slice(0, 8)}`;
@@ -37,6 +38,7 @@ export async function serveView(folder: string, port: number): Promise<ViewServe
   });
   // There is no live system that could have one.
   app.get('/nbos/status', (context) => context.body(null, 204));
+  app.get('/nbos/run', (context) => context.json(run));
   const parts = new Parts(folder);
   const streams = new Streams(() => parts, HTTP_LIMITS, { isOver: true });
   for (const { method, path, handle } of [...pageRoutes(), ...streams.routes()])

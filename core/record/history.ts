@@ -138,3 +138,10 @@ export function isThere(since: number, until: number, at: number): boolean {
 export function fromRecordText(why: string, { missing }: Pick<History, 'missing'>): string {
   return `From the record alone, because ${why}. ${missing}`;
 }
+
+/** What the page says of a run beside its history. */
+export interface ViewedRun {
+  readonly name: string;
+  /** as the report of its comparison has it, where both policies did the same work */
+  readonly saved?: { readonly gpuHours: number; readonly against: string };
+}

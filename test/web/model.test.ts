@@ -1,9 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { STEPS } from '../../core/books/execution-book.ts';
 import type { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
+import type { CellRow } from '../../web/model/cell-rows.ts';
 import { Follower } from '../../web/model/follower.ts';
+import { linesOf } from '../../web/model/lines.ts';
 import type { FromWorker } from '../../web/model/messages.ts';
 import type { CellView, View } from '../../web/model/view.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
@@ -135,6 +138,22 @@ test('a journal that contradicts itself is left until its next part', async () =
   const before = told.length;
   follower.take('c', JOURNAL.slice(1, 50));
   assert.is(told.length, before, 'what follows is not taken for a part that it can read');
+});
+
+test("the wait behind a notebook's own earlier cell is no delay of the cluster", () => {
+  // Both cells are submitted at once. Each waits 1 s for the cluster, and runs for 60 s.
+  const cells = [1_000, 62_000].map((waitMs, cell): CellRow => {
+    const steps = STEPS.map((step) => (step === 'queue' ? waitMs : step === 'run' ? 60_000 : 0));
+    const times = { submittedAt: 0, endedAt: waitMs + 60_000, steps };
+    const rest = { host: 0, migrations: 0, attempt: 1, refused: undefined, reason: '' };
+    return { session: 0, cell, status: 'completed', gpuMillis: 1_000, ...times, ...rest };
+  });
+  const { totals, oracle } = linesOf(
+    [{ epochMs: 0, samples: [], sessions: [], cells }],
+    0,
+    200_000,
+  );
+  assert.equal([totals.delay, Math.max(...oracle)], [1, 1]);
 });
 
 test.run();

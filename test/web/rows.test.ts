@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../live/admin-types.ts';
+import { lettersOf } from '../../web/colours.ts';
 import { linesOf } from '../../web/happenings.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';
 import { inOrder, sortBy } from '../../web/order.ts';
@@ -180,6 +181,12 @@ test('activity names only notebooks that the user may see', () => {
     ['a.ipynb has lost its copy on h1', 'Host h1 is lost'],
     'copies that go with their host are not told one by one',
   );
+});
+
+test('squares of notebooks with similar names have different letters', () => {
+  const names = ['s007', 's058.1', 's058.3', 'a/Untitled12.ipynb', 'train.ipynb', 'trial.ipynb'];
+  const letters = lettersOf(names.map((name) => ({ id: name, name })));
+  assert.equal([...letters.values()], ['07', '58', 's3', '12', 'tr', 'tl']);
 });
 
 test.run();

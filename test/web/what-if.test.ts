@@ -66,6 +66,7 @@ test('fewer hosts mean fewer GPU-hours and longer delays; another policy binds o
 test('a change is compared with the unchanged cluster in the same simulator', async () => {
   const { wanted, trouble, unchanged, ...same } = await tried('notebookos', 20);
   assert.equal(unchanged, same);
+  assert.equal((await tried('notebookos', 0)).wanted, wanted);
   assert.equal((await tried('reservation', 4)).unchanged, same);
 });
 

@@ -8,7 +8,7 @@ export interface Chart {
   readonly bound: readonly number[];
   /** GPUs that would be busy had every cell started at once */
   readonly oracle: readonly number[];
-  /** mean delay of the cells that were answered, s; null where there was none */
+  /** mean delay of the cells that were answered, as ClusterDelays counts it, s; null for none */
   readonly delay: readonly (number | null)[];
   readonly totals: ChartTotals;
   /** earlier parts of the journal are still on their way */
@@ -25,13 +25,12 @@ export interface ChartTotals {
   /** cells that were answered, and their mean delay, s */
   readonly cells: number;
   readonly delay: number;
-  /** what a GPU-hour costs the provider, in dollars */
-  readonly gpuHourCost: number;
 }
 
 /** A change to try: the same work on another cluster. */
 export interface WhatIf {
   readonly policy: string;
+  /** at most so many; 0: as many as there could be */
   readonly hosts: number;
   /** further options by name, as for --set */
   readonly options: PartialConfig;

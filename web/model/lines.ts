@@ -27,14 +27,20 @@ export function linesOf(
 ): Omit<Chart, 'isLoading'> {
   const grid = new Grid(fromMs, untilMs);
   const [provisioned, bound, held] = [grid.line(), grid.line(), grid.line()];
-  const [reserved, cost, oracle] = [grid.line(), grid.line(), grid.line()];
+  const [reserved, oracle] = [grid.line(), grid.line()];
   const [delays, answered] = [grid.line(), grid.line()];
-  const need = (epochMs: number, { submittedAt, gpuMillis, steps }: CellRow): void => {
-    const start = epochMs + submittedAt;
+  const waits = new ClusterDelays();
+  /** by notebook: when its cells so far would have ended, one after the other */
+  const ends = new Map<string, number>();
+  const need = (epochMs: number, { session, submittedAt, gpuMillis, steps }: CellRow): void => {
+    const start = Math.max(epochMs + submittedAt, ends.get(`${epochMs} ${session}`) ?? 0);
     const runMs = steps[STEP.run]!;
+    ends.set(`${epochMs} ${session}`, start + runMs);
     grid.spread(oracle, start, start + runMs, runMs * gpuMillis);
   };
-  for (const { epochMs, samples, cells, running = [], needed = [] } of stretches) {
+  const startOf = ({ epochMs, samples }: Stretch): number => epochMs + (samples[0]?.at ?? 0);
+  const inOrder = stretches.toSorted((a, b) => startOf(a) - startOf(b));
+  for (const { epochMs, samples, cells, running = [], needed = [] } of inOrder) {
     for (const [index, to] of samples.entries()) {
       const from = samples[index - 1];
       if (from === undefined) continue;
@@ -43,14 +49,14 @@ export function linesOf(
       grid.spread(bound, start, end, to.boundGpuMs - from.boundGpuMs);
       grid.spread(held, start, end, to.allocatedGpuMs - from.allocatedGpuMs);
       grid.spread(reserved, start, end, to.demandedGpuMs - from.demandedGpuMs);
-      grid.spread(cost, start, end, to.priceMs - from.priceMs);
     }
     for (const cell of cells) {
-      const { endedAt, status } = cell;
+      const { session, endedAt, status } = cell;
       need(epochMs, cell);
+      const delayMs = waits.of(`${epochMs} ${session}`, cell, endedAt);
       const index = grid.indexOf(epochMs + endedAt);
       if (status !== 'completed' || index === undefined) continue;
-      delays[index]! += delayOf(cell) / 1000;
+      delays[index]! += delayMs / 1000;
       answered[index]!++;
     }
     for (const cell of running) need(epochMs, cell);
@@ -76,9 +82,23 @@ export function linesOf(
       cells: sum(answered),
       delay: sum(delays) / Math.max(1, sum(answered)),
       reservedGpuHours: gpuHours(reserved),
-      gpuHourCost: provisionedGpuHours === 0 ? 0 : sum(cost) / MS_PER_HOUR / provisionedGpuHours,
     },
   };
+}
+
+type Answered = Parameters<typeof delayOf>[0] & { readonly submittedAt: number };
+
+/** Delays without the time behind an earlier cell of the same notebook: no cluster avoids that. */
+export class ClusterDelays {
+  /** by notebook: when its last cell was answered */
+  readonly #answeredAt = new Map<string | number, number>();
+
+  /** To be called for every cell, in the order of the replies. */
+  of(notebook: string | number, cell: Answered, answeredAt: number): number {
+    const behindMs = (this.#answeredAt.get(notebook) ?? 0) - cell.submittedAt;
+    this.#answeredAt.set(notebook, answeredAt);
+    return Math.max(0, delayOf(cell) - Math.max(0, behindMs));
+  }
 }
 
 /** Equal intervals of time, over which amounts are spread. */

@@ -1,4 +1,5 @@
 import { effect, signal } from '@preact/signals';
+import type { ViewedRun } from '../../core/record/history.ts';
 import type { Chart, WhatIf, WhatIfAnswer } from './chart.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import type { View } from './view.ts';
@@ -14,6 +15,8 @@ export const moment = signal<number | undefined>(undefined);
 
 /** The page shows a run that has ended, not a live system. */
 export const isOver = signal(false);
+/** What `nbos view` says of that run. */
+export const run = signal<ViewedRun | undefined>(undefined);
 
 /** How far back the chart goes, ms; Infinity: as far as the journal is kept. */
 export const span = signal(3_600_000);
@@ -40,6 +43,7 @@ export function startModel(): void {
     if (data.isOver && !isOver.value) {
       isOver.value = true;
       span.value = Number.MAX_SAFE_INTEGER;
+      void askForRun();
     }
     if (data.isOutdated) loadAgain();
   };
@@ -55,6 +59,11 @@ export function startModel(): void {
     answer.value = undefined;
     if (wanted.value !== undefined) tell({ wanted: wanted.value });
   });
+}
+
+async function askForRun(): Promise<void> {
+  const response = await fetch('nbos/run').catch(() => undefined);
+  if (response?.ok) run.value = (await response.json()) as ViewedRun;
 }
 
 /** At the end of a run nobody is there any more: it is opened where most was going on. */

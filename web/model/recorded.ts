@@ -5,13 +5,7 @@ import type { Stretch } from './lines.ts';
 import type { Sample } from './samples.ts';
 
 const SAMPLES = 1_200;
-const SUMS = [
-  'provisionedGpuMs',
-  'boundGpuMs',
-  'allocatedGpuMs',
-  'demandedGpuMs',
-  'priceMs',
-] as const;
+const SUMS = ['provisionedGpuMs', 'boundGpuMs', 'allocatedGpuMs', 'demandedGpuMs'] as const;
 
 /** From `at` on, a sum grows by `by` more in each ms. */
 interface Change {
@@ -87,7 +81,6 @@ function changesOf({ hosts, sessions, cells, levels }: History): Change[] {
     if (since !== -1) changes.push({ at: since, sum, by });
     if (since !== -1 && until !== -1) changes.push({ at: until, sum, by: -by });
   };
-  for (const { upAt, endAt, pricePerHour } of hosts) add('priceMs', upAt, endAt, pricePerHour);
   for (const [index, level] of levels.entries()) {
     const since = levels[index - 1]?.at ?? 0;
     add('provisionedGpuMs', since, level.at, level.gpus * 1000);
@@ -116,7 +109,6 @@ function samplesOf(changes: Change[], fromMs: number, untilMs: number): Sample[]
     boundGpuMs: 0,
     allocatedGpuMs: 0,
     demandedGpuMs: 0,
-    priceMs: 0,
   });
   const [rates, sums] = [zero(), zero()];
   let now = fromMs;

@@ -13,7 +13,6 @@ export interface Sample {
   readonly boundGpuMs: number;
   readonly allocatedGpuMs: number;
   readonly demandedGpuMs: number;
-  readonly priceMs: number;
 }
 
 /** Samples of the totals at regular moments, as many as a chart can show. */
@@ -50,6 +49,6 @@ export class Samples {
 }
 
 function sampleOf(totals: Totals): Sample {
-  const { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs, priceMs } = totals;
-  return { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs, priceMs };
+  const { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs } = totals;
+  return { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs };
 }

@@ -1,4 +1,3 @@
-import { delayOf } from '../../core/books/execution-book.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import { type Config, OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
@@ -7,7 +6,7 @@ import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Engine, type Observer } from '../../sim/engine.ts';
 import type { Simulated, WhatIf, WhatIfAnswer } from './chart.ts';
-import { linesOf } from './lines.ts';
+import { ClusterDelays, linesOf } from './lines.ts';
 import { policies } from './policies.ts';
 import { Samples } from './samples.ts';
 import { traceOf, type Work, type WorkTrace } from './work.ts';
@@ -33,15 +32,16 @@ const SLICE = 20_000;
  * no answer.
  */
 export async function tryOut(
-  wanted: WhatIf,
+  asked: WhatIf,
   reality: Reality,
   pause: () => Promise<boolean>,
 ): Promise<WhatIfAnswer | undefined> {
   const { parts, fromMs, untilMs, config, mostHosts, policy } = reality;
+  const asItWas = { policy, hosts: config.fixed ? mostHosts : config.hosts, options: {} };
+  const wanted = { ...asked, hosts: asked.hosts || asItWas.hosts };
   const work = traceOf(parts, fromMs, untilMs);
   if (work === undefined || work.trace.cells.count === 0)
     return refused(wanted, 'No cell is recorded in this time.');
-  const asItWas = { policy, hosts: config.fixed ? mostHosts : config.hosts, options: {} };
   const tried = await simulated(wanted, work, reality, pause);
   if (typeof tried !== 'object') return tried === undefined ? undefined : refused(wanted, tried);
   const unchanged = await simulated(asItWas, work, reality, pause);
@@ -93,17 +93,20 @@ class Seen implements Observer {
   sum = 0;
   count = 0;
   samples: Samples | undefined;
+  readonly #delays = new ClusterDelays();
 
   before(at: number): void {
     this.samples?.before(at);
   }
 
-  after(_: Event, effects: readonly Effect[]): void {
-    for (const effect of effects)
-      if (effect.kind === 'reply' && effect.status === 'completed') {
-        this.sum += delayOf(effect.execution);
-        this.count++;
-      }
+  after({ at }: Event, effects: readonly Effect[]): void {
+    for (const effect of effects) {
+      if (effect.kind !== 'reply') continue;
+      const delayMs = this.#delays.of(effect.execution.session, effect.execution, at);
+      if (effect.status !== 'completed') continue;
+      this.sum += delayMs;
+      this.count++;
+    }
   }
 }
 
