@@ -1,8 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import type { Study } from '../../experiments/builtin/study.ts';
+import type { Names } from '../../experiments/figures/index.ts';
+import { pointsOf, writePdfs } from '../../experiments/figures/pdf.ts';
 import { pointCount } from '../../experiments/matrix/matrix.ts';
 import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
 import { loadFile } from '../../experiments/matrix/trace-source.ts';
@@ -27,6 +30,7 @@ import {
   printNote,
   printResult,
   textOf,
+  wordsOf,
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
@@ -56,6 +60,7 @@ export async function comparePolicies(given: Arguments): Promise<void> {
     out,
     reports: reportsAsked(given),
     replace: isSet(given, 'replace'),
+    names: namesOf(given),
     check: isSet(given, 'check'),
     jobs: numberOf(given, 'jobs'),
     command: `nbos ${process.argv.slice(2).join(' ')}`,
@@ -63,6 +68,16 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const text = comparisonText(withoutDeprecatedMeasures(compared), compared.differingOptions);
   printResult(given, text + where, plainComparison(compared));
+}
+
+function namesOf(given: Arguments): Names {
+  const pairs = wordsOf(given, 'name').map((text) => {
+    // The label of a policy with options has an equals sign itself.
+    const [, policy, name] = /^(.+)=(.+)$/.exec(text) ?? [];
+    if (name !== undefined) return [policy, name];
+    throw new NbosError('usage', `--name: expected POLICY=NAME, found "${text}"`);
+  });
+  return Object.fromEntries(pairs);
 }
 
 /** Compares with a bar of runs and warnings above it. */
@@ -166,6 +181,7 @@ export async function runOneExperiment(given: Arguments): Promise<void> {
       jobs: numberOf(given, 'jobs'),
       resume: isSet(given, 'resume'),
       shard,
+      names: namesOf(given),
       only: textOf(given, 'only'),
       timeoutMs: numberOf(given, 'timeout'),
       signal: interruption.signal,
@@ -193,7 +209,10 @@ export async function runOneExperiment(given: Arguments): Promise<void> {
 }
 
 export async function reportOn(given: Arguments): Promise<void> {
-  const files = await writeReport(demandedText(given, 'folder'));
+  const folder = demandedText(given, 'folder');
+  const pdf = { widthPt: pointsOf(demandedText(given, 'width')), font: textOf(given, 'font') };
+  const files = await writeReport(folder);
+  if (isSet(given, 'pdf')) files.push(...(await writePdfs(folder, pdf)));
   printResult(given, files.join('\n'), { files });
 }
 

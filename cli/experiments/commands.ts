@@ -42,6 +42,14 @@ const STUDY: OptionTable = {
   seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
 };
 
+const NAMES: OptionTable = {
+  name: {
+    type: 'string',
+    requiresArg: true,
+    describe: 'what figures call a policy, such as notebookos=Ours; may be repeated',
+  },
+};
+
 /** `nbos compare | experiment | report | fidelity | demo`. */
 export function addExperimentCommands(program: Program): void {
   addCommand(
@@ -67,6 +75,7 @@ export function addExperimentCommands(program: Program): void {
       out: word('folder of results: CSV files, report.html and a folder for each run'),
       replace: flag('take the place of earlier results in that folder'),
       events: flag('write events.csv too'),
+      ...NAMES,
       ...DEPRECATED_COMPARE_FLAGS,
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
@@ -78,7 +87,11 @@ export function addExperimentCommands(program: Program): void {
     program,
     'report <folder>',
     'draw figures and report.html from a run, a comparison or an experiment',
-    {},
+    {
+      pdf: flag('write each figure as PDF too'),
+      width: word('width of the PDF figures, in pt, in, cm or mm', { default: '3.33in' }),
+      font: word('TrueType or OpenType file to embed in the PDF figures (default: Helvetica)'),
+    },
     run('reportOn'),
     { folder: { type: 'string', describe: 'folder of results', demandOption: true } },
   );
@@ -136,6 +149,7 @@ function addExperimentGroup(program: Program): void {
         shard: word('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
         only: word('the one run with this key'),
         timeout: duration('timeout', 'longest time of one run, such as 1h'),
+        ...NAMES,
       },
       run('runOneExperiment'),
       EXPERIMENT,

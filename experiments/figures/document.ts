@@ -156,7 +156,8 @@ function drawLegend(
   const parts: string[] = [];
   let x = MARGIN;
   let y = MARGIN + 10;
-  for (const { label, look } of entries) {
+  for (const { look, ...entry } of entries) {
+    const label = look.name ?? entry.label;
     const size = SAMPLE + 18 + textWidth(label);
     if (x > MARGIN && x + size > MARGIN + width) {
       x = MARGIN;

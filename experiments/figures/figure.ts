@@ -1,4 +1,4 @@
-import { type Looks, looksOf } from './looks.ts';
+import { type Looks, looksOf, type Names, withNames } from './looks.ts';
 
 /** What a report shows of one subject: words, and one or several drawings side by side. */
 export interface Figure {
@@ -23,8 +23,8 @@ export interface DrawnFigures {
 }
 
 /** Draws the figures of one report, so that a policy looks the same in all of them. */
-export function drawFigures(figures: readonly Figure[]): DrawnFigures {
-  const looks = looksOf(figures.flatMap(({ policies }) => policies));
+export function drawFigures(figures: readonly Figure[], names: Names = {}): DrawnFigures {
+  const looks = withNames(looksOf(figures.flatMap(({ policies }) => policies)), names);
   const drawn = figures.map(({ name, title, caption, draw }) => {
     return { name, title, caption, panels: draw(looks) };
   });

@@ -3,7 +3,7 @@ import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } fro
 import { backdrop, drawPanel } from './document.ts';
 import type { Figure } from './figure.ts';
 import { linesPanel, type Series } from './lines.ts';
-import { type Looks, ORACLE } from './looks.ts';
+import { type Looks, ORACLE, renamed } from './looks.ts';
 import { shortNumber } from './numbers.ts';
 
 /** GPUs provisioned and bound over time, one row a run. */
@@ -14,7 +14,7 @@ export function gpusFigure(runs: readonly RunColumns[]): Figure {
     title,
     caption: 'In full colour the GPUs that run cells, faint those that are up and stand by.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [rowsPanel(title, runs, looks)],
+    draw: (looks) => [rowsPanel(title, renamed(runs, looks), looks)],
   };
 }
 

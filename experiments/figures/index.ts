@@ -6,7 +6,7 @@ export { escapeText, lineSample, SAMPLE } from './document.ts';
 export { type DrawnFigure, type DrawnFigures, drawFigures, type Figure } from './figure.ts';
 export { frontierFigure, unbeaten } from './frontier.ts';
 export { gpuHoursFigure, gpusFigure } from './gpu-hours.ts';
-export type { Look } from './looks.ts';
+export type { Look, Names } from './looks.ts';
 export { moneyFigure } from './money.ts';
 export { distinctForm, durationLabel, shortNumber } from './numbers.ts';
 export { overviewFigure } from './overview.ts';

@@ -28,7 +28,11 @@ export interface LinesLayout {
 /** Lines over one axis, each named at its end. */
 export function linesPanel(layout: LinesLayout): string {
   const series = layout.series.filter(({ points }) => points.length > 0);
-  const ends = series.map(({ label, look, points }) => ({ label, look, ...points.at(-1)! }));
+  const ends = series.map(({ label, look, points }) => ({
+    label: look.name ?? label,
+    look,
+    ...points.at(-1)!,
+  }));
   const numbers = ends.map(({ label, y }) => `${label} ${shortNumber(y)}`);
   return drawPanel({
     title: layout.heading ? `${layout.title}: ${layout.heading}` : layout.title,

@@ -1,3 +1,5 @@
+import { suggestion } from '../../core/config/suggest.ts';
+import { NbosError } from '../../core/errors.ts';
 import { INK } from './theme.ts';
 
 /** How the lines, bars and points of one policy are drawn, in every figure of a report. */
@@ -5,6 +7,8 @@ export interface Look {
   readonly color: string;
   /** SVG dash pattern; '' is solid */
   readonly dash: string;
+  /** what the reader has chosen to call the policy */
+  readonly name?: string;
 }
 
 export type Looks = ReadonlyMap<string, Look>;
@@ -43,6 +47,38 @@ export function looksOf(names: readonly string[]): Looks {
     given++;
   }
   return looks;
+}
+
+/** Names for figures by the names of policies. */
+export type Names = Readonly<Record<string, string>>;
+
+/**
+ * The same looks with chosen names, under which they are found as well.
+ * @throws NbosError usage
+ */
+export function withNames(looks: Looks, names: Names): Looks {
+  const all = new Map(looks);
+  for (const [policy, name] of Object.entries(names)) {
+    const look = looks.get(policy);
+    if (look === undefined)
+      throw new NbosError(
+        'usage',
+        `--name: no figure shows "${policy}"`,
+        suggestion(policy, [...looks.keys()]),
+      );
+    if (name !== policy && all.has(name))
+      throw new NbosError('usage', `--name: two policies would be "${name}"`, 'Choose another.');
+    all.set(policy, { ...look, name }).set(name, { ...look, name });
+  }
+  return all;
+}
+
+/** The runs under their chosen names. */
+export function renamed<Run extends { readonly label: string }>(
+  runs: readonly Run[],
+  looks: Looks,
+): Run[] {
+  return runs.map((run) => ({ ...run, label: looks.get(run.label)?.name ?? run.label }));
 }
 
 /** Once every colour is taken, colours return with the dashes of others. */

@@ -4,7 +4,7 @@ import { type Axes, drawPanel, PANEL_WIDTH } from './document.ts';
 import type { Figure } from './figure.ts';
 import { linesOf, roomOf, textWidth } from './labels.ts';
 import { linesPanel } from './lines.ts';
-import type { Looks } from './looks.ts';
+import { type Looks, renamed } from './looks.ts';
 import { shortNumber } from './numbers.ts';
 
 const TITLE = "Provider's cost, revenue and margin";
@@ -17,7 +17,7 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'Cost is host time at its price. Users pay for GPUs while cells run and a small rate for standby replicas; under reservation they pay for whole sessions. Margin is (revenue − cost) / revenue.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [totalsPanel(runs, looks), ...overTime(runs, looks)],
+    draw: (looks) => [totalsPanel(renamed(runs, looks), looks), ...overTime(runs, looks)],
   };
 }
 

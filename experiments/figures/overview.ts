@@ -4,7 +4,7 @@ import { numberOf, type RunColumns } from './data.ts';
 import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './document.ts';
 import type { Figure } from './figure.ts';
 import { linesOf, roomOf, textWidth } from './labels.ts';
-import type { Looks } from './looks.ts';
+import { type Looks, renamed } from './looks.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './numbers.ts';
 import { INK, PAPER } from './theme.ts';
 
@@ -20,7 +20,7 @@ export function overviewFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'GPU-hours are those of all hosts that are up or boot; in full colour those that ran cells, faint those that stood by. The delay of a cell lasts from its submission until its code runs.',
     policies: runs.map(({ label }) => label),
-    draw: (looks) => [rowsPanel(title, runs, looks)],
+    draw: (looks) => [rowsPanel(title, renamed(runs, looks), looks)],
   };
 }
 

@@ -4,7 +4,7 @@ import { numberOf, type RunColumns } from './data.ts';
 import { drawPanel } from './document.ts';
 import type { Figure } from './figure.ts';
 import { linesOf, roomOf, textWidth } from './labels.ts';
-import type { Looks } from './looks.ts';
+import { type Looks, renamed } from './looks.ts';
 import { durationLabel } from './numbers.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
@@ -22,15 +22,16 @@ interface Cell {
 }
 
 /** Mean time per completed cell in each step beside the user's code: a row a step, a column a run. */
-export function stepsFigure(runs: readonly RunColumns[]): Figure {
+export function stepsFigure(all: readonly RunColumns[]): Figure {
   const title = 'Where the time beside user code goes';
   return {
     name: 'steps',
     title,
     caption:
       'Mean time per completed cell in each step between submission and reply, without the run of user code itself. The stronger the colour, the larger the share of that policy.',
-    policies: runs.map(({ label }) => label),
+    policies: all.map(({ label }) => label),
     draw: (looks) => {
+      const runs = renamed(all, looks);
       const { width } = roomOf(runs.map(({ label }) => label));
       const fitting = Math.max(1, Math.floor(WIDTH_OF_RUNS / width));
       const parts = Math.ceil(runs.length / fitting);

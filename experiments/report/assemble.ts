@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import type { Study } from '../builtin/study.ts';
 import { presentFigure } from '../figures/deprecated.ts';
+import type { Names } from '../figures/index.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../run/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';
@@ -21,6 +22,7 @@ export function writeAssembled(
   rows: readonly ResultRow[],
   findings: StudyFindings,
   out: string,
+  names?: Names,
 ): string[] {
   const { tables, figures, verdicts = [], remarks } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
@@ -39,7 +41,7 @@ export function writeAssembled(
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),
     ],
   };
-  files.push(...writePage(out, page));
+  files.push(...writePage(out, page, names));
   removeListed(out, files);
   writeReportIndex(out, page);
   return files;

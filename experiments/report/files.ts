@@ -2,13 +2,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import { deprecatedNamesOf } from '../figures/deprecated.ts';
-import { drawFigures } from '../figures/index.ts';
+import { drawFigures, type Names } from '../figures/index.ts';
 import { type Page, reportPage } from './page.ts';
 
 /** Writes figures/*.svg and report.html, the page last; returns their paths. */
-export function writePage(folder: string, page: Page): string[] {
+export function writePage(folder: string, page: Page, names: Names = {}): string[] {
+  const drawn = drawFigures(page.figures, names);
   makeFolder(join(folder, 'figures'));
-  const drawn = drawFigures(page.figures);
   const files: string[] = [];
   const write = (path: string, content: string): void => {
     writeWholeFile(path, content);

@@ -7,6 +7,7 @@ import type { ReportName } from '../../core/record/columns.ts';
 import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import type { Names } from '../figures/index.ts';
 import { MOST_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
@@ -40,6 +41,8 @@ export interface CompareOptions {
   readonly jobs?: number | undefined;
   /** what repeats it, for the report */
   readonly command?: string | undefined;
+  /** what figures call the policies */
+  readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
   /** runs that have ended, with the share of the one in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
@@ -95,6 +98,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   const { rows, files } = await runExperiment(study, {
     out,
     replace,
+    names: options.names,
     jobs,
     signal,
     onProgress,

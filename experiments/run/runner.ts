@@ -1,5 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Study } from '../builtin/study.ts';
+import type { Names } from '../figures/index.ts';
 import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
 import { writeAssembled } from '../report/assemble.ts';
 import { comparePolicies } from '../report/conclude.ts';
@@ -27,6 +28,8 @@ export interface ExperimentOptions {
   readonly only?: string | undefined;
   /** longest time of one run, ms; default one hour */
   readonly timeoutMs?: number | undefined;
+  /** what figures call the policies */
+  readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   readonly onWarning?: ((run: PlannedRun, text: string) => void) | undefined;
@@ -91,7 +94,8 @@ export async function runExperiment(
       store.keepOnly(new Set(runs.map(({ key }) => key)));
       removeComparisonFiles(out!);
     }
-    const files = out === undefined ? [] : writeAssembled(study, rows, findings, out);
+    const files =
+      out === undefined ? [] : writeAssembled(study, rows, findings, out, options.names);
     const remarks = [...(findings.lines ?? []), ...findings.remarks];
     return { ...counts, files, rows, remarks };
   } finally {

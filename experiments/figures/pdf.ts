@@ -1,0 +1,79 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import type { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { NbosError } from '../../core/errors.ts';
+import { writeWholeFile } from '../../traces/files/output.ts';
+
+export interface PdfOptions {
+  /** of the page, in points; the figure fills it */
+  readonly widthPt: number;
+  /** path of a TrueType or OpenType font to embed; default: Helvetica, which is not embedded */
+  readonly font?: string | undefined;
+}
+
+/** What is used of pdfkit, which has no types of its own. */
+interface Document extends Readable {
+  font(path: string): void;
+  end(): void;
+}
+
+const POINTS: Readonly<Record<string, number>> = { pt: 1, in: 72, cm: 72 / 2.54, mm: 72 / 25.4 };
+/** PDF allows no wider page. */
+const MOST_POINTS = 14_400;
+
+/** '3.33in' or '84mm' in points. @throws NbosError usage */
+export function pointsOf(width: string): number {
+  const [, number, unit = ''] = /^([\d.]+) ?([a-z]+)$/.exec(width) ?? [];
+  const points = Number(number) * (POINTS[unit] ?? Number.NaN);
+  if (points >= 3 && points <= MOST_POINTS) return points;
+  throw new NbosError(
+    'usage',
+    `--width: expected a length up to 200in, in pt, in, cm or mm, found "${width}"`,
+    'A column of a paper is about 3.33in wide.',
+  );
+}
+
+/**
+ * Writes a PDF beside each SVG of a report's figures/, and returns their paths.
+ * @throws NbosError file-not-found, file-corrupt, file-unwritable
+ */
+export async function writePdfs(folder: string, options: PdfOptions): Promise<string[]> {
+  const { font } = options;
+  if (font !== undefined && !existsSync(font))
+    throw new NbosError('file-not-found', `--font: ${font}: no such file`, 'Check the path.');
+  const figures = join(folder, 'figures');
+  const paths: string[] = [];
+  for (const name of readdirSync(figures).filter((each) => each.endsWith('.svg'))) {
+    const path = join(figures, name.replace(/svg$/, 'pdf'));
+    writeWholeFile(path, await pdfOf(readFileSync(join(figures, name), 'utf8'), options));
+    paths.push(path);
+  }
+  return paths;
+}
+
+function pdfOf(svg: string, { widthPt: width, font }: PdfOptions): Promise<Buffer> {
+  const require = createRequire(import.meta.url);
+  const [, across = 1, down = 1] = /viewBox="0 0 ([\d.]+) ([\d.]+)"/.exec(svg) ?? [];
+  const height = (width * Number(down)) / Number(across);
+  // With a fixed date, the same figure gives the same file.
+  const page = { size: [width, height], margin: 0, info: { CreationDate: new Date(0) } };
+  const document: Document = new (require('pdfkit'))(page);
+  try {
+    if (font !== undefined) document.font(font);
+  } catch (error) {
+    const why = `--font: ${font}: ${(error as Error).message}`;
+    throw new NbosError('file-corrupt', why, 'Name a .ttf or .otf file.');
+  }
+  const onPaper = svg
+    .replace(/<style>.*?<\/style>/s, '')
+    .replace(/^(<svg[^>]*?) width="[^"]*" height="[^"]*"/, '$1')
+    // The converter would draw the white outline of a label over its letters.
+    .replace(/<g [^>]*paint-order[^>]*>/g, (tag) => tag.replace(/ stroke(-width)?="[^"]*"/g, ''));
+  const fontCallback = (_: string, isBold: boolean): string =>
+    font ?? (isBold ? 'Helvetica-Bold' : 'Helvetica');
+  require('svg-to-pdfkit')(document, onPaper, 0, 0, { width, height, fontCallback });
+  document.end();
+  return buffer(document);
+}
