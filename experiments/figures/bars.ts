@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
 import type { Interval } from '../report/statistics.ts';
-import { backdrop, drawPanel } from './document.ts';
+import { backdrop, drawPanel } from './drawing/document.ts';
+import { textWidth } from './drawing/labels.ts';
+import type { Looks } from './drawing/looks.ts';
+import { shortNumber } from './drawing/numbers.ts';
+import { INK } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
-import { textWidth } from './labels.ts';
-import type { Looks } from './looks.ts';
-import { shortNumber } from './numbers.ts';
-import { INK } from './theme.ts';
 
 export interface BarMeasure {
   readonly title: string;

@@ -1,8 +1,8 @@
 import type { Interval } from '../report/statistics.ts';
+import { linesPanel, type Series } from './drawing/lines.ts';
+import type { Looks } from './drawing/looks.ts';
+import { shortNumber, spacedTicks } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
-import { linesPanel, type Series } from './lines.ts';
-import type { Looks } from './looks.ts';
-import { shortNumber, spacedTicks } from './numbers.ts';
 
 export interface CurveMeasure {
   readonly title: string;

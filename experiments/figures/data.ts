@@ -1,4 +1,4 @@
-import type { Point } from './document.ts';
+import type { Point } from './drawing/document.ts';
 
 /** What the figures draw, as plain columns; `report.ts` reads them from run folders. */
 

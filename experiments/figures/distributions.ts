@@ -2,10 +2,10 @@ import * as Plot from '@observablehq/plot';
 import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 import { thinCdf } from '../report/statistics.ts';
 import type { RunColumns } from './data.ts';
-import { backdrop, drawPanel, seriesLine } from './document.ts';
+import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
+import type { Looks } from './drawing/looks.ts';
+import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
-import type { Looks } from './looks.ts';
-import { durationLabel, durationTicks } from './numbers.ts';
 
 /** Distribution of the interactivity delay of completed cells, one curve a run. */
 export function delayFigure(runs: readonly RunColumns[]): Figure {

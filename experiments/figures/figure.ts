@@ -1,4 +1,4 @@
-import { type Looks, looksOf, type Names, withNames } from './looks.ts';
+import { type Looks, looksOf, type Names, withNames } from './drawing/looks.ts';
 
 /** What a report shows of one subject: words, and one or several drawings side by side. */
 export interface Figure {

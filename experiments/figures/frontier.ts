@@ -1,9 +1,9 @@
 import * as Plot from '@observablehq/plot';
-import { backdrop, drawPanel, type Point, seriesLine } from './document.ts';
+import { backdrop, drawPanel, type Point, seriesLine } from './drawing/document.ts';
+import { type Looks, ORACLE } from './drawing/looks.ts';
+import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
+import { GRID, INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
-import { type Looks, ORACLE } from './looks.ts';
-import { durationLabel, durationTicks, roughly, shortNumber } from './numbers.ts';
-import { GRID, INK, PAPER } from './theme.ts';
 
 /** One policy under one setting of its options. */
 export interface Setting {

@@ -1,10 +1,10 @@
 import * as Plot from '@observablehq/plot';
 import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } from './data.ts';
-import { backdrop, drawPanel } from './document.ts';
+import { backdrop, drawPanel } from './drawing/document.ts';
+import { linesPanel, type Series } from './drawing/lines.ts';
+import { type Looks, ORACLE, renamed } from './drawing/looks.ts';
+import { shortNumber } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
-import { linesPanel, type Series } from './lines.ts';
-import { type Looks, ORACLE, renamed } from './looks.ts';
-import { shortNumber } from './numbers.ts';
 
 /** GPUs provisioned and bound over time, one row a run. */
 export function gpusFigure(runs: readonly RunColumns[]): Figure {

@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
 import { integrateHours, numberOf, type RunColumns, thinIndexes, timeAxis } from './data.ts';
-import { type Axes, drawPanel, PANEL_WIDTH } from './document.ts';
+import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
+import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
+import { linesPanel } from './drawing/lines.ts';
+import { type Looks, renamed } from './drawing/looks.ts';
+import { shortNumber } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
-import { linesOf, roomOf, textWidth } from './labels.ts';
-import { linesPanel } from './lines.ts';
-import { type Looks, renamed } from './looks.ts';
-import { shortNumber } from './numbers.ts';
 
 const TITLE = "Provider's cost, revenue and margin";
 

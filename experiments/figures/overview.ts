@@ -1,12 +1,12 @@
 import * as Plot from '@observablehq/plot';
 import { paidGpuHours } from '../../sim/record/measures.ts';
 import { numberOf, type RunColumns } from './data.ts';
-import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './document.ts';
+import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
+import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
+import { type Looks, renamed } from './drawing/looks.ts';
+import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
+import { INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
-import { linesOf, roomOf, textWidth } from './labels.ts';
-import { type Looks, renamed } from './looks.ts';
-import { durationLabel, durationTicks, roughly, shortNumber } from './numbers.ts';
-import { INK, PAPER } from './theme.ts';
 
 const TOP = 14;
 const BOTTOM = 22;

@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
 import { DELAY_STEPS, RUN_STEPS } from '../../core/record/columns.ts';
 import { numberOf, type RunColumns } from './data.ts';
-import { drawPanel } from './document.ts';
+import { drawPanel } from './drawing/document.ts';
+import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
+import { type Looks, renamed } from './drawing/looks.ts';
+import { durationLabel } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
-import { linesOf, roomOf, textWidth } from './labels.ts';
-import { type Looks, renamed } from './looks.ts';
-import { durationLabel } from './numbers.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
 const ROW = 24;

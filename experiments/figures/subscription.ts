@@ -1,7 +1,7 @@
 import { type RunColumns, thinMeans, timeAxis } from './data.ts';
+import { linesPanel } from './drawing/lines.ts';
+import type { Looks } from './drawing/looks.ts';
 import type { Figure } from './figure.ts';
-import { linesPanel } from './lines.ts';
-import type { Looks } from './looks.ts';
 
 /** Subscription ratio of each run over time, with the limit that placements obey. */
 export function subscriptionFigure(all: readonly RunColumns[]): Figure {

@@ -1,8 +1,8 @@
 import * as Plot from '@observablehq/plot';
-import { backdrop, drawPanel } from './document.ts';
+import { backdrop, drawPanel } from './drawing/document.ts';
+import { shortNumber } from './drawing/numbers.ts';
+import { INK, LOWERED, PAPER, RAISED } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
-import { shortNumber } from './numbers.ts';
-import { INK, LOWERED, PAPER, RAISED } from './theme.ts';
 
 /** Effect of one option on one measure, against the run with every default. */
 export interface Effect {

@@ -3,6 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { integrateHours, thinMeans } from '../../experiments/figures/data.ts';
+import { durationLabel, shortNumber } from '../../experiments/figures/drawing/numbers.ts';
 import {
   barsFigure,
   completionFigure,
@@ -18,7 +19,6 @@ import {
   subscriptionFigure,
   tornadoFigure,
 } from '../../experiments/figures/index.ts';
-import { durationLabel, shortNumber } from '../../experiments/figures/numbers.ts';
 
 const POLICIES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva', 'a<b>&c'];
 

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type Look, looksOf } from '../../experiments/figures/looks.ts';
-import { onDark, PAPER } from '../../experiments/figures/theme.ts';
+import { type Look, looksOf } from '../../experiments/figures/drawing/looks.ts';
+import { onDark, PAPER } from '../../experiments/figures/drawing/theme.ts';
 
 const SHIPPED = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
 const OWN = ['mine', 'yours', 'theirs'];

@@ -3,8 +3,8 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
+import { NbosError } from '../../../core/errors.ts';
+import { writeWholeFile } from '../../../traces/files/output.ts';
 
 export interface PdfOptions {
   /** of the page, in points; the figure fills it */
