@@ -1,7 +1,11 @@
+import { existsSync, mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { NotebookClient as Client } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
+import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
 import { median } from './bench.ts';
 import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from './live-peers.ts';
@@ -9,6 +13,8 @@ import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from 
 const ROUNDS = 10;
 const CELLS_A_ROUND = 40;
 const STARTS = 5;
+/** `.ci/release` builds it. */
+const RELEASE = join(PROJECT_ROOT, '.cache/release/dist/cli/main.js');
 
 /**
  * One cell through gateway, log and quorum, beside a client that does nothing but ZMQ and beside a
@@ -21,6 +27,7 @@ export async function run(): Promise<BenchResult[] | string> {
   const { kernel: bare } = await BareKernel.start();
   try {
     const results = await latencies(system, bare, stock);
+    if (existsSync(RELEASE)) results.push(await againstRelease(system));
     results.push(...(await starts(system)));
     results.push(...(await outputs(system, stock)));
     results.push(await failover(system));
@@ -64,6 +71,26 @@ async function latencies(
   const name = 'pass, p50, stock server in our time';
   results.push({ name, value: faster, unit: 'x', target: 3, peer: stock50, note: 'peer in ms' });
   return results;
+}
+
+/** The same cell on the last release, in turns of one cell so that both meet the same load. */
+export async function againstRelease(system: System): Promise<BenchResult> {
+  const old = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
+  old.program = RELEASE;
+  try {
+    await old.start(['up', '--port', '0', '--python', PYTHON]);
+    const [now, then] = [await settledNotebook(system), await settledNotebook(old)];
+    const [ours, theirs]: number[][] = [[], []];
+    for (let cell = 0; cell < ROUNDS * CELLS_A_ROUND; cell++) {
+      ours!.push(await replyMs(now));
+      theirs!.push(await replyMs(then));
+    }
+    const [name, peer] = ['pass, p50 against the last release', median(theirs!)];
+    const value = median(ours!) / peer;
+    return { name, value, unit: 'x', target: 1, less: true, peer, note: 'peer in ms' };
+  } finally {
+    await old.stop();
+  }
 }
 
 /** execute_request → execute_reply, ms. */

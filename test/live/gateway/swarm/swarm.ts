@@ -299,9 +299,10 @@ export class Swarm {
 
   async #shutDown(notebook: Notebook, isFinal: boolean): Promise<void> {
     if (notebook.state !== 'open') return;
-    const copies = this.agents.variablesOf(notebook.kernel);
+    // A kernel that went on from the store after its only host was lost may have none left.
+    const units = this.agents.groups.get(notebook.kernel)?.log.units;
     const hasVariables =
-      notebook.acknowledged().some((name) => copies.has(name)) && !this.#kernelOf(notebook).visits;
+      notebook.acknowledged().some((name) => units?.has(name)) && !this.#kernelOf(notebook).visits;
     notebook.state = 'retained';
     const removed = this.#brain.kernels.remove(notebook.kernel, isFinal);
     const isDeleted = this.#deleted.has(notebook.kernel);
