@@ -20,6 +20,9 @@ export interface Held {
 const RECORDS =
   /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*|stored-kernels\.json)|lock|logs|witness-\w+)(\/|$)/;
 
+/** A probe collects all garbage, which takes long on a busy machine. */
+const PROBE_MS = 600_000;
+
 /** An agent starts up to so many threads for hashing when they are needed, and keeps them. */
 const MOST_THREADS = 4;
 /** What the event loop of each thread has open. */
@@ -79,7 +82,7 @@ async function probed(system: System, pid: number): Promise<Probe> {
   const file = join(process.env['SOAK_PROBES']!, String(pid));
   rmSync(file, { force: true });
   process.kill(pid, 'SIGUSR2');
-  await system.until(`the probe of process ${pid}`, async () => existsSync(file));
+  await system.until(`the probe of process ${pid}`, async () => existsSync(file), PROBE_MS);
   return JSON.parse(readFileSync(file, 'utf8')) as Probe;
 }
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CellRecord } from '../../live/admin-types.ts';
-import { NotebookClient, WAIT_MS } from '../live/e2e/notebook-client.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import type { System } from '../live/e2e/system.ts';
 import { Witness } from '../live/e2e/witness.ts';
 
@@ -56,13 +56,15 @@ export class Notebook {
       method: 'POST',
       headers: { authorization: `token ${token}`, 'content-type': 'application/json' },
       body: JSON.stringify({ name: 'python3', env: { KERNEL_GPUS: String(gpus) } }),
-      signal: AbortSignal.timeout(2 * WAIT_MS),
+      signal: AbortSignal.timeout(LIMIT_MS),
     });
     if (!response.ok) throw new Error(`no kernel: ${await response.text()}`);
     const { id } = (await response.json()) as { id: string };
     const client = await NotebookClient.open(system.url, token, id);
-    await client.run('import os\ndone = []');
-    return new Notebook(system, token, id, client);
+    const notebook = new Notebook(system, token, id, client);
+    const { outcome } = await notebook.#run('import os\ndone = []');
+    if (outcome !== 'ok') throw new Error(`the first cell of kernel ${id}: ${outcome}`);
+    return notebook;
   }
 
   /** Runs random cells until that time. A notebook that is stuck says so; the others go on. */
@@ -112,9 +114,7 @@ export class Notebook {
     // A notebook that is open is never archived.
     if (Math.random() < 0.5) this.#client.close();
     await sleep(Math.max(0, Math.min(Math.random() * 2 * ASLEEP_AFTER_MS, until - Date.now())));
-    const { state, replicas } = await this.#system.until('a gateway', () =>
-      this.#system.kernel(this.#id),
-    );
+    const { state, replicas } = await this.#fromGateway(() => this.#system.kernel(this.#id));
     if (state === 'asleep') this.wakes++;
     if (state === 'asleep' && replicas.length === 0) this.restores++;
   }
@@ -139,11 +139,16 @@ export class Notebook {
     }
   }
 
+  /** A gateway that was killed may take minutes to return on a busy machine. */
+  #fromGateway<T>(ask: () => Promise<T>): Promise<T> {
+    return this.#system.until('a gateway', ask, LIMIT_MS);
+  }
+
   /** Returns the cells of this notebook that the gateway knows. */
   #connectAgain(): Promise<CellRecord[]> {
     const { session } = this.#client;
     const system = this.#system;
-    return system.until('a gateway', async () => {
+    return this.#fromGateway(async () => {
       if (this.#client.closed !== undefined)
         this.#client = await NotebookClient.open(system.url, this.#token, this.#id, { session });
       return system.json<CellRecord[]>(`/nbos/kernels/${this.#id}/cells`);
