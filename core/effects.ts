@@ -95,6 +95,18 @@ export interface Execute {
   servedMs: number;
   /** work per wall time */
   rate: number;
+  /** what the books expect of the host; undefined where they do not follow kept GPU memory */
+  cards: CardPlan | undefined;
+}
+export interface CardPlan {
+  /**
+   * The cell's process is `new` to GPUs, has `kept` its cards, is `restored` from host memory, is
+   * `rebuilt` on other cards, or was ended for a neighbour and gets its state `reloaded`.
+   */
+  readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
+  /** sessions whose idle processes give way */
+  readonly parked: readonly number[];
+  readonly restarted: readonly number[];
 }
 /** The rate of a running execution has changed. */
 export interface SetRate {

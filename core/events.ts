@@ -1,5 +1,6 @@
 import type { JobFacts } from './books/execution-book.ts';
 import type { ResourceVector } from './books/resources.ts';
+import type { CardWork, KeptCards, ProcessFacts } from './cards/kept.ts';
 
 /**
  * What happened: requests of clients, outcomes of effects, timers, changes of hosts. Every event
@@ -33,6 +34,7 @@ export type Event =
   | CellCancelled
   | MoveRequested
   | SessionPinned
+  | CardsKept
   | KernelStored
   | PrewarmedTaken
   | ExecutionYielded
@@ -251,6 +253,14 @@ export interface SessionPinned {
   session: number;
   pinned: boolean;
 }
+/** What a replica's process keeps of its host's GPUs, where the books say otherwise. */
+export interface CardsKept {
+  kind: 'cards-kept';
+  at: number;
+  container: number;
+  /** left out: CUDA has not started in it */
+  kept?: KeptCards | undefined;
+}
 /**
  * The driver has stored the kernel of an idle session elsewhere: its containers stop. Others start
  * with its next cell, or when somebody needs the kernel (`on` false).
@@ -289,6 +299,10 @@ export interface ExecutionReleased {
   runMs: number;
   deviceUnloadMs: number;
   stateCommitMs: number;
+  /** left out when no process was parked, restored or rebuilt for the cell */
+  cards?: CardWork | undefined;
+  /** of the process, which stays on its cards; a live host tells that by `cards-kept` instead */
+  keeps?: ProcessFacts | undefined;
 }
 /** The reply has left; the kernel is free for its next cell. */
 export interface ExecutionReplied {

@@ -1,5 +1,5 @@
 import { partsOf } from './books/execution-book.ts';
-import { excludedGpuMillis, type Host } from './books/host-book.ts';
+import { countBits, excludedGpuMillis, type Host } from './books/host-book.ts';
 import {
   addInto,
   equalVectors,
@@ -22,6 +22,7 @@ export function checkInvariants(state: State): void {
   sumExecutions(state, allocated, devices, running);
   for (const host of state.hosts) {
     if (host.state === 'gone') continue;
+    sumKeepers(state, host, allocated, devices);
     checkHost(state, host, allocated[host.id]!, subscribed[host.id]!, devices[host.id]!);
     assert(host.running === running[host.id], `host ${host.id}: count of running executions`);
   }
@@ -108,6 +109,26 @@ function sumExecutions(
     assert(gpuMillis === execution.need.gpuMillis, `execution ${execution.id}: lacks a part`);
   }
   assert(waiting === state.queue.size, 'the queue holds other executions than those that wait');
+}
+
+function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devices: number[]) {
+  allocated[host.id]!.gpuMillis += 1000 * countBits(host.heldDevices);
+  claimDevices(devices, host.id, host.heldDevices, -1);
+  for (const {
+    container,
+    held,
+    isKnown,
+    isParked,
+    canPark,
+    canRestart,
+    ...keeper
+  } of host.keepers) {
+    const place = `host ${host.id}: the keeper in container ${container}`;
+    assert(state.containers.get(container)?.host === host.id, `${place} is astray`);
+    assert((held & ~host.heldDevices) === 0, `${place} holds what is not allocated`);
+    const isFixed = isKnown && !isParked && (keeper.isBusy || !(canPark || canRestart));
+    assert(!isFixed || (keeper.devices & host.freeDevices) === 0, `${place} is on a free card`);
+  }
 }
 
 function claimDevices(devices: number[], host: number, mask: number, session: number): void {

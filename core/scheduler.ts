@@ -2,6 +2,7 @@ import { ZERO } from './books/resources.ts';
 import { newSession } from './books/session-book.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './books/snapshot.ts';
 import { type CoreOptions, newState, type State } from './books/state.ts';
+import { noteKept } from './cards/keeping.ts';
 import { adoptExecution, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
 import { failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
@@ -96,6 +97,7 @@ const HANDLERS: Handlers = {
     const known = state.sessions[session];
     if (known !== undefined) known.pinned = pinned;
   },
+  'cards-kept': (state, { container, kept }) => noteKept(state, container, kept),
   'kernel-stored': (state, { session, on }) => {
     const known = state.sessions[session];
     if (known?.state !== 'open' || known.active !== -1 || !state.keepsKernels) return;

@@ -1,3 +1,4 @@
+import type { KeptCards } from '../core/cards/kept.ts';
 import type { ProcessState } from './wire/messages.ts';
 
 export type { JournalLine } from '../core/record/journal.ts';
@@ -100,6 +101,8 @@ export interface ReplicaStatus {
   role: 'leader' | 'follower' | 'learner' | 'candidate' | 'gone';
   applied: number;
   process: ProcessState;
+  /** what the process keeps of its host's GPUs; left out until CUDA has started in it */
+  kept?: KeptCards;
 }
 
 /** POST /nbos/workspace {mark}: of each host that is up. */

@@ -8,6 +8,7 @@ import type {
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
 import type { Trace } from '../traces/native/trace.ts';
+import { CardCosts, workOf } from './cards.ts';
 import type { FaultPlan } from './chance/faults.ts';
 import { type Latencies, POOL } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
@@ -32,6 +33,7 @@ export class SimCluster {
   private readonly latencies: Latencies;
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
+  private readonly cards: CardCosts;
   /** work done before a suspension, per session, ms at rate 1 */
   private readonly workDone: Float64Array;
   /** last cell whose run ended, per session; -1 before the first */
@@ -58,6 +60,7 @@ export class SimCluster {
     this.latencies = latencies;
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies);
+    this.cards = new CardCosts(config, trace.sessions.count, latencies, this.traits);
     this.workDone = new Float64Array(trace.sessions.count);
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
     this.lastExecutor = new Int32Array(trace.sessions.count).fill(-1);
@@ -161,7 +164,8 @@ export class SimCluster {
     let stateReadMs = 0;
     if (effect.readState) {
       const bytes = this.traits.stateBytes(session, this.lastCell[session]!);
-      const starts = this.faults.storeServesAtMs(now + migrationMs) - now - migrationMs;
+      const savedAt = now + Math.max(migrationMs, this.cards.untilSavedMs(session, now));
+      const starts = this.faults.storeServesAtMs(savedAt) - now - migrationMs;
       stateReadMs = starts + this.latencies.stateReadMs(bytes, session, cell, attempt);
     }
     this.joins.set(container, { migrationMs, stateReadMs });
@@ -194,17 +198,29 @@ export class SimCluster {
     }
     this.lastExecutor[session] = effect.container;
     run.stateReadMs = this.stateReadMs(effect, now);
-    const model = this.traits.model(session, cell);
-    run.deviceLoadMs =
-      effect.loadDevice && effect.gpuMillis > 0 ? this.latencies.deviceLoadMs(model) : 0;
-    run.deviceUnloadMs =
-      effect.unloadDevice && effect.gpuMillis > 0 ? this.latencies.deviceUnloadMs(model) : 0;
-    run.startAt = now + run.stateReadMs + run.electionMs + run.deviceLoadMs;
     run.workMs = this.durationMs(session, cell) - this.workDone[session]!;
+    this.chargeDevices(effect, run, now + run.stateReadMs + run.electionMs);
+    run.startAt = now + run.stateReadMs + run.electionMs + run.deviceLoadMs;
     run.doneMs = 0;
     run.rate = effect.rate;
     run.rateSince = run.startAt;
     this.scheduleEnd(execution, run);
+  }
+
+  private chargeDevices(effect: Execute, run: Run, at: number): void {
+    const plan = effect.gpuMillis > 0 ? effect.cards : undefined;
+    run.staysOnCards = plan !== undefined;
+    run.cards = plan && workOf(plan);
+    if (plan !== undefined) {
+      run.deviceLoadMs = this.cards.loadMs(effect, plan, at);
+      run.deviceUnloadMs = this.cards.unloadMs(run);
+      return;
+    }
+    const model = this.traits.model(effect.session, effect.cell);
+    run.deviceLoadMs =
+      effect.loadDevice && effect.gpuMillis > 0 ? this.latencies.deviceLoadMs(model) : 0;
+    run.deviceUnloadMs =
+      effect.unloadDevice && effect.gpuMillis > 0 ? this.latencies.deviceUnloadMs(model) : 0;
   }
 
   private yields(effect: Execute): boolean {
@@ -261,6 +277,7 @@ export class SimCluster {
   released(execution: number, run: Run, now: number): void {
     const { session, cell, attempt } = run;
     this.lastCell[session] = cell;
+    run.keeps = run.staysOnCards ? this.cards.released(run, now) : undefined;
     if (this.renews) this.leftAt.set(run.container, now);
     run.commitMs = this.config.releaseAfter === 'commit' ? 0 : this.smallCommitMs(run);
     if (run.writeState === 'background' && this.config.replyAfter === 'write') {

@@ -214,6 +214,8 @@ export class Engine {
       runMs: run.endAt - run.startAt,
       deviceUnloadMs: run.deviceUnloadMs,
       stateCommitMs: run.writeMs,
+      cards: run.cards,
+      keeps: run.keeps,
     });
   }
 

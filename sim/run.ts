@@ -1,3 +1,5 @@
+import type { CardWork, ProcessFacts } from '../core/cards/kept.ts';
+
 /** One run of an execution on its host: what was drawn for it and how far it is. Reused by slot. */
 export interface Run {
   /** 0 when void */
@@ -9,6 +11,10 @@ export interface Run {
   host: number;
   voters: number;
   writeState: 'none' | 'background' | 'critical';
+  /** its process stays on its cards afterwards, and is then as `keeps` says */
+  staysOnCards: boolean;
+  keeps: ProcessFacts | undefined;
+  cards: CardWork | undefined;
   executedAt: number;
   stateReadMs: number;
   electionMs: number;
@@ -42,6 +48,9 @@ export function newRun(): Run {
     host: -1,
     voters: 0,
     writeState: 'none',
+    staysOnCards: false,
+    keeps: undefined,
+    cards: undefined,
     executedAt: 0,
     stateReadMs: 0,
     electionMs: 0,

@@ -57,10 +57,42 @@ export function randomRun(seed: number): RandomRun {
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
     ...(faulty ? randomFaults(dice) : {}),
+    ...randomCards(new Dice(seed ^ 0x5eed)),
     seed,
   });
   const trace = randomTrace(dice, hostTypes, config);
   return { trace: fitToHosts(trace, hostTypes, 'clip', new NoteList()), policy, config };
+}
+
+/** Kernels that crowd the cards of a few hosts without faults; many are pinned or cannot be parked. */
+export function randomCardRun(seed: number): RandomRun {
+  const dice = new Dice(seed);
+  const policy = POLICIES['notebookos']!;
+  const replicas = dice.of([1, 3]);
+  const gpusPerHost = dice.of([2, 4, 8]);
+  const config = configFor(policy, {
+    ...randomCards(dice),
+    gpuMemory: 'kept',
+    // Where memory suffices for some only, scheduler and agent may end different processes.
+    parkedMb: dice.of([0, 100_000, 100_000]),
+    hosts: replicas + dice.between(0, 1),
+    fixed: true,
+    replicas,
+    gpusPerHost,
+    seed,
+  });
+  const builder = new TraceBuilder();
+  for (let count = dice.between(2, 12); count > 0; count--) {
+    const gpus = dice.between(1, gpusPerHost / 2);
+    const times = Array.from({ length: dice.between(1, 8) }, () => dice.between(0, 10 * MINUTE_MS));
+    const session = builder.addSession({ id: `s${count}`, startMs: 0, endMs: 20 * MINUTE_MS });
+    for (const submitMs of times.sort((a, b) => a - b)) {
+      // The first cell is the largest: a pinned process cannot get more cards.
+      const shape = vectorForGpus(1000 * (submitMs === times[0] ? gpus : dice.between(0, gpus)));
+      builder.addCell({ session, submitMs, durationMs: dice.between(1, MINUTE_MS), shape });
+    }
+  }
+  return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
 }
 
 /** As `randomRun`, under a policy that spreads jobs, with many that need several hosts. */
@@ -187,6 +219,19 @@ function randomScheduling(dice: Dice, policy: Policy): PartialConfig {
   }
   options['loop'] = dice.of(['closed', 'open']);
   return options;
+}
+
+function randomCards(dice: Dice): PartialConfig {
+  return {
+    gpuMemory: dice.of(['kept', 'kept', 'kept', 'reloaded']),
+    parking: dice.chance(80),
+    parkedMb: dice.of([-1, -1, 0, 3_000]),
+    parkedMoves: dice.chance(20),
+    pinnedShare: dice.of([0, 0.5, 1]),
+    unparkableShare: dice.of([0, 0.5]),
+    ownCardWaitMs: dice.of([-1, 0, HOUR_MS]),
+    largeStateMb: dice.of([0, 1_000]),
+  };
 }
 
 function randomLatencies(dice: Dice): PartialConfig {

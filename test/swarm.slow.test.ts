@@ -6,7 +6,8 @@ import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { tctOf } from '../core/record/cell-row.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
-import { type RandomRun, randomGangRun, randomRun } from './random-run.ts';
+import { AgentBooks } from './agent-books.ts';
+import { type RandomRun, randomCardRun, randomGangRun, randomRun } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
@@ -42,6 +43,15 @@ function run({ trace, policy, config }: RandomRun): void {
   assert.is(client.answered.size, trace.cells.count, 'a cell was never answered');
 }
 
+/** No cell is rejected, and the agents' books would do as the scheduler has assumed. */
+function runWithAgents({ trace, policy, config }: RandomRun): void {
+  const agents = new AgentBooks(config);
+  const engine = new Engine(trace, policy, config, agents, { check: true });
+  agents.watch(engine.core.state);
+  assert.not.ok(engine.advance(MOST_EVENTS, Number.POSITIVE_INFINITY), 'the run does not end');
+  checkDrained(engine.core.state);
+}
+
 function checkDrained(state: State): void {
   const { totals } = state;
   assert.is(state.queue.size, 0, 'executions wait for GPUs');
@@ -64,16 +74,17 @@ function checkDrained(state: State): void {
   assert.ok(totals.allocatedGpuMs <= totals.provisionedGpuMs, 'more allocated than provisioned');
 }
 
-for (const [kind, draw, count] of [
-  ['runs', randomRun, seedCount(500)],
-  ['runs with jobs over several hosts', randomGangRun, seedCount(200)],
+for (const [kind, draw, play, count] of [
+  ['runs', randomRun, run, seedCount(500)],
+  ['runs with jobs over several hosts', randomGangRun, run, seedCount(200)],
+  ['runs with pinned kernels on crowded cards', randomCardRun, runWithAgents, seedCount(200)],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];
     for (let seed = FIRST_SEED; seed < FIRST_SEED + count && failures.length < 10; seed++) {
       const drawn = draw(seed);
       try {
-        run(drawn);
+        play(drawn);
       } catch (error) {
         const { name } = drawn.policy;
         const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;

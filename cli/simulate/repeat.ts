@@ -1,5 +1,6 @@
 import { delayOf } from '../../core/books/execution-book.ts';
 import type { State } from '../../core/books/state.ts';
+import { BEFORE_THESE_OPTIONS } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import type { Effect, Reply } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -45,7 +46,7 @@ export async function repeatable(
   try {
     const { policy, hash } = await resolvePolicy(source.policy);
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
-    const config = configFor(policy, record['config'] as PartialConfig);
+    const config = configFor(policy, BEFORE_THESE_OPTIONS, record['config'] as PartialConfig);
     what = 'trace cannot be read';
     const { trace: whole } = await loadSource(given, spec, source);
     if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)

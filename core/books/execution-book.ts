@@ -84,6 +84,8 @@ export interface Execution extends Lease {
   servedMs: number;
   /** not on the last executor, if another replica can */
   moves: boolean;
+  /** it has waited for the cards that its kernel's process is bound to */
+  awaitedOwnCard: boolean;
   /** replicas that yielded this attempt, as a bit set */
   yielded: number;
   /** pending host that is counted on for it; -1 for none */
@@ -143,6 +145,7 @@ function newExecution(slot: number): Execution {
     executedAt: 0,
     servedMs: 0,
     moves: false,
+    awaitedOwnCard: false,
     yielded: 0,
     nominated: -1,
     waitingSince: -1,
@@ -194,6 +197,7 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.started = false;
   execution.servedMs = 0;
   execution.moves = false;
+  execution.awaitedOwnCard = false;
   execution.yielded = 0;
   execution.nominated = -1;
   execution.waitingSince = -1;

@@ -1,5 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
+import type { BookedKeeper } from './keeper-book.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
 /** Most devices that a bit set of leases can name. */
@@ -27,6 +28,12 @@ export interface Host {
   freeDevices: number;
   /** bit d: device d must not be used */
   excludedDevices: number;
+  /** bit d: device d is allocated to a process that cannot let go of it, and to no cell */
+  heldDevices: number;
+  /** processes of replicas that have had GPUs here */
+  readonly keepers: BookedKeeper[];
+  /** leases so far, which number the turns of the keepers */
+  turns: number;
   /** GPU-millis of each device that are in use by shares; 0 where it is whole or idle */
   readonly sharedMillis: number[];
   /** containers placed here, ready or starting, of kernels and executions; not the pool */
@@ -79,6 +86,9 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     subscribed: vector(0, 0, 0, 0),
     freeDevices: type.gpus > MAX_DEVICES ? 0 : 2 ** type.gpus - 1,
     excludedDevices: 0,
+    heldDevices: 0,
+    keepers: [],
+    turns: 0,
     sharedMillis: [],
     containers: [],
     pool: [],
@@ -116,7 +126,7 @@ export function devicesOf({ devices, sharedDevice }: Lease): number {
   return sharedDevice === -1 ? devices : devices | (1 << sharedDevice);
 }
 
-function countBits(mask: number): number {
+export function countBits(mask: number): number {
   let count = 0;
   for (let rest = mask; rest !== 0; rest &= rest - 1) count++;
   return count;

@@ -1,5 +1,12 @@
 import type { Execution, Part } from './execution-book.ts';
-import { allocateOn, countBound, devicesServe, type Host, releaseOn } from './host-book.ts';
+import {
+  allocateOn,
+  countBits,
+  countBound,
+  devicesServe,
+  type Host,
+  releaseOn,
+} from './host-book.ts';
 import { markHost } from './marks.ts';
 import { addInto, fitsIn, type ResourceVector, subtractFrom } from './resources.ts';
 import type { Replica, Session } from './session-book.ts';
@@ -125,6 +132,21 @@ export function unreserve(state: State, session: Session, replica: Replica, host
   const { need } = session;
   releaseOn(host, need, replica, state.config.deviceIds);
   countAllocated(state, host, session.id, -1, need.gpuMillis, -1);
+  state.index.touch(host);
+}
+
+/** Makes `devices` the cards that are allocated to processes and to no cell. All must be unleased. */
+export function holdDevices(state: State, host: Host, devices: number): void {
+  if (devices === host.heldDevices) return;
+  const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
+  host.freeDevices = (host.freeDevices | host.heldDevices) & ~devices & ~host.excludedDevices;
+  host.heldDevices = devices;
+  for (const keeper of host.keepers) keeper.held &= devices;
+  if (gpuMillis === 0) return;
+  host.idle.gpuMillis -= gpuMillis;
+  host.allocated.gpuMillis += gpuMillis;
+  countAllocated(state, host, -1, -1, Math.abs(gpuMillis), gpuMillis > 0 ? 1 : -1);
+  if (state.policy.billing === 'committed') bill(state, host, gpuMillis);
   state.index.touch(host);
 }
 

@@ -8,8 +8,9 @@ import type { Marks } from './marks.ts';
 import type { Session } from './session-book.ts';
 import type { PoolEstimate, Scaling, State } from './state.ts';
 
-/** Version of the snapshot's form; a newer one is refused. */
-export const SNAPSHOT_VERSION = 2;
+/** Version of the snapshot's form; a newer one is refused. 3: hosts have keepers. */
+export const SNAPSHOT_VERSION = 3;
+const OLDEST_VERSION = 2;
 
 /** Everything that core knows, as plain JSON data. */
 export interface Snapshot {
@@ -72,10 +73,10 @@ export function takeSnapshot(state: State): Snapshot {
 
 /** Fills a new state from a snapshot and rebuilds index and queue. */
 export function restoreState(state: State, source: Snapshot): void {
-  if (source.version !== SNAPSHOT_VERSION) {
+  if (!(source.version >= OLDEST_VERSION && source.version <= SNAPSHOT_VERSION)) {
     throw new NbosError(
       'format-version',
-      `the snapshot has version ${source.version}, this build reads version ${SNAPSHOT_VERSION}`,
+      `the snapshot has version ${source.version}, this build reads ${OLDEST_VERSION} to ${SNAPSHOT_VERSION}`,
       'Use the version that wrote it.',
     );
   }
@@ -87,6 +88,7 @@ export function restoreState(state: State, source: Snapshot): void {
     );
   }
   const copy = JSON.parse(JSON.stringify(source)) as Snapshot;
+  if (copy.version === 2) upgradeFrom2(copy);
   state.now = copy.now;
   state.hosts.push(...copy.hosts);
   state.up.push(...copy.up);
@@ -121,4 +123,10 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const execution of state.executions.slots) {
     if (execution.waitingSince !== -1) state.queue.add(execution);
   }
+}
+
+/** Totals that version 2 lacks keep the values of a new state. */
+function upgradeFrom2({ hosts, executions }: Snapshot): void {
+  for (const host of hosts) Object.assign(host, { heldDevices: 0, keepers: [], turns: 0 });
+  for (const execution of executions.slots) execution.awaitedOwnCard = false;
 }

@@ -61,6 +61,8 @@ export interface State {
   /** whether kernels live as long as their sessions, and whether they reserve their GPUs */
   readonly keepsKernels: boolean;
   readonly reserves: boolean;
+  /** whether the books follow what idle processes keep on their cards */
+  readonly keepsCards: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
 
@@ -126,6 +128,7 @@ export function newState(
     explain: options.explain ?? null,
     keepsKernels: policy.container === 'session',
     reserves: policy.container === 'session' && policy.commit === 'placement',
+    keepsCards: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
     spreads: policy.container !== 'session' && options.spreads === true,
     now: 0,
     effects: [],

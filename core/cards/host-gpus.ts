@@ -1,4 +1,5 @@
-import type { CardWork, KeptCards } from './kept.ts';
+import { displacedBy, EFFORT, type Keeper, survey, type WayOut, wayOut } from './giving-way.ts';
+import type { CardWork, KeptCards, ProcessFacts } from './kept.ts';
 
 /** A lease as a cell holds it. */
 interface Lease {
@@ -14,20 +15,13 @@ interface Lease {
   readonly vramMb: number;
 }
 
-/** A process in which CUDA has started. */
-interface Keeper {
-  cards: readonly number[];
-  isParked: boolean;
+interface KernelKeeper extends Keeper {
+  readonly kernel: string;
   /** tensors and caches on all its cards, without the contexts */
   usedMb: number;
-  canPark: boolean;
-  canRestart: boolean;
-  /** number of its latest lease on this host: the lowest has been idle longest */
-  turn: number;
 }
 
-/** How a process frees its cards, or its host memory, for another kernel. */
-export type WayOut = 'park' | 'restart';
+export type { WayOut };
 
 /** The devices that a cell has, or why it cannot have any and what must happen before. */
 export type Taken = readonly number[] | 'restart-process' | 'busy' | 'unknown-device';
@@ -66,7 +60,7 @@ export class HostGpus {
   readonly count: number;
   readonly #memory: GpuMemory;
   readonly #leases = new Map<string, Lease>();
-  readonly #keepers = new Map<string, Keeper>();
+  readonly #keepers = new Map<string, KernelKeeper>();
   /** of a kernel's process: all devices that it ever had, and those of its latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
   /** keepers that another kernel's cell has asked to give way, with that kernel */
@@ -131,7 +125,7 @@ export class HostGpus {
     const sharing = asked.shared ? this.#sharedAs(kernel, booked) : [];
     const allowed = sharing.length > 0 ? sharing : this.#freeFor(kernel, booked, asked);
     if (allowed.length < booked.length) return 'busy';
-    const others = allowed.slice(0, booked.length);
+    const others = allowed.slice(0, booked.length).sort((a, b) => a - b);
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return others;
     // A process counts devices from the first that it sees.
@@ -160,20 +154,21 @@ export class HostGpus {
 
   /** Devices that a cell of this kernel could have, the cheapest first. */
   #freeFor(kernel: string, booked: readonly number[], asked: Asked): number[] {
+    const { effort, turn } = survey(this.count, this.#keepers.values(), (keeper, id) => {
+      if (!this.#inTheWay(id, kernel, asked).includes(keeper.kernel)) return 'stays';
+      // A process cannot give way while a cell runs in it.
+      return this.#isLeasing(keeper.kernel) ? undefined : this.#wayOf(keeper);
+    });
     const free: { id: number; cost: number[] }[] = [];
     for (let id = 0; id < this.count; id++) {
       if (this.#dead.includes(id) || this.#leasing(id).some((each) => each !== kernel)) continue;
-      const inTheWay = this.#inTheWay(id, kernel, asked).map((each) => this.#keepers.get(each)!);
-      const ways = inTheWay.map((each) => this.#wayOf(each));
-      if (ways.includes(undefined)) continue;
-      // A card that parked processes will want back is less empty than one that none does.
-      const homeOf = [...this.#keepers.values()].filter(({ cards }) => cards.includes(id));
+      if (effort[id] === EFFORT.impossible) continue;
       const cost = [
         this.#leasing(id).length > 0 ? 0 : 1,
         this.#unwelcome.includes(id) ? 1 : 0,
-        ways.includes('restart') ? 2 : Math.min(1, ways.length),
+        effort[id]!,
         booked.includes(id) ? 0 : 1,
-        Math.max(0, ...(inTheWay.length > 0 ? inTheWay : homeOf).map(({ turn }) => turn)),
+        turn[id]!,
       ];
       free.push({ id, cost });
     }
@@ -203,42 +198,23 @@ export class HostGpus {
     return needed <= memoryMb;
   }
 
-  #keptMb({ usedMb, cards }: Keeper): number {
-    return usedMb + cards.length * this.#memory.contextMb;
-  }
-
-  /**
-   * Parked processes that must end so that this one fits the budget, those idle longest first.
-   * Undefined when it cannot fit.
-   */
-  #displaced(keeper: Keeper): string[] | undefined {
-    const parking = [...this.#keepers].filter(
-      ([kernel, each]) =>
-        each !== keeper && (each.isParked || this.#wanted.get(kernel)?.way === 'park'),
+  #displaced(keeper: Keeper): KernelKeeper[] | undefined {
+    const parked = [...this.#keepers.values()].filter(
+      (each) => each !== keeper && (each.isParked || this.wayOut(each.kernel) === 'park'),
     );
-    let excess = this.#keptMb(keeper) - (this.#memory.parkedMb ?? -1);
-    for (const [, each] of parking) excess += this.#keptMb(each);
-    const displaced: string[] = [];
-    for (const [kernel, each] of parking.sort(([, a], [, b]) => a.turn - b.turn)) {
-      // A process that could end itself does not displace one that was used after it.
-      const yields = each.canRestart && (!keeper.canRestart || each.turn < keeper.turn);
-      if (excess <= 0 || !each.isParked || !yields || this.#isLeasing(kernel)) continue;
-      displaced.push(kernel);
-      excess -= this.#keptMb(each);
-    }
-    return excess <= 0 ? displaced : undefined;
+    const mayEnd = ({ kernel, isParked }: KernelKeeper) => isParked && !this.#isLeasing(kernel);
+    return displacedBy(keeper, parked, this.#memory.parkedMb ?? -1, mayEnd);
   }
 
   #wayOf(keeper: Keeper): WayOut | undefined {
-    if (keeper.canPark && this.#displaced(keeper) !== undefined) return 'park';
-    return keeper.canRestart ? 'restart' : undefined;
+    return wayOut(keeper, this.#displaced(keeper) !== undefined);
   }
 
   #ask(other: string, by: string): void {
     const keeper = this.#keepers.get(other)!;
     const way = this.#wayOf(keeper);
     const displaced = way === 'park' ? this.#displaced(keeper)! : [];
-    for (const kernel of displaced) this.#wanted.set(kernel, { way: 'restart', by });
+    for (const { kernel } of displaced) this.#wanted.set(kernel, { way: 'restart', by });
     if (way !== undefined && displaced.length === 0) this.#wanted.set(other, { way, by });
   }
 
@@ -308,17 +284,17 @@ export class HostGpus {
   /** CUDA has started in the kernel's process with these devices visible. */
   bind(kernel: string, devices: readonly number[]): void {
     if (this.#keepers.has(kernel) || devices.length === 0) return;
-    const facts = { isParked: false, usedMb: 0, canPark: false, canRestart: true };
-    this.#keepers.set(kernel, { cards: [...devices], ...facts, turn: ++this.#turns });
+    const facts = { isParked: false, usedMb: 0, keptMb: 0, canPark: false, canRestart: true };
+    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn: ++this.#turns });
+    this.describe(kernel, {});
   }
 
   /** Updates what is known of a bound process. */
-  describe(
-    kernel: string,
-    facts: Partial<Pick<Keeper, 'usedMb' | 'canPark' | 'canRestart'>>,
-  ): void {
+  describe(kernel: string, facts: Partial<ProcessFacts>): void {
     const keeper = this.#keepers.get(kernel);
-    if (keeper !== undefined) Object.assign(keeper, facts);
+    if (keeper === undefined) return;
+    Object.assign(keeper, facts);
+    keeper.keptMb = keeper.usedMb + keeper.cards.length * this.#memory.contextMb;
   }
 
   /** The process has moved its GPU state into host memory. */
@@ -372,10 +348,10 @@ export class HostGpus {
   keptBy(kernel: string): KeptCards | undefined {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return undefined;
-    const { cards, isParked, canPark, canRestart } = keeper;
+    const { cards, isParked, keptMb, canPark, canRestart } = keeper;
     const onCards = this.#wayOf(keeper) === undefined ? 'stuck' : 'resident';
     const state = isParked ? 'parked' : onCards;
-    return { state, cards, keptMb: this.#keptMb(keeper), canPark, canRestart };
+    return { state, cards, keptMb, canPark, canRestart };
   }
 
   /** Which kernel has each device for itself, undefined for a free or shared one. */

@@ -26,3 +26,9 @@ export interface CardWork {
   readonly parkings: number;
   readonly restarts: number;
 }
+
+/** What a process on the cards of its lease is like. */
+export interface ProcessFacts extends Pick<KeptCards, 'canPark' | 'canRestart'> {
+  /** tensors and caches on all its cards, without the contexts */
+  readonly usedMb: number;
+}

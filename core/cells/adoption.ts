@@ -1,8 +1,8 @@
 import { newContainer } from '../books/container-book.ts';
 import { allocateExecution, type Execution, STEP } from '../books/execution-book.ts';
 import { devicesAreFree, type Host } from '../books/host-book.ts';
-import { allocate, canAllocate } from '../books/ledger.ts';
-import { markKernel } from '../books/marks.ts';
+import { allocate, canAllocate, holdDevices } from '../books/ledger.ts';
+import { markHost, markKernel } from '../books/marks.ts';
 import { newSession, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
@@ -73,6 +73,11 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   requireThat(session!.active === -1 && host?.state === 'up', 'a cell is adopted on a busy kernel');
   const need = state.policy.dynamicRequests ? event.need : session!.need;
   const allocates = !state.reserves;
+  if (allocates && host!.heldDevices !== 0) {
+    // The cell runs, whatever the books hold for others; those get what is left.
+    holdDevices(state, host!, 0);
+    markHost(state, host!.id);
+  }
   if (allocates) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);

@@ -14,6 +14,7 @@ const REASON_WEIGHT: readonly Reason[] = [
   'kernel-busy',
   'kernel-starting',
   'cold-start',
+  'waited-for-own-card',
   'migrated',
   'waited-for-gpus',
   'scaled-out',

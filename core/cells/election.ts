@@ -1,8 +1,8 @@
 import type { Execution } from '../books/execution-book.ts';
-import { canAllocate } from '../books/ledger.ts';
 import { ZERO } from '../books/resources.ts';
 import { isBeingMoved, type Replica, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
+import { hasRoomFor, shutOut } from '../cards/own-card.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 
 /**
@@ -17,26 +17,40 @@ function canLead(state: State, session: Session, index: number, execution: Execu
     replica.state === 'ready' &&
     !isBeingMoved(session, index) &&
     (execution.yielded & (1 << index)) === 0 &&
-    canAllocate(state, state.hosts[replica.host]!, execution.need, execution.id)
+    hasRoomFor(state, replica, execution) &&
+    // A process that cannot be restarted would yield on other cards.
+    shutOut(state, replica, execution.need.gpuMillis)?.canRestart !== false
   );
+}
+
+/** Whether the replica's process would have to be restarted on other cards. */
+function mustRebuild(state: State, session: Session, index: number, { need }: Execution): boolean {
+  return shutOut(state, session.replicas[index]!, need.gpuMillis) !== undefined;
 }
 
 /**
  * The replica to run on: the last executor if it has room now, else the one whose host has most
- * idle GPUs, then the lowest subscription ratio, then the lowest host id; -1 when none can.
+ * idle GPUs, then the lowest subscription ratio, then the lowest host id; -1 when none can. A
+ * replica whose process has lost its cards to a running cell comes after all others.
  */
 export function chooseExecutor(state: State, session: Session, execution: Execution): number {
   const last = session.lastReplica;
   const lastCan = last !== -1 && canLead(state, session, last, execution);
-  if (lastCan && (!execution.moves || session.pinned)) return last;
+  if (lastCan && session.pinned) return last;
+  if (lastCan && !execution.moves && !mustRebuild(state, session, last, execution)) return last;
   let best = -1;
+  let bestRebuilds = false;
   for (let index = 0; index < session.replicas.length; index++) {
     if (index === last || !canLead(state, session, index, execution)) continue;
-    const better =
-      best === -1 || leadsBefore(state, session.replicas[index]!, session.replicas[best]!);
-    if (better) best = index;
+    const rebuilds = mustRebuild(state, session, index, execution);
+    if (best !== -1) {
+      const [replica, rival] = [session.replicas[index]!, session.replicas[best]!];
+      if (rebuilds === bestRebuilds ? !leadsBefore(state, replica, rival) : rebuilds) continue;
+    }
+    best = index;
+    bestRebuilds = rebuilds;
   }
-  return best === -1 && lastCan ? last : best;
+  return lastCan && (best === -1 || (bestRebuilds && !execution.moves)) ? last : best;
 }
 
 /** Whether the cell still waits for the pinned executor, which is there but cannot commit now. */

@@ -1,10 +1,11 @@
 import type { Container } from '../books/container-book.ts';
 import { partsOf, usesContainer } from '../books/execution-book.ts';
 import { excludeDevice, type Host, type Lease, restoreDevice } from '../books/host-book.ts';
-import { release } from '../books/ledger.ts';
+import { holdDevices, release } from '../books/ledger.ts';
 import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
+import { endProcess } from '../cards/keeping.ts';
 import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
 import { hostFailed, hostGone } from '../hosts/lifecycle.ts';
 import { poolContainerLost } from '../hosts/pool.ts';
@@ -86,6 +87,12 @@ export function deviceExcluded(state: State, id: number, device: number): void {
   const devices = host.spec.gpuMillis / 1000;
   if (device < 0 || device >= devices || (host.excludedDevices & bit) !== 0) return;
   if (!state.config.deviceIds) return;
+  holdDevices(state, host, host.heldDevices & ~bit);
+  for (const keeper of host.keepers) {
+    if ((keeper.devices & bit) === 0) continue;
+    endProcess(keeper);
+    markHost(state, id);
+  }
   // First, so that what is ended below does not get it again.
   excludeDevice(host, device);
   state.index.touch(host);

@@ -1,6 +1,7 @@
 import { type Execution, STEP } from '../books/execution-book.ts';
 import { markCell } from '../books/marks.ts';
 import { fact, type State } from '../books/state.ts';
+import { noteProcess, unpinLastExecutor } from '../cards/keeping.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -42,12 +43,24 @@ export function released(state: State, event: ExecutionReleased): void {
   chargeRun(execution, event);
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
-  endRun(state, session, execution);
+  const host = endRun(state, session, execution);
+  countCardWork(state, execution, event);
+  if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
+  if (execution.replica !== session.lastReplica) unpinLastExecutor(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
   session.lastContainer = execution.container;
   session.executed++;
   returnContainers(state, execution);
+}
+
+function countCardWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {
+  if (execution.awaitedOwnCard) totals.ownCardWaits++;
+  if (cards === undefined) return;
+  const { process: how, parkings, restarts } = cards;
+  totals.parkings += parkings;
+  totals.restarts += restarts;
+  if (how === 'rebuilt') totals.rebuiltCells++;
 }
 
 /** The reply has left: the kernel is free. */

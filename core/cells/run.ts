@@ -1,9 +1,11 @@
 import type { Container } from '../books/container-book.ts';
 import { type Execution, enterStep, partsOf, STEP } from '../books/execution-book.ts';
 import { devicesOf, type Host } from '../books/host-book.ts';
+import { keeperOf } from '../books/keeper-book.ts';
 import { release, unbind } from '../books/ledger.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
+import { takeCards } from '../cards/keeping.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import { answer, noteReason, retry } from './answer.ts';
@@ -81,6 +83,7 @@ function pushExecute(
     writeState: policy.stateWrite,
     servedMs: execution.servedMs,
     rate: execution.rate,
+    cards: state.keepsCards ? takeCards(state, state.hosts[execution.host]!, execution) : undefined,
   });
 }
 
@@ -89,6 +92,8 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
   const host = state.hosts[execution.host]!;
   const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
   for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
+  const keeper = keeperOf(host, execution.container);
+  if (keeper !== undefined) keeper.isBusy = false;
   state.totals.running--;
   state.totals.runningGpuMillis -= execution.need.gpuMillis;
   if (state.policy.replicated) state.totals.standbyReplicas++;

@@ -5,6 +5,8 @@ import { fitsIn } from '../books/resources.ts';
 import { isUsable, type Session } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
 import type { Served, WaitClass } from '../books/wait-queue.ts';
+import { chooseCards } from '../cards/keeping.ts';
+import { awaitsOwnCard } from '../cards/own-card.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
@@ -37,6 +39,7 @@ export function serve(
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
+  if (awaitsOwnCard(state, session, execution)) return 'blocked-self';
   if (awaitsPinned(state, session, execution)) return 'blocked-self';
   const index = chooseExecutor(state, session, execution);
   if (index === -1) {
@@ -45,7 +48,9 @@ export function serve(
     return state.policy.migrates ? migrate(state, session, execution, only, group) : 'blocked-self';
   }
   const replica = session.replicas[index]!;
-  allocate(state, execution, state.hosts[replica.host]!);
+  const host = state.hosts[replica.host]!;
+  const { gpuMillis } = execution.need;
+  allocate(state, execution, host, chooseCards(state, host, replica.container, gpuMillis));
   beginRun(state, session, execution, index, state.containers.get(replica.container)!);
   return 'served';
 }
@@ -76,7 +81,7 @@ function migrate(
     return state.index.mayFit(need) ? 'blocked-self' : 'blocked-class';
   }
   const replica = replicaToMove(state, session);
-  allocate(state, execution, target);
+  allocate(state, execution, target, chooseCards(state, target, -1, need.gpuMillis));
   enterStep(execution, STEP.container_start, state.now);
   execution.state = 'container-wait';
   execution.container = -1;

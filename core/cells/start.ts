@@ -1,11 +1,12 @@
 import { type Execution, enterStep } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { release } from '../books/ledger.ts';
-import { markKernel, takeMarks } from '../books/marks.ts';
+import { markCell, markKernel, takeMarks } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
 import { isUsable, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import type { WaitClass } from '../books/wait-queue.ts';
+import { chooseAgain, holdCards } from '../cards/keeping.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
@@ -15,7 +16,9 @@ import { askForGangHosts } from './gang-waiting.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {
+  countOnHosts,
   countOnHostsAgain,
+  endVainReservation,
   mustQueue,
   reserveForOldest,
   startWaiting,
@@ -29,6 +32,10 @@ import {
 export function startCells(state: State): void {
   const { marks } = state;
   const { hosts, cells } = marks;
+  for (let at = 0; state.keepsCards && at < hosts.length; at++) {
+    holdCards(state, state.hosts[hosts[at]!]!);
+    endVainReservation(state, state.hosts[hosts[at]!]!);
+  }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // First, because reservations that end give hosts back to the queue.
   if (hasRoom) reserveForOldest(state, hosts);
@@ -76,13 +83,18 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
   if (container?.state !== 'ready') return;
   if (execution.parts?.some((part) => state.containers.get(part.container)!.state !== 'ready'))
     return;
-  if (!state.keepsKernels || isUsable(session)) {
+  if (state.keepsKernels && !isUsable(session)) {
+    // So many replicas were lost meanwhile that those left cannot agree on an executor.
+    release(state, execution);
+    retry(state, execution);
+  } else if (chooseAgain(state, state.hosts[execution.host]!, execution)) {
     beginRun(state, session, execution, execution.replica, container);
-    return;
+  } else {
+    release(state, execution);
+    execution.container = -1;
+    execution.state = 'new';
+    markCell(state, execution.slot);
   }
-  // So many replicas were lost meanwhile that those left cannot agree on an executor.
-  release(state, execution);
-  retry(state, execution);
 }
 
 /** The kernel will not come: everything that waits for it is answered. */
@@ -137,6 +149,7 @@ function startOrWait(state: State, execution: Execution): void {
   const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
   if (isServed && waits) stopWaiting(state, execution);
   else if (!isServed && !waits) startWaiting(state, execution);
+  else if (!isServed && execution.awaitedOwnCard) countOnHosts(state, execution);
 }
 
 /**

@@ -3,6 +3,8 @@ import type { Host } from '../books/host-book.ts';
 import { markFleet } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
 import { fact, type State } from '../books/state.ts';
+import { stuckGpus } from '../cards/keeping.ts';
+import { awaitsOwnCard, ownCardWaitMs } from '../cards/own-card.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {
@@ -25,9 +27,16 @@ export function startWaiting(state: State, execution: Execution): void {
   execution.immediate = false;
   execution.yielded = 0;
   execution.waitingSince = state.now;
-  noteReason(execution, 'waited-for-gpus');
   state.queue.add(execution);
-  if (state.sessions[execution.session]!.pinned) {
+  const session = state.sessions[execution.session]!;
+  const cardMs = ownCardWaitMs(state, session, execution);
+  noteReason(execution, cardMs > 0 ? 'waited-for-own-card' : 'waited-for-gpus');
+  if (cardMs > 0) {
+    execution.awaitedOwnCard = true;
+    const at = state.now + cardMs;
+    state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
+  }
+  if (session.pinned) {
     // After a while it need not be the pinned executor.
     const at = state.now + state.config.pinWaitMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
@@ -39,8 +48,10 @@ export function startWaiting(state: State, execution: Execution): void {
 }
 
 /** Has the execution count on a host that is coming, and charges its wait to that or the queue. */
-function countOnHosts(state: State, execution: Execution): void {
-  nominate(state, execution);
+export function countOnHosts(state: State, execution: Execution): void {
+  // No new host has its cards.
+  if (!awaitsOwnCard(state, state.sessions[execution.session]!, execution))
+    nominate(state, execution);
   if (execution.nominated !== -1) noteReason(execution, 'scaled-out');
   const step = execution.nominated === -1 ? STEP.queue : STEP.provisioning;
   if (execution.step !== step && !execution.started) enterStep(execution, step, state.now);
@@ -83,12 +94,26 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
   }
 }
 
+/** A host on which a process has become stuck may never serve the cell that it is reserved for. */
+export function endVainReservation(state: State, host: Host): void {
+  if (host.reservedFor === -1 || host.heldDevices === 0) return;
+  const execution = state.executions.slots.find(({ reserved }) => reserved.includes(host.id))!;
+  if (!couldSuit(state, host, execution)) endExecutionReservations(state, execution);
+}
+
 /** Whether the host could serve the execution once enough of it is idle. */
 function couldSuit(state: State, host: Host, execution: Execution): boolean {
   if (!fitsIn(execution.need, host.spec)) return false;
   if (execution.gpuType !== '' && execution.gpuType !== host.gpuType) return false;
   if (!state.keepsKernels) return true;
   const session = state.sessions[execution.session]!;
+  const stuck = stuckGpus(host, session.id);
+  if (stuck > 0) {
+    const own = host.keepers.find((keeper) => keeper.session === session.id);
+    const isShutOut =
+      own?.canRestart === false && own.isParked && (own.devices & host.heldDevices) !== 0;
+    if (isShutOut || execution.need.gpuMillis > host.spec.gpuMillis - 1000 * stuck) return false;
+  }
   if (holdsReplica(session, host.id)) return true;
   return state.policy.migrates && couldHold(state, host, session);
 }

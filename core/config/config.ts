@@ -25,6 +25,14 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
   return { ...config } as unknown as Config;
 }
 
+/** Options under which this version behaves as those did that lacked them. */
+export const BEFORE_THESE_OPTIONS: PartialConfig = { gpuMemory: 'reloaded' };
+
+/** The complete configuration of a recorded run, which an earlier version may have written. */
+export function recordedConfig(stored: PartialConfig): Config {
+  return resolveConfig(BEFORE_THESE_OPTIONS, stored);
+}
+
 /** The host types of a configuration, with the default one made explicit. */
 export function hostTypesOf(config: Config): readonly HostType[] {
   if (config.hostTypes.length > 0) return config.hostTypes;

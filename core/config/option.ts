@@ -10,6 +10,7 @@ export type OptionGroup =
   | 'scaling'
   | 'subscription'
   | 'execution'
+  | 'cards'
   | 'prewarm'
   | 'reclamation'
   | 'latency'

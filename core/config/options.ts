@@ -1,3 +1,4 @@
+import { CARD_OPTIONS } from './card-options.ts';
 import { inGroup, type ValueOf } from './option.ts';
 
 const DAY_MS = 86_400_000;
@@ -305,6 +306,7 @@ export const OPTIONS = {
         'GPUs are free after the run, or, as in the live system, once its small state is on a quorum',
     },
   }),
+  ...CARD_OPTIONS,
   ...inGroup('prewarm', {
     prewarmPool: {
       default: 'none',

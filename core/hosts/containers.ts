@@ -3,6 +3,7 @@ import type { Execution } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { markPool } from '../books/marks.ts';
 import { removeFrom, type State } from '../books/state.ts';
+import { forgetKeeper } from '../cards/keeping.ts';
 
 /** Containers come and go: the books and the effect of each change. */
 
@@ -58,6 +59,7 @@ export function stopOtherParts(state: State, { parts = [] }: Execution, gone: nu
 /** Takes a container out of the books, whether stopped or lost. */
 export function forgetContainer(state: State, container: Container): void {
   state.containers.delete(container.id);
+  forgetKeeper(state, state.hosts[container.host]!, container.id);
   unplaceContainer(state, container);
 }
 

@@ -2,6 +2,7 @@ import type { Container } from '../books/container-book.ts';
 import { markClaims, markKernel } from '../books/marks.ts';
 import { isUsable, type Replica, readyReplicas, type Session } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
+import { forgetKeeper } from '../cards/keeping.ts';
 import { leaveHost, markActive } from './kernel.ts';
 
 /** What happens to the replicas of a kernel once they are placed. */
@@ -55,6 +56,7 @@ export function replicaRecovering(state: State, session: Session, container: Con
   if (replica.state !== 'starting' && replica.state !== 'ready') return;
   replica.state = 'recovering';
   container.state = 'starting';
+  forgetKeeper(state, state.hosts[container.host]!, container.id);
   session.deviceLoaded = false;
   markActive(state, session);
 }

@@ -138,6 +138,7 @@ function mayBeReleased(state: State, host: Host): boolean {
     host.allocated.gpuMillis === 0 &&
     host.running === 0 &&
     host.poolTaken === 0 &&
+    host.keepers.every(({ canRestart }) => canRestart) &&
     host.containers.length <= state.config.maxStandbyPerReleasedHost
   );
 }

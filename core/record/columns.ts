@@ -293,6 +293,13 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     ),
     number('buffer_gpu_hours', 'GPUs of all other idle hosts x time'),
     integer('knows_future', '1 if the policy is told how long cells will run, else 0'),
+    integer('parkings', "idle processes parked to free cards for another kernel's cell"),
+    integer(
+      'restarts',
+      "idle processes ended to free cards or host memory for another kernel's cell",
+    ),
+    integer('rebuilt_cells', 'cells that began in a process rebuilt from saved state'),
+    integer('own_card_waits', 'cells that waited for the cards that their process is bound to'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

@@ -10,7 +10,7 @@ import type { FinishedExecution } from './cell-row.ts';
 export interface History {
   /** name of the policy, or path of its file */
   readonly policy: string;
-  /** options that were added after the run have their defaults */
+  /** options that were added after the run are as `recordedConfig` sets them */
   readonly config: Config;
   /** ms since the epoch at which the run's clock is 0; 0 when the run has no date */
   readonly epochMs: number;

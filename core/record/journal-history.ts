@@ -1,6 +1,6 @@
 import { STEP, STEPS } from '../books/execution-book.ts';
 import { copyVector, type ResourceVector } from '../books/resources.ts';
-import { hostTypesOf, resolveConfig } from '../config/config.ts';
+import { hostTypesOf, recordedConfig } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { Event } from '../events.ts';
 import {
@@ -97,7 +97,7 @@ class PartReader {
 
   constructor(start: JournalStart, lines: readonly JournalLine[]) {
     this.#start = start;
-    this.#config = resolveConfig(start.config);
+    this.#config = recordedConfig(start.config);
     this.#types = hostTypesOf(this.#config);
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);

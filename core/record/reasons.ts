@@ -9,6 +9,7 @@ export const REASONS = {
   prewarmed: 'it took a container that had been started ahead',
   'cold-start': 'a container had to be started',
   migrated: 'none of its hosts had GPUs free, so a replica moved to one that had',
+  'waited-for-own-card': "a neighbour's cell ran on the GPUs that its process is bound to",
   'waited-for-gpus': 'no host had enough GPUs free',
   'scaled-out': 'it waited for a new host to start',
   'kernel-busy': 'it waited for an earlier cell of the same notebook',

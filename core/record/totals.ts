@@ -51,6 +51,10 @@ export interface Totals {
   hostsPeak: number;
   poolContainers: number;
   lostGpuMs: number;
+  parkings: number;
+  restarts: number;
+  rebuiltCells: number;
+  ownCardWaits: number;
 }
 
 export function newTotals(): Totals {
@@ -93,6 +97,10 @@ export function newTotals(): Totals {
     hostsPeak: 0,
     poolContainers: 0,
     lostGpuMs: 0,
+    parkings: 0,
+    restarts: 0,
+    rebuiltCells: 0,
+    ownCardWaits: 0,
   };
 }
 

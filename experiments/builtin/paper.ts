@@ -1,7 +1,7 @@
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed, shownValue, summaryValue } from '../../sim/record/measures.ts';
 import { type Figure, gpuHoursFigure, moneyFigure } from '../figures/index.ts';
-import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
+import type { Matrix, OptionSet } from '../matrix/matrix.ts';
 import {
   comparisonsOf,
   groupsOf,
@@ -34,6 +34,8 @@ const SEASON = 'season';
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
+/** In the paper's model every cell loads and unloads its model. */
+const AS_IN_THE_PAPER: readonly OptionSet[] = [{ label: '', config: { gpuMemory: 'reloaded' } }];
 
 /**
  * The figures of the paper (Carver et al., ASPLOS 2026) beside ours: 17.5 hours on 30 hosts of 8
@@ -47,7 +49,7 @@ export function paperStudy(options: StudyOptions = {}): Study {
     policy: 'notebookos',
     config: { replicas },
   }));
-  const shared = { options: NO_OPTIONS };
+  const shared = { options: AS_IN_THE_PAPER };
   const matrices: Matrix[] = [
     {
       ...shared,
@@ -72,7 +74,7 @@ export function paperStudy(options: StudyOptions = {}): Study {
       resample: false,
       cells: 'none',
     },
-    cutMatrix(options, Math.min(CUT_SEEDS, seeds)),
+    { ...cutMatrix(options, Math.min(CUT_SEEDS, seeds)), ...shared },
   ];
   return {
     name: 'paper',

@@ -154,6 +154,8 @@ async function simulations(
       untilMs: 0,
       oversize: 'drop',
       releaseAfter: 'commit',
+      // Where CUDA never started, no process kept a card.
+      ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
       // The seed stays: by it core chooses at random, as it did in the live run.
       latencySeed: draw,
       // Of those that might have joined only those that did are simulated.

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CoreOptions } from '../../core/books/state.ts';
-import { resolveConfig } from '../../core/config/config.ts';
+import { recordedConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -116,7 +116,7 @@ async function startedPart(start: JournalStart, place: string): Promise<Mutable>
       throw error;
     },
   );
-  const config = resolveConfig(start.config);
+  const config = recordedConfig(start.config);
   const names = { sessions: new Map(), hosts: new Map() };
   return { start, policy, config, lines: [], events: [], ...names, hashes: [] };
 }

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { STEPS } from '../../core/books/execution-book.ts';
 import type { ResourceVector } from '../../core/books/resources.ts';
-import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
+import { hostTypesOf, recordedConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { type ReportName, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import type { History, Level, PastCell, PastHost, PastSession } from '../../core/record/history.ts';
@@ -30,7 +30,7 @@ export interface RunHistory extends History {
  */
 export async function readHistory(folder: string): Promise<RunHistory> {
   const run = readRun(folder);
-  const config = resolveConfig(run['config'] as PartialConfig);
+  const config = recordedConfig(run['config'] as PartialConfig);
   const cellTable = await keptReport(folder, 'cells.csv');
   const sessions = sessionsOf(await keptReport(folder, 'sessions.csv'), cellTable);
   const cells = { [Symbol.iterator]: () => cellsOf(cellTable, sessions) };

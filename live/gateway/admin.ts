@@ -143,6 +143,7 @@ export class Admin {
       role: up ? (position?.role ?? 'follower') : 'gone',
       applied: position?.applied ?? 0,
       process: up ? process : 'dead',
+      ...(up && position?.kept !== undefined ? { kept: position.kept } : {}),
     };
   }
 

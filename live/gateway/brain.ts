@@ -21,6 +21,7 @@ import { Delivery } from './delivery/delivery.ts';
 import { Driver } from './driver.ts';
 import { Drains } from './hosts/drains.ts';
 import { type HostEvents, Hosts } from './hosts/hosts.ts';
+import { reportKept } from './hosts/kept-cards.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { isAwaited } from './hosts/silence.ts';
@@ -236,8 +237,10 @@ export class Brain {
         this.lifecycle.purgeThrough(host.id);
         for (const position of positions) {
           const kernel = this.table.get(position.kernel);
-          if (kernel) this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
-          else if (this.table.wasRemoved(position.kernel))
+          if (kernel) {
+            this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
+            reportKept(this.loop, kernel, host.id, position);
+          } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
         }
       },

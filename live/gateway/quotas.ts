@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
+import { heldGpus } from '../../core/cards/keeping.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
@@ -33,7 +34,7 @@ const STORED = z.object({
 });
 type Stored = z.infer<typeof STORED>;
 
-export interface QuotasOptions extends Uses<'table' | 'log' | 'limits'> {
+export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'> {
   /** undefined: nothing outlives this gateway */
   file: StateFile<Stored> | undefined;
 }
@@ -45,8 +46,11 @@ export interface QuotasOptions extends Uses<'table' | 'log' | 'limits'> {
 export class Quotas {
   readonly #options: QuotasOptions;
   readonly #stored: Stored;
-  /** cells that hold GPUs, by session */
-  readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
+  /** kernels that hold GPUs, by session; `cellMillis` is the part of the running cell */
+  readonly #held = new Map<
+    number,
+    { user: string; gpuMillis: number; cellMillis: number; since: number }
+  >();
 
   constructor(options: QuotasOptions) {
     this.#options = options;
@@ -55,19 +59,24 @@ export class Quotas {
 
   /** To be told of every event of core. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
-    if (event.kind === 'execution-adopted') this.#begin(event.session, event.need.gpuMillis);
+    const { containers } = this.#options.loop.core.state;
+    if (event.kind === 'cards-kept') this.#look(containers.get(event.container)?.session ?? -1);
     for (const effect of effects)
-      if (effect.kind === 'execute') this.#begin(effect.session, effect.gpuMillis);
-      else if (effect.kind === 'reply') {
-        this.#count(effect.session);
-        this.#held.delete(effect.session);
-      }
+      if (effect.kind === 'execute') this.#look(effect.session, effect.gpuMillis);
+      else if (effect.kind === 'reply') this.#look(effect.session, 0);
+    for (const [session, { cellMillis, gpuMillis }] of this.#held)
+      if (gpuMillis > cellMillis) this.#look(session);
   };
 
-  #begin(session: number, gpuMillis: number): void {
-    const user = this.#options.table.bySession(session)?.meta.userId;
-    const since = Date.now();
-    if (user !== undefined && gpuMillis > 0) this.#held.set(session, { user, gpuMillis, since });
+  /** A kernel holds the GPUs of its cell, and those that its process cannot let go of. */
+  #look(session: number, cellMillis = this.#held.get(session)?.cellMillis ?? 0): void {
+    const { table, loop } = this.#options;
+    const booked = loop.core.state.sessions[session];
+    const gpuMillis = cellMillis + (booked ? 1000 * heldGpus(loop.core.state, booked) : 0);
+    const user = table.bySession(session)?.meta.userId;
+    this.#count(session);
+    if (user === undefined || gpuMillis === 0) this.#held.delete(session);
+    else this.#held.set(session, { user, gpuMillis, cellMillis, since: Date.now() });
   }
 
   #count(session: number): void {

@@ -37,6 +37,8 @@ export const STREAMS = {
   arrival: 28,
   service: 29,
   renewal: 30,
+  pinned: 31,
+  unparkable: 32,
 } as const;
 
 export type Stream = (typeof STREAMS)[keyof typeof STREAMS];

@@ -25,6 +25,7 @@ export const IDEAL: PartialConfig = {
   hostStartSdMs: 0,
   hostStopMeanMs: 0,
   hostStopSdMs: 0,
+  gpuMemory: 'reloaded',
   deviceStartMs: 0,
   modelSizesMb: {},
   datasetSizesMb: {},

@@ -269,15 +269,32 @@ export class Latencies {
     return this.datasets.indexOf(name);
   }
 
+  /** Whether the session's process holds what a restart would lose. */
+  isPinned(session: number): boolean {
+    const share = this.#options.pinnedShare;
+    return share > 0 && uniform(this.#seed, STREAMS.pinned, session, 0, 0) < share;
+  }
+
+  /** Whether nothing in the session's process forbids parking it. */
+  canPark(session: number): boolean {
+    const share = this.#options.unparkableShare;
+    return share === 0 || uniform(this.#seed, STREAMS.unparkable, session, 0, 0) >= share;
+  }
+
+  /** Size of the model's parameters; 0 for model -1. */
+  modelMb(model: number): number {
+    return model < 0 ? 0 : this.#modelMb[model]!;
+  }
+
   /** Start of CUDA and the model's parameters to the device; only the start for model -1. */
   deviceLoadMs(model: number): number {
-    const mb = model < 0 ? 0 : this.#modelMb[model]!;
+    const mb = this.modelMb(model);
     return Math.round(this.#options.deviceStartMs + mb / this.#options.hostToDeviceGbPerS);
   }
 
   /** The model's parameters back to the host; 0 for model -1. */
   deviceUnloadMs(model: number): number {
-    const mb = model < 0 ? 0 : this.#modelMb[model]!;
+    const mb = this.modelMb(model);
     return Math.round(mb / this.#options.deviceToHostGbPerS);
   }
 }
@@ -389,6 +406,8 @@ function numbersOf(config: Config) {
     storeWriteMbPerS: config.storeWriteMbPerS,
     storeVariationPct: config.storeVariationPct,
     storeFailureShare: config.storeFailureShare,
+    pinnedShare: config.pinnedShare,
+    unparkableShare: config.unparkableShare,
     deviceStartMs: config.deviceStartMs,
     hostToDeviceGbPerS: config.hostToDeviceGbPerS,
     deviceToHostGbPerS: config.deviceToHostGbPerS,

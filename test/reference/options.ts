@@ -10,6 +10,7 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   scaling: 'Autoscaling',
   subscription: 'Oversubscription',
   execution: 'Queues and executions',
+  cards: 'GPU memory between cells',
   prewarm: 'Prewarming',
   reclamation: 'Idle reclamation',
   latency: 'Simulated latencies',

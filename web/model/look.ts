@@ -73,6 +73,10 @@ class Look {
           this.#hold(replica.host, replica, session, running ? 'cell' : 'reserved');
     }
     if (reserves) return;
+    for (const { id, keepers } of this.#state.hosts)
+      for (const { held, session } of keepers)
+        if (held !== 0)
+          this.#hold(id, { devices: held, sharedDevice: -1 }, sessions[session]!, 'reserved');
     const holders = executions.slots.filter(({ host, state }) => host !== -1 && state !== 'done');
     for (const execution of holders.sort((a, b) => a.id - b.id))
       for (const part of partsOf(execution))

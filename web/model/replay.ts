@@ -1,5 +1,5 @@
 import type { Execution } from '../../core/books/execution-book.ts';
-import { resolveConfig } from '../../core/config/config.ts';
+import { recordedConfig } from '../../core/config/config.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
@@ -77,7 +77,7 @@ export class Replay {
     this.epochMs = start.epochMs;
     this.policy = policy;
     const { snapshot } = start;
-    const config = resolveConfig(start.config);
+    const config = recordedConfig(start.config);
     this.core =
       snapshot === undefined
         ? Core.create(config, policy, { facts: true })

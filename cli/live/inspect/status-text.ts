@@ -1,5 +1,10 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import type { HostStatus, KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
+import type {
+  HostStatus,
+  KernelStatus,
+  ReplicaStatus,
+  SystemStatus,
+} from '../../../live/admin-types.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
 const SHORT_ID = 8;
@@ -14,7 +19,9 @@ export function statusText(status: SystemStatus): string {
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
   const replicas = kernels.flatMap(replicaRows);
   if (replicas.length > 0)
-    parts.push(textTable(['replica', 'host', 'pid', 'role', 'applied', 'process'], replicas));
+    parts.push(
+      textTable(['replica', 'host', 'pid', 'role', 'applied', 'process', 'GPUs'], replicas),
+    );
   const lost = kernels.flatMap(unreplicatedRows);
   if (lost.length > 0) parts.push(textTable(['kernel', 'not replicated', 'reason'], lost));
   return parts.join('\n');
@@ -78,7 +85,7 @@ function placesOf({ replicas, executor }: KernelStatus): string {
   return replicas.map(({ id, host }) => (id === executor ? `${host}*` : host)).join(' ');
 }
 
-function queueText({ queue }: KernelStatus): string {
+function queueText({ queue, replicas }: KernelStatus): string {
   const running = queue.filter(({ state }) => state === 'running').length;
   const waiting = queue.filter(({ state }) => state === 'waiting');
   const parts: string[] = [];
@@ -88,18 +95,25 @@ function queueText({ queue }: KernelStatus): string {
     const why = reason === '' ? '' : `: ${reason}, ${formatDuration(sinceMs)}`;
     parts.push(`${waiting.length} waiting${why}`);
   }
+  const stuck = replicas.flatMap(({ kept }) => (kept?.state === 'stuck' ? kept.cards : [])).length;
+  if (stuck > 0 && running === 0) parts.push(`holds ${stuck} GPU${stuck === 1 ? '' : 's'}`);
   return parts.length === 0 ? '-' : parts.join(', ');
 }
 
 function replicaRows(kernel: KernelStatus): (string | number)[][] {
-  return kernel.replicas.map(({ id, host, pid, role, applied, process }) => [
+  return kernel.replicas.map(({ id, host, pid, role, applied, process, kept }) => [
     id === kernel.executor ? `${id}*` : id,
     host,
     pid === 0 ? '-' : String(pid),
     role,
     applied,
     process,
+    kept === undefined ? '-' : keptText(kept),
   ]);
+}
+
+function keptText({ state, cards, keptMb }: NonNullable<ReplicaStatus['kept']>): string {
+  return `${state} ${state === 'parked' ? 'from' : 'on'} ${cards.join(',')}, ${shortNumber(keptMb)} MB`;
 }
 
 function unreplicatedRows({ id, state, unreplicated, pinned }: KernelStatus): string[][] {

@@ -1,3 +1,4 @@
+import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/record/reasons.ts';
 import { inBackground } from '../../background.ts';
@@ -7,7 +8,7 @@ import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { patienceOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
-import { devicesOf, submittedAtOf } from './core-terms.ts';
+import { submittedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
@@ -184,7 +185,7 @@ export class Cells {
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
     const member = kernel.memberOfContainer(container)?.member ?? 0;
-    const devices = devicesOf(bits);
+    const devices = devicesIn(bits);
     this.step(kernel, cell, { kind: 'placed', member, devices, hasLog: this.#hasLog(kernel) });
   }
 

@@ -3,14 +3,6 @@ import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Cell } from '../kernels/cell.ts';
 
-/** Ids in a bit set of devices. */
-export function devicesOf(bits: number): number[] {
-  const devices: number[] = [];
-  for (let device = 0; device < 31; device++)
-    if ((bits & (1 << device)) !== 0) devices.push(device);
-  return devices;
-}
-
 /** Parts of the time since `execute`, which add up to it. */
 export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   let left = Math.max(0, now - cell.executedAt);
@@ -20,10 +12,14 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
     return taken;
   };
   const electionMs = take(cell.startedAt - cell.executedAt);
-  const stateReadMs = take(timings.prepareMs);
+  const { cards } = timings;
+  // Freeing cards and putting a process back on them is all that such a cell prepares.
+  const deviceLoadMs = take(cards === undefined ? 0 : timings.prepareMs);
+  const stateReadMs = take(cards === undefined ? timings.prepareMs : 0);
   const runMs = take(timings.runMs - timings.captureMs);
   const stateCommitMs = left;
-  return { stateReadMs, electionMs, deviceLoadMs: 0, runMs, deviceUnloadMs: 0, stateCommitMs };
+  const steps = { stateReadMs, electionMs, deviceLoadMs, runMs, deviceUnloadMs: 0, stateCommitMs };
+  return cards === undefined ? steps : { ...steps, cards };
 }
 
 /** When a cell that a host reports was started, on core's clock; now where the log does not say. */

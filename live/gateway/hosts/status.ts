@@ -1,7 +1,7 @@
 import type { Host } from '../../../core/books/host-book.ts';
+import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { HostState, HostStatus } from '../../admin-types.ts';
 import type { Brain } from '../brain.ts';
-import { devicesOf } from '../cells/core-terms.ts';
 import type { LiveHost } from './hosts.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
@@ -31,7 +31,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
 
 /** What is to be said of single GPUs. */
 function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial<HostStatus> {
-  const excluded = devicesOf(excludedDevices);
+  const excluded = devicesIn(excludedDevices);
   return {
     gpusRunning: boundGpuMillis / 1000,
     ...(excluded.length === 0 ? {} : { excludedGpus: excluded }),

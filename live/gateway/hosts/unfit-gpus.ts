@@ -1,5 +1,5 @@
+import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
-import { devicesOf } from '../cells/core-terms.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
 
@@ -44,7 +44,7 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
       if (cell?.cell === number && cell.ticket > 0 && cell.devices.length > 0)
         return cell.devices[0]!;
     }
-  const free = devicesOf(state.hosts[host]?.freeDevices ?? 0);
+  const free = devicesIn(state.hosts[host]?.freeDevices ?? 0);
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);
 }
 

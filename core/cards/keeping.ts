@@ -1,0 +1,324 @@
+import type { Execution } from '../books/execution-book.ts';
+import { countBits, devicesOf, type Host } from '../books/host-book.ts';
+import { type BookedKeeper, bitsOf, devicesIn, keeperOf } from '../books/keeper-book.ts';
+import { holdDevices } from '../books/ledger.ts';
+import { markCell, markHost } from '../books/marks.ts';
+import type { Session } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import type { CardPlan } from '../effects.ts';
+import { displacedBy, survey, wayOut } from './giving-way.ts';
+import type { KeptCards, ProcessFacts } from './kept.ts';
+
+/** What the processes of replicas keep on their hosts' cards, and what a cell's start does to it. */
+
+const NOBODY: readonly number[] = [];
+const AS_IT_IS: CardPlan = { start: 'kept', parked: NOBODY, restarted: NOBODY };
+
+function parkedBudgetMb({ config }: State, host: Host): number {
+  return config.parkedMb === -1 ? host.spec.memoryMb / 4 : config.parkedMb;
+}
+
+function displaced(state: State, host: Host, keeper: BookedKeeper): BookedKeeper[] | undefined {
+  const parked = host.keepers.filter((each) => each.isParked && each !== keeper);
+  return displacedBy(keeper, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
+}
+
+/** Cards that a cell needs, where a share needs one. */
+export function cardsFor(gpuMillis: number): number {
+  return Math.ceil(gpuMillis / 1000);
+}
+
+/** Whether a cell of this size can run in the process, which cannot get more cards than it has. */
+export function suits(keeper: BookedKeeper | undefined, gpuMillis: number): keeper is BookedKeeper {
+  return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= cardsFor(gpuMillis);
+}
+
+/** The cards of its own that the process lacks for a cell that suits it, as a bit set. */
+export function takenCards(host: Host, keeper: BookedKeeper, gpuMillis: number): number {
+  const usable = host.freeDevices | host.heldDevices;
+  // A parked process returns to all its cards, also when the cell asks for fewer.
+  const needed = keeper.isParked ? keeper.devices : bitsOf(keeper.cards, cardsFor(gpuMillis));
+  const used = gpuMillis < 1000 ? (host.sharedMillis[keeper.cards[0]!] ?? 0) : 0;
+  const sharable = used > 0 && used + gpuMillis <= 1000 ? 1 << keeper.cards[0]! : 0;
+  return needed & ~(usable | sharable);
+}
+
+/** Whether the parked process can be restored on any cards of its host. */
+export function isMovable({ config }: State, keeper: BookedKeeper, gpuMillis: number): boolean {
+  return config.parkedMoves && keeper.isParked && keeper.cards.length === cardsFor(gpuMillis);
+}
+
+/**
+ * The devices for a cell in this container, as a bit set: those of its process, else empty ones,
+ * else those whose keepers have been idle longest. 0 leaves the choice to the host's book. Cards
+ * that were held for the process are free afterwards.
+ */
+export function chooseCards(state: State, host: Host, container: number, gpuMillis: number) {
+  if (!state.keepsCards || gpuMillis === 0) return 0;
+  const own = keeperOf(host, container);
+  if (own !== undefined && own.held !== 0) {
+    // Shares of one card may all be stuck there.
+    const held = own.held | (host.heldDevices & own.devices);
+    holdDevices(state, host, host.heldDevices & ~held);
+    markHost(state, host.id);
+  }
+  const count = cardsFor(gpuMillis);
+  if (suits(own, gpuMillis) && takenCards(host, own, gpuMillis) === 0) {
+    const cards = bitsOf(own.cards, count);
+    if (((own.isParked ? own.devices : cards) & host.heldDevices) === 0) return cards;
+  }
+  if (gpuMillis < 1000 && host.sharedMillis.some((used) => used > 0 && used + gpuMillis <= 1000))
+    return 0;
+  if (countBits(host.freeDevices) === count) return host.freeDevices;
+  const { effort, turn } = survey(host.spec.gpuMillis / 1000, host.keepers, (keeper) => {
+    if (keeper === own || !keeper.isKnown) return 'stays';
+    return keeper.isBusy ? undefined : wayOut(keeper, displaced(state, host, keeper) !== undefined);
+  });
+  const free = devicesIn(host.freeDevices);
+  free.sort((a, b) => effort[a]! - effort[b]! || turn[a]! - turn[b]! || a - b);
+  return bitsOf(free, count);
+}
+
+/**
+ * Chooses the cards of a cell again, which got them before its replica was moved. False when a
+ * process that cannot give way now is on them.
+ */
+export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
+  if (!state.keepsCards || execution.devices === 0) return true;
+  host.freeDevices |= execution.devices;
+  execution.devices = chooseCards(state, host, execution.container, execution.need.gpuMillis);
+  host.freeDevices &= ~execution.devices;
+  markHost(state, host.id);
+  return !host.keepers.some(
+    ({ devices, isParked, isBusy, isStuck }) =>
+      (devices & execution.devices) !== 0 && !isParked && (isBusy || isStuck),
+  );
+}
+
+/** Enters a run that begins on its devices: who gives way, and what becomes of its own process. */
+export function takeCards(state: State, host: Host, execution: Execution): CardPlan {
+  const own = keeperOf(host, execution.container);
+  const hasMore = own !== undefined && own.devices !== devicesOf(execution);
+  const plan = enterRun(state, host, own, execution);
+  // At once, since the next cell may start in this same pass. With less host memory left, a pinned
+  // process may be stuck now.
+  if (hasMore || plan.parked !== NOBODY) {
+    holdCards(state, host);
+    markHost(state, host.id);
+  }
+  return plan;
+}
+
+function enterRun(
+  state: State,
+  host: Host,
+  known: BookedKeeper | undefined,
+  execution: Execution,
+): CardPlan {
+  const { container, session, need } = execution;
+  let own = known;
+  const leased = devicesOf(execution);
+  if (own !== undefined) own.isBusy = true;
+  if (leased === 0) return AS_IT_IS;
+  if (own === undefined) {
+    own = newKeeper(container, session);
+    own.isBusy = true;
+    host.keepers.push(own);
+  }
+  const isHome = bitsOf(own.cards, cardsFor(need.gpuMillis)) === leased;
+  const stays = isHome && (!own.isParked || (own.devices & ~leased & ~host.freeDevices) === 0);
+  let start: CardPlan['start'] = own.isParked ? 'restored' : 'kept';
+  if (!own.isKnown) start = own.hasEnded ? 'reloaded' : 'new';
+  else if (!stays && !isMovable(state, own, need.gpuMillis)) start = 'rebuilt';
+  if (start === 'rebuilt') endProcess(own);
+  if (!stays || start === 'new') setCards(own, devicesIn(leased));
+  own.hasEnded = false;
+  own.turn = ++host.turns;
+  // Shares fit beside whatever is on their card; the host's agent counts their memory.
+  const plan = need.gpuMillis < 1000 ? undefined : clearCards(state, host, own);
+  own.isParked = false;
+  if (plan !== undefined) return { start, ...plan };
+  return start === 'kept' ? AS_IT_IS : { start, parked: NOBODY, restarted: NOBODY };
+}
+
+/** Parks or ends the other processes on the cards of `own`; undefined when there are none. */
+function clearCards(state: State, host: Host, own: BookedKeeper) {
+  let inTheWay: BookedKeeper[] | undefined;
+  for (const other of host.keepers)
+    if ((other.devices & own.devices) !== 0 && other !== own && other.isKnown && !other.isParked)
+      (inTheWay ??= []).push(other);
+  if (inTheWay === undefined) return undefined;
+  const plan = { parked: [] as number[], restarted: [] as number[] };
+  const firstCard = ({ devices }: BookedKeeper) => devicesIn(devices & own.devices)[0]!;
+  for (const other of inTheWay.sort((a, b) => firstCard(a) - firstCard(b))) {
+    const ending = displaced(state, host, other);
+    other.isParked = wayOut(other, ending !== undefined) === 'park';
+    if (other.isParked) plan.parked.push(other.session);
+    for (const each of other.isParked ? ending! : [other]) {
+      endProcess(each);
+      each.hasEnded = true;
+      plan.restarted.push(each.session);
+    }
+  }
+  return plan;
+}
+
+function newKeeper(container: number, session: number): BookedKeeper {
+  return {
+    container,
+    session,
+    cards: NOBODY,
+    devices: 0,
+    isKnown: false,
+    isParked: false,
+    isStuck: false,
+    isBusy: false,
+    hasEnded: false,
+    keptMb: 0,
+    canPark: false,
+    canRestart: true,
+    turn: 0,
+    held: 0,
+  };
+}
+
+function setCards(keeper: BookedKeeper, cards: readonly number[]): void {
+  keeper.cards = cards;
+  keeper.devices = bitsOf(cards);
+}
+
+export function endProcess(keeper: BookedKeeper): void {
+  setCards(keeper, NOBODY);
+  keeper.isKnown = false;
+  keeper.isParked = false;
+  keeper.isStuck = false;
+  keeper.canRestart = true;
+}
+
+/** A cell has left its process on the cards that the books assume. */
+export function noteProcess(state: State, host: Host, container: number, facts: ProcessFacts) {
+  const keeper = keeperOf(host, container);
+  if (keeper === undefined || keeper.devices === 0) return;
+  keeper.isKnown = true;
+  keeper.keptMb = facts.usedMb + keeper.cards.length * state.config.gpuContextMb;
+  keeper.canPark = facts.canPark;
+  keeper.canRestart = facts.canRestart;
+}
+
+/** What a process keeps, as its host reports; undefined: CUDA has not started in it. */
+export function noteKept(state: State, container: number, kept: KeptCards | undefined): void {
+  if (agreesWithBooks(state, container, kept)) return;
+  const { host: id, session } = state.containers.get(container)!;
+  const host = state.hosts[id]!;
+  let keeper = keeperOf(host, container);
+  if (keeper === undefined) {
+    keeper = newKeeper(container, session);
+    const active = state.executions.slots[state.sessions[session]!.active];
+    keeper.isBusy = active?.state === 'running' && active.container === container;
+    host.keepers.push(keeper);
+  }
+  markHost(state, id);
+  if (kept === undefined) {
+    endProcess(keeper);
+    return;
+  }
+  setCards(keeper, kept.cards);
+  keeper.isKnown = true;
+  keeper.isParked = kept.state === 'parked';
+  keeper.isStuck = kept.state === 'stuck';
+  keeper.keptMb = kept.keptMb;
+  keeper.canPark = kept.canPark;
+  keeper.canRestart = kept.canRestart;
+}
+
+/** Whether a report would change nothing. One that names cards which the host lacks is ignored. */
+export function agreesWithBooks(state: State, container: number, kept: KeptCards | undefined) {
+  const known = state.containers.get(container);
+  if (!state.keepsCards || known?.role !== 'replica') return true;
+  const host = state.hosts[known.host]!;
+  const keeper = keeperOf(host, container);
+  if (kept === undefined) return keeper?.isKnown !== true;
+  if (kept.cards.some((card) => !(card >= 0 && card * 1000 < host.spec.gpuMillis))) return true;
+  return (
+    keeper?.isKnown === true &&
+    keeper.isParked === (kept.state === 'parked') &&
+    keeper.isStuck === (kept.state === 'stuck') &&
+    keeper.keptMb === kept.keptMb &&
+    keeper.canPark === kept.canPark &&
+    keeper.canRestart === kept.canRestart &&
+    keeper.cards.length === kept.cards.length &&
+    keeper.cards.every((card, at) => card === kept.cards[at])
+  );
+}
+
+/** The replica has gone, or its process has died. */
+export function forgetKeeper(state: State, host: Host, container: number): void {
+  const keeper = keeperOf(host, container);
+  if (keeper === undefined) return;
+  host.keepers.splice(host.keepers.indexOf(keeper), 1);
+  holdDevices(state, host, host.heldDevices & ~keeper.held);
+  markHost(state, host.id);
+}
+
+/** Another replica has run a cell, so what pinned the last executor is no longer the kernel's. */
+export function unpinLastExecutor(state: State, { replicas, lastReplica }: Session): void {
+  const replica = replicas[lastReplica];
+  const host = state.hosts[replica?.host ?? -1];
+  const keeper = host && keeperOf(host, replica!.container);
+  if (keeper === undefined || keeper.canRestart) return;
+  keeper.canRestart = true;
+  keeper.isStuck = false;
+  markHost(state, host!.id);
+}
+
+/**
+ * Allocates the cards that processes cannot give up: those of a stuck one, and those that a process
+ * has beyond the lease of its running cell.
+ */
+export function holdCards(state: State, host: Host): void {
+  const usable = host.freeDevices | host.heldDevices;
+  let held = 0;
+  let misbooked = 0;
+  // Those that cannot restart come first for the budget, but may not all fit into it.
+  let pinnedMb = 0;
+  for (const keeper of host.keepers)
+    if (keeper.isParked && !keeper.canRestart) pinnedMb += keeper.keptMb;
+  for (const keeper of host.keepers) {
+    keeper.held = 0;
+    if (!keeper.isKnown || keeper.isParked) continue;
+    let isStuck = keeper.isStuck;
+    if (!isStuck && !keeper.canRestart) {
+      const fits = pinnedMb + keeper.keptMb <= parkedBudgetMb(state, host);
+      isStuck = wayOut(keeper, fits) === undefined;
+      if (!isStuck) pinnedMb += keeper.keptMb;
+    }
+    if (!isStuck && !keeper.isBusy) continue;
+    keeper.held = keeper.devices & usable;
+    held |= keeper.held;
+    if (keeper.isBusy) continue;
+    for (const card of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
+      if ((host.sharedMillis[card] ?? 0) === 0) misbooked++;
+    // The queue looks for idle GPUs only, and would pass over the cell of this process.
+    const active = state.executions.slots[state.sessions[keeper.session]!.active];
+    if (active?.state === 'gpu-wait') markCell(state, active.slot);
+  }
+  // A cell that was booked onto a stuck card has got another one from the agent.
+  if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
+  holdDevices(state, host, held);
+}
+
+/** GPUs of the host that stuck processes of other sessions hold, for who knows how long. */
+export function stuckGpus(host: Host, session: number): number {
+  let held = 0;
+  for (const keeper of host.keepers)
+    if (keeper.session !== session && !keeper.isBusy) held |= keeper.held;
+  return countBits(held);
+}
+
+/** GPUs that count as the session's beyond those of its running cell. */
+export function heldGpus(state: State, session: Session): number {
+  let held = 0;
+  for (const { host, container } of session.replicas)
+    if (host !== -1) held += countBits(keeperOf(state.hosts[host]!, container)?.held ?? 0);
+  return held;
+}

@@ -1,0 +1,78 @@
+import type { Execution } from '../books/execution-book.ts';
+import { countBits, devicesOf, type Host } from '../books/host-book.ts';
+import { type BookedKeeper, keeperOf } from '../books/keeper-book.ts';
+import { canAllocate } from '../books/ledger.ts';
+import { fitsIn } from '../books/resources.ts';
+import type { Replica, Session } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import type { Config } from '../config/options.ts';
+import { cardsFor, isMovable, suits, takenCards } from './keeping.ts';
+
+/** A process is bound to its cards. Whether a cell can have them, and how long it waits for them. */
+
+/** Whether the replica's host has what the cell needs, with the cards that are held for it. */
+export function hasRoomFor(state: State, replica: Replica, { need, id }: Execution): boolean {
+  const host = state.hosts[replica.host]!;
+  const keeper = host.heldDevices === 0 ? undefined : keeperOf(host, replica.container);
+  if (keeper === undefined || keeper.held === 0) return canAllocate(state, host, need, id);
+  const lacking = Math.max(0, cardsFor(need.gpuMillis) - countBits(keeper.held));
+  const rest = { ...need, gpuMillis: 1000 * lacking };
+  if (lacking > 0) return canAllocate(state, host, rest, id);
+  // Whoever has reserved the host waits for this kernel to end, and must not keep it from that.
+  return fitsIn(rest, host.idle) && host.state === 'up' && !host.isSuspect;
+}
+
+/** The replica's process, if others have cards that it needs for this cell. */
+export function shutOut(state: State, replica: Replica, gpuMillis: number) {
+  const host = state.hosts[replica.host]!;
+  const keeper = keeperOf(host, replica.container);
+  if (!suits(keeper, gpuMillis) || !keeper.isKnown || isMovable(state, keeper, gpuMillis)) return;
+  const taken = takenCards(host, keeper, gpuMillis) | (keeper.held === 0 ? held(host, keeper) : 0);
+  return taken === 0 ? undefined : keeper;
+}
+
+function held(host: Host, keeper: BookedKeeper): number {
+  return host.heldDevices & keeper.devices;
+}
+
+/** About how long a new process takes to have a model of this size on its cards. */
+export function rebuildMs(config: Config, keptMb: number): number {
+  const { processStartMs, stateLoadMbPerS, deviceStartMs, hostToDeviceGbPerS } = config;
+  const loadMs = (1000 * keptMb) / stateLoadMbPerS + keptMb / hostToDeviceGbPerS;
+  return Math.round(processStartMs + deviceStartMs + loadMs);
+}
+
+/** How long the cell may wait for the cards of the last executor; 0 when it should not. */
+export function ownCardWaitMs(state: State, session: Session, execution: Execution): number {
+  const replica = session.replicas[session.lastReplica];
+  if (!state.keepsCards || replica?.state !== 'ready') return 0;
+  const keeper = shutOut(state, replica, execution.need.gpuMillis);
+  const host = state.hosts[replica.host]!;
+  if (keeper === undefined || host.state !== 'up' || host.isSuspect) return 0;
+  if ((execution.yielded & (1 << session.lastReplica)) !== 0) return 0;
+  const { config } = state;
+  if (!keeper.canRestart) return config.pinnedCardWaitMs;
+  if (execution.moves) return 0;
+  const mostMs =
+    config.ownCardWaitMs === -1 ? rebuildMs(config, keeper.keptMb) : config.ownCardWaitMs;
+  const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
+  return isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
+}
+
+/** The longer a cell has run, the longer it will: one that began before `since` is not awaited. */
+function isTakenForLong(state: State, host: Host, own: BookedKeeper, since: number): boolean {
+  for (const other of host.keepers) {
+    if (other === own || (other.devices & own.devices) === 0) continue;
+    if (!other.isBusy && other.held !== 0) return true;
+    const running = other.isBusy && state.executions.slots[state.sessions[other.session]!.active];
+    if (!running || ((devicesOf(running) | other.held) & own.devices) === 0) continue;
+    if (running.executedAt < since) return true;
+  }
+  return false;
+}
+
+/** Whether the cell is still within its time to wait for the cards of the last executor. */
+export function awaitsOwnCard(state: State, session: Session, execution: Execution): boolean {
+  const waitedMs = execution.waitingSince === -1 ? 0 : state.now - execution.waitingSince;
+  return waitedMs < ownCardWaitMs(state, session, execution);
+}

@@ -1,0 +1,133 @@
+import { inGroup } from './option.ts';
+
+/**
+ * What idle kernels keep on their GPUs, and what it takes to free a card. No default here was
+ * measured on a card; `nbos doctor --gpu` prints the values of a real host.
+ */
+export const CARD_OPTIONS = inGroup('cards', {
+  gpuMemory: {
+    default: 'kept',
+    choices: ['kept', 'reloaded'],
+    source: 'code',
+    meaning:
+      "kept: a kernel's model stays on its cards until a neighbour needs them, as in the live system; reloaded: every cell loads and unloads it, as in the paper",
+  },
+  parking: {
+    default: true,
+    source: 'code',
+    meaning: 'the driver can park a process (from version 570); off: idle processes are restarted',
+  },
+  parkedMb: {
+    default: -1,
+    min: -1,
+    unit: 'MB',
+    source: 'code',
+    meaning: "host memory for parked processes; -1: a quarter of the host's",
+  },
+  parkedMoves: {
+    default: false,
+    source: 'code',
+    meaning: 'a parked process can be restored on other cards of its host (from driver 580)',
+  },
+  ownCardWaitMs: {
+    default: -1,
+    min: -1,
+    unit: 'ms',
+    source: 'code',
+    meaning:
+      "how long a cell waits for the cards of its process, unless the neighbour's cell there has already run longer; -1: as long as a rebuild takes",
+  },
+  pinnedCardWaitMs: {
+    default: 60_000,
+    unit: 'ms',
+    source: 'code',
+    meaning: 'the same for a process that cannot be restarted, however long the neighbour has run',
+  },
+  gpuContextMb: {
+    default: 500,
+    unit: 'MB',
+    source: 'guess',
+    meaning: 'GPU memory that a CUDA context takes on each device',
+  },
+  parkMs: {
+    default: 1_000,
+    fraction: true,
+    unit: 'ms',
+    source: 'guess',
+    meaning: 'parking a process without tensors (0.4 s in a public report)',
+  },
+  parkGbPerS: {
+    default: 3,
+    fraction: true,
+    min: 0.001,
+    unit: 'GB/s',
+    source: 'guess',
+    meaning: 'parking its tensors (2.1 s in all for 2.75 GiB in a public report)',
+  },
+  restoreMs: {
+    default: 1_000,
+    fraction: true,
+    unit: 'ms',
+    source: 'guess',
+    meaning: 'restoring a parked process without tensors',
+  },
+  restoreGbPerS: {
+    default: 3,
+    fraction: true,
+    min: 0.001,
+    unit: 'GB/s',
+    source: 'guess',
+    meaning: 'restoring its tensors (2.7 to 3.6 s in all for 2.75 GiB in a public report)',
+  },
+  processEndMs: {
+    default: 500,
+    fraction: true,
+    unit: 'ms',
+    source: 'guess',
+    meaning: 'from ending an idle process until its cards are free',
+  },
+  processStartMs: {
+    default: 3_000,
+    fraction: true,
+    unit: 'ms',
+    source: 'guess',
+    meaning: 'starting a new process in the same container, with its imports',
+  },
+  stateLoadMbPerS: {
+    default: 1_000,
+    fraction: true,
+    min: 0.001,
+    unit: 'MB/s',
+    source: 'guess',
+    meaning: "loading a saved model from the host's disk into a process",
+  },
+  largeStateMb: {
+    default: 1_000,
+    fraction: true,
+    unit: 'MB',
+    source: 'guess',
+    meaning: 'state up to this size is saved after every cell',
+  },
+  saveShare: {
+    default: 0.1,
+    fraction: true,
+    max: 1_000,
+    source: 'code',
+    meaning:
+      'saving larger state takes at most this share of the time that cells run; it is always saved before a move',
+  },
+  pinnedShare: {
+    default: 0,
+    fraction: true,
+    max: 1,
+    source: 'guess',
+    meaning: 'share of sessions whose process holds what a restart would lose',
+  },
+  unparkableShare: {
+    default: 0,
+    fraction: true,
+    max: 1,
+    source: 'guess',
+    meaning: 'share of sessions whose process cannot be parked, as with NCCL or managed memory',
+  },
+});

@@ -1,0 +1,16 @@
+import { agreesWithBooks } from '../../../core/cards/keeping.ts';
+import type { KernelPosition } from '../../wire/messages.ts';
+import type { CoreLoop } from '../core-loop.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+
+/** Tells core what a heartbeat says of a process's cards, unless its books have that already. */
+export function reportKept(
+  loop: CoreLoop,
+  kernel: LiveKernel,
+  host: string,
+  { member, kept }: KernelPosition,
+): void {
+  const replica = kernel.members.get(member);
+  if (replica?.host !== host || agreesWithBooks(loop.core.state, replica.container, kept)) return;
+  loop.post({ kind: 'cards-kept', container: replica.container, kept });
+}

@@ -1,0 +1,123 @@
+import type { CardWork, ProcessFacts } from '../core/cards/kept.ts';
+import type { Config } from '../core/config/options.ts';
+import type { CardPlan, Execute } from '../core/effects.ts';
+import type { Latencies } from './chance/latency.ts';
+import type { SessionTraits } from './chance/session-traits.ts';
+import type { Run } from './run.ts';
+
+const BYTES_PER_MB = 1e6;
+
+/**
+ * The time that kept GPU memory costs: parking, restoring, restarting and saving. The scheduler has
+ * decided who gives way. Every cell with GPUs is taken to change its whole model.
+ */
+export class CardCosts {
+  readonly #config: Config;
+  readonly #latencies: Latencies;
+  readonly #traits: SessionTraits;
+  /** by session: its last run with GPUs; cell -1 before the first */
+  readonly #cell: Int32Array;
+  readonly #container: Int32Array;
+  /** by session: when its state is saved; infinite while saving is put off */
+  readonly #savedAt: Float64Array;
+  /** by session: time that saving may take, earned by the cells since the last save */
+  readonly #creditMs: Float64Array;
+
+  constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
+    this.#config = config;
+    this.#latencies = latencies;
+    this.#traits = traits;
+    this.#cell = new Int32Array(sessions).fill(-1);
+    this.#container = new Int32Array(sessions).fill(-1);
+    this.#savedAt = new Float64Array(sessions);
+    this.#creditMs = new Float64Array(sessions);
+  }
+
+  /** From `now` until the cell's model is on its cards. */
+  loadMs({ session, cell, container }: Execute, plan: CardPlan, now: number): number {
+    const config = this.#config;
+    const isCurrent = this.#container[session] === container;
+    let ms = 0;
+    // Processes on different cards give way at the same time.
+    for (const other of plan.parked) ms = Math.max(ms, this.#parkMs(other, now));
+    for (const other of plan.restarted)
+      ms = Math.max(ms, this.untilSavedMs(other, now) + config.processEndMs);
+    const { start } = plan;
+    if (start === 'kept' && isCurrent) return Math.round(ms);
+    if (start === 'restored')
+      ms += config.restoreMs + this.#modelMb(session) / config.restoreGbPerS;
+    if (start === 'restored' && isCurrent) return Math.round(ms);
+    let ownMs = this.untilSavedMs(session, now);
+    if (start === 'rebuilt') ownMs += config.processEndMs + config.processStartMs;
+    const model = this.#traits.model(session, cell);
+    const startedMs = start === 'kept' || start === 'restored' ? config.deviceStartMs : 0;
+    const readMs = (1000 * this.#modelMb(session)) / config.stateLoadMbPerS;
+    const loadMs = readMs + this.#latencies.deviceLoadMs(model) - startedMs;
+    return Math.round(Math.max(ms, ownMs) + Math.max(0, loadMs));
+  }
+
+  /** What is unsaved is copied off the card first, and written while the process is parked. */
+  #parkMs(session: number, now: number): number {
+    const isUnsaved = this.#savedAt[session] === Number.POSITIVE_INFINITY;
+    if (isUnsaved) this.untilSavedMs(session, now);
+    const copyMs = isUnsaved ? this.#copyMs(session) : 0;
+    return copyMs + this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
+  }
+
+  /** Another process needs the session's state: starts a save that was put off. */
+  untilSavedMs(session: number, now: number): number {
+    if (this.#savedAt[session] === Number.POSITIVE_INFINITY) {
+      this.#savedAt[session] = now + this.#copyMs(session) + this.#writeMs(session);
+      this.#creditMs[session] = 0;
+    }
+    return Math.max(0, this.#savedAt[session]! - now);
+  }
+
+  /** The copy off the card with which the run's lease ends; 0 when saving is put off. */
+  unloadMs({ session, cell, workMs }: Run): number {
+    const copyMs = this.#latencies.deviceUnloadMs(this.#traits.model(session, cell));
+    return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
+  }
+
+  #savesAfter(session: number, cell: number, workMs: number, copyMs: number): boolean {
+    const { largeStateMb, saveShare } = this.#config;
+    if (this.#traits.stateBytes(session, cell) <= largeStateMb * BYTES_PER_MB) return true;
+    return this.#creditMs[session]! + saveShare * workMs >= copyMs + this.#writeMs(session, cell);
+  }
+
+  /** A run with GPUs has given them back. Returns what its process keeps. */
+  released({ session, cell, container, workMs }: Run, now: number): ProcessFacts {
+    this.#cell[session] = cell;
+    this.#container[session] = container;
+    const saves = this.#savesAfter(session, cell, workMs, this.#copyMs(session));
+    const { saveShare } = this.#config;
+    this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
+    this.#savedAt[session] = saves ? now + this.#writeMs(session) : Number.POSITIVE_INFINITY;
+    return {
+      usedMb: this.#modelMb(session),
+      canPark: this.#config.parking && this.#latencies.canPark(session),
+      canRestart: !this.#latencies.isPinned(session),
+    };
+  }
+
+  #modelMb(session: number): number {
+    const cell = this.#cell[session]!;
+    return cell === -1 ? 0 : this.#latencies.modelMb(this.#traits.model(session, cell));
+  }
+
+  #copyMs(session: number): number {
+    return Math.round(this.#modelMb(session) / this.#config.deviceToHostGbPerS);
+  }
+
+  #writeMs(session: number, cell = this.#cell[session]!): number {
+    const bytes = this.#traits.stateBytes(session, cell);
+    return this.#latencies.stateWriteMs(bytes, session, cell, 0);
+  }
+}
+
+/** What an agent would report of a start that went as planned; undefined when nothing happened. */
+export function workOf({ start, parked, restarted }: CardPlan): CardWork | undefined {
+  const process = start === 'reloaded' ? 'rebuilt' : start === 'new' ? 'kept' : start;
+  if (process === 'kept' && parked.length + restarted.length === 0) return undefined;
+  return { process, parkings: parked.length, restarts: restarted.length };
+}

@@ -1,0 +1,97 @@
+import * as assert from 'uvu/assert';
+import { devicesIn } from '../core/books/keeper-book.ts';
+import type { State } from '../core/books/state.ts';
+import { HostGpus } from '../core/cards/host-gpus.ts';
+import type { Config } from '../core/config/options.ts';
+import type { Effect, Execute } from '../core/effects.ts';
+import type { Event, ExecutionReleased } from '../core/events.ts';
+import type { Observer } from '../sim/engine.ts';
+
+/**
+ * Gives every run of a simulation to the book that a host's agent keeps. That book must grant the
+ * cell its devices, and park and restart as many processes as the scheduler has assumed.
+ */
+export class AgentBooks implements Observer {
+  #state: State | undefined;
+  readonly #config: Config;
+  readonly #hosts = new Map<number, HostGpus>();
+  readonly #runs = new Map<number, Execute>();
+  /** by session: the process that ran its last cell */
+  readonly #last = new Map<number, Execute>();
+
+  constructor(config: Config) {
+    this.#config = config;
+  }
+
+  watch(state: State): void {
+    this.#state = state;
+  }
+
+  before(): void {}
+
+  after(event: Event, effects: readonly Effect[]): void {
+    if (event.kind === 'execution-released') this.#released(event);
+    for (const effect of effects)
+      if (effect.kind === 'execute') this.#execute(effect);
+      else if (effect.kind === 'stop-container') this.#of(effect).forget(`${effect.container}`);
+      else if (effect.kind === 'reply') assert.is(effect.status, 'completed');
+  }
+
+  #of({ host }: { host: number }): HostGpus {
+    const { gpusPerHost, gpuContextMb: contextMb, parkedMb, parkedMoves: moves } = this.#config;
+    const memory = { memoryMb: [], contextMb, parkedMb, moves };
+    if (!this.#hosts.has(host)) this.#hosts.set(host, new HostGpus(gpusPerHost, memory));
+    return this.#hosts.get(host)!;
+  }
+
+  #execute(run: Execute): void {
+    const gpus = this.#of(run);
+    const kernel = `${run.container}`;
+    const name = `session ${run.session} cell ${run.cell}`;
+    const booked = devicesIn(run.devices);
+    // An agent does not know of cards that are set aside for a replica on its way.
+    const awaited = this.#state!.executions.slots.filter(
+      ({ state, host }) => state === 'container-wait' && host === run.host,
+    );
+    gpus.avoid(
+      [],
+      awaited.flatMap(({ devices }) => devicesIn(devices)),
+    );
+    let taken = gpus.take(kernel, run.cell, booked);
+    for (; typeof taken === 'string'; taken = gpus.take(kernel, run.cell, booked)) {
+      if (taken === 'restart-process') gpus.unbind(kernel);
+      else this.#giveWay(gpus, kernel, name);
+    }
+    assert.equal(taken.toSorted(), booked, `${name}: the agent chose other cards`);
+    if (booked.length > 0 && gpus.keptBy(kernel)?.state === 'parked') gpus.restored(kernel, taken);
+    const { parkings, restarts } = gpus.workFor(kernel);
+    const assumed = [run.cards!.parked.length, run.cards!.restarted.length];
+    assert.equal([parkings, restarts], assumed, `${name}: parkings and restarts`);
+    gpus.bind(kernel, taken);
+    this.#runs.set(run.execution, run);
+  }
+
+  #giveWay(gpus: HostGpus, kernel: string, name: string): void {
+    const asked = gpus.askedBy(kernel);
+    assert.ok(asked.length > 0, `${name}: the agent would yield`);
+    for (const { kernel: other, way } of asked) {
+      const runs = [...this.#runs.values()].some((run) => `${run.container}` === other);
+      assert.not.ok(runs, `${name}: a process must give way while its cell runs`);
+      if (way === 'park') gpus.parked(other);
+      else gpus.unbind(other);
+    }
+  }
+
+  #released({ execution, keeps }: ExecutionReleased): void {
+    const run = this.#runs.get(execution)!;
+    const gpus = this.#of(run);
+    const kernel = `${run.container}`;
+    this.#runs.delete(execution);
+    if (keeps !== undefined) gpus.describe(kernel, keeps);
+    gpus.release(kernel, run.cell);
+    const last = this.#last.get(run.session) ?? run;
+    if (last.container !== run.container)
+      this.#of(last).describe(`${last.container}`, { canRestart: true });
+    this.#last.set(run.session, run);
+  }
+}
