@@ -86,6 +86,8 @@ export interface Execution extends Lease {
   moves: boolean;
   /** it has waited for the cards that its kernel's process is bound to */
   awaitedOwnCard: boolean;
+  /** replicas may be placed or moved for it above the subscription limit */
+  isOverLimit: boolean;
   /** replicas that yielded this attempt, as a bit set */
   yielded: number;
   /** pending host that is counted on for it; -1 for none */
@@ -145,6 +147,7 @@ function newExecution(slot: number): Execution {
     executedAt: 0,
     servedMs: 0,
     moves: false,
+    isOverLimit: false,
     awaitedOwnCard: false,
     yielded: 0,
     nominated: -1,
@@ -197,6 +200,7 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.started = false;
   execution.servedMs = 0;
   execution.moves = false;
+  execution.isOverLimit = false;
   execution.awaitedOwnCard = false;
   execution.yielded = 0;
   execution.nominated = -1;

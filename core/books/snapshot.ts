@@ -128,5 +128,6 @@ export function restoreState(state: State, source: Snapshot): void {
 /** Totals that version 2 lacks keep the values of a new state. */
 function upgradeFrom2({ hosts, executions }: Snapshot): void {
   for (const host of hosts) Object.assign(host, { heldDevices: 0, keepers: [], turns: 0 });
-  for (const execution of executions.slots) execution.awaitedOwnCard = false;
+  for (const execution of executions.slots)
+    Object.assign(execution, { awaitedOwnCard: false, isOverLimit: false });
 }

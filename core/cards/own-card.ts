@@ -5,7 +5,6 @@ import { canAllocate } from '../books/ledger.ts';
 import { fitsIn } from '../books/resources.ts';
 import type { Replica, Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
-import type { Config } from '../config/options.ts';
 import { cardsFor, isMovable, suits, takenCards } from './keeping.ts';
 
 /** A process is bound to its cards. Whether a cell can have them, and how long it waits for them. */
@@ -35,11 +34,21 @@ function held(host: Host, keeper: BookedKeeper): number {
   return host.heldDevices & keeper.devices;
 }
 
-/** About how long a new process takes to have a model of this size on its cards. */
-export function rebuildMs(config: Config, keptMb: number): number {
-  const { processStartMs, stateLoadMbPerS, deviceStartMs, hostToDeviceGbPerS } = config;
-  const loadMs = (1000 * keptMb) / stateLoadMbPerS + keptMb / hostToDeviceGbPerS;
-  return Math.round(processStartMs + deviceStartMs + loadMs);
+/** About what it saves the cell to run in its own process: a rebuild, or loading into a standby. */
+function savedMs(state: State, session: Session, execution: Execution, keeper: BookedKeeper) {
+  const { config } = state;
+  const usedMb = Math.max(0, keeper.keptMb - keeper.cards.length * config.gpuContextMb);
+  const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
+  const loadMs = config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
+  const hasStandby = session.replicas.some(
+    (replica) =>
+      replica.container !== keeper.container &&
+      replica.state === 'ready' &&
+      hasRoomFor(state, replica, execution) &&
+      shutOut(state, replica, execution.need.gpuMillis) === undefined,
+  );
+  if (!hasStandby) return Math.round(config.processStartMs + loadMs);
+  return Math.max(0, Math.round(loadMs - config.restoreMs - usedMb / config.restoreGbPerS));
 }
 
 /** How long the cell may wait for the cards of the last executor; 0 when it should not. */
@@ -54,7 +63,7 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
   if (!keeper.canRestart) return config.pinnedCardWaitMs;
   if (execution.moves) return 0;
   const mostMs =
-    config.ownCardWaitMs === -1 ? rebuildMs(config, keeper.keptMb) : config.ownCardWaitMs;
+    config.ownCardWaitMs === -1 ? savedMs(state, session, execution, keeper) : config.ownCardWaitMs;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
   return isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
 }

@@ -27,6 +27,7 @@ export function beginRun(
   execution.state = 'running';
   execution.ticket = executions.nextTicket++;
   execution.executedAt = now;
+  execution.isOverLimit = false;
   execution.ranOn = host.id;
   execution.replica = replica;
   execution.container = container.id;

@@ -66,15 +66,20 @@ function migrate(
   if (session.migrations.length > 0) return 'blocked-self';
   const { need, reserved } = execution;
   const unmovable = group?.unmovable ?? null;
-  if (unmovable !== null && reserved.length === 0 && fitsIn(unmovable, session.need))
-    return 'blocked-self';
+  const isLikeOthers = reserved.length === 0 && !execution.isOverLimit;
+  if (unmovable !== null && isLikeOthers && fitsIn(unmovable, session.need)) return 'blocked-self';
   let isBarred = false;
   const accept = (host: Host) => {
     const admits = admitsMigration(state, host, session, execution);
     isBarred ||= !admits && isBarredFrom(state, host, session);
     return admits;
   };
-  const query = { need, accept, claim: session.need.gpuMillis, mostClaimed: mostClaimed(state) };
+  const query = {
+    need,
+    accept,
+    claim: session.need.gpuMillis,
+    mostClaimed: mostClaimed(state, session),
+  };
   const target = only === null ? state.index.bestFit(query, true) : accept(only) ? only : undefined;
   if (target === undefined) {
     if (group !== null && !isBarred) group.unmovable = session.need;

@@ -16,9 +16,9 @@ import { askForGangHosts } from './gang-waiting.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {
-  countOnHosts,
   countOnHostsAgain,
   endVainReservation,
+  keepWaiting,
   mustQueue,
   reserveForOldest,
   startWaiting,
@@ -91,6 +91,7 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
     beginRun(state, session, execution, execution.replica, container);
   } else {
     release(state, execution);
+    holdCards(state, state.hosts[container.host]!);
     execution.container = -1;
     execution.state = 'new';
     markCell(state, execution.slot);
@@ -149,7 +150,7 @@ function startOrWait(state: State, execution: Execution): void {
   const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
   if (isServed && waits) stopWaiting(state, execution);
   else if (!isServed && !waits) startWaiting(state, execution);
-  else if (!isServed && execution.awaitedOwnCard) countOnHosts(state, execution);
+  else if (!isServed && state.keepsCards) keepWaiting(state, execution);
 }
 
 /**

@@ -47,8 +47,18 @@ export function startWaiting(state: State, execution: Execution): void {
   fact(state, 'wait', -1, execution.session, execution.cell, gpus, execution.reason);
 }
 
+/** A cell still cannot start: its time to wait for its own cards has ended, or has become longer. */
+export function keepWaiting(state: State, execution: Execution): void {
+  const at =
+    execution.waitingSince + ownCardWaitMs(state, state.sessions[execution.session]!, execution);
+  if (at > state.now) {
+    execution.awaitedOwnCard = true;
+    state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
+  } else if (execution.awaitedOwnCard) countOnHosts(state, execution);
+}
+
 /** Has the execution count on a host that is coming, and charges its wait to that or the queue. */
-export function countOnHosts(state: State, execution: Execution): void {
+function countOnHosts(state: State, execution: Execution): void {
   // No new host has its cards.
   if (!awaitsOwnCard(state, state.sessions[execution.session]!, execution))
     nominate(state, execution);

@@ -35,7 +35,7 @@ export const CARD_OPTIONS = inGroup('cards', {
     unit: 'ms',
     source: 'code',
     meaning:
-      "how long a cell waits for the cards of its process, unless the neighbour's cell there has already run longer; -1: as long as a rebuild takes",
+      "how long a cell waits for the cards of its process, unless the neighbour's cell there has already run longer; -1: about as long as a rebuild takes, or loading into a standby that has room",
   },
   pinnedCardWaitMs: {
     default: 60_000,

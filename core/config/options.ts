@@ -142,6 +142,14 @@ export const OPTIONS = {
       meaning:
         'hosts beyond the load in predictive rounds, where a policy differs; -1: bufferHosts',
     },
+    idleBufferHosts: {
+      default: 1,
+      max: 1_000_000,
+      unit: 'hosts',
+      source: 'code',
+      meaning:
+        'so many of these are wholly idle, for the largest cells; 0: idle GPUs count wherever they are, as in the paper',
+    },
     scaleIntervalMs: {
       default: 30_000,
       min: 1,
@@ -205,11 +213,11 @@ export const OPTIONS = {
     },
     subscriptionSamples: {
       default: 5,
-      min: 1,
       max: 100,
       unit: 'samples',
       source: 'code',
-      meaning: 'length of the moving average of demanded / busy GPUs',
+      meaning:
+        'length of the moving average of demanded / busy GPUs; 0: the limit is always its cap',
     },
   }),
   ...inGroup('execution', {

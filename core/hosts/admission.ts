@@ -7,7 +7,7 @@ import type { State } from '../books/state.ts';
 import type { HostType } from '../config/options.ts';
 import type { PlacementRequest } from '../policies/placements/placement.ts';
 import type { Refusal } from '../record/reasons.ts';
-import { exceedsLimit, ratioWith } from './subscription.ts';
+import { exceedsLimit } from './subscription.ts';
 
 /** Whether a replica of the session, or one on its way, is on the host. */
 export function holdsReplica(session: Session, host: number): boolean {
@@ -40,7 +40,7 @@ export function admitsReplica(state: State, host: Host, session: Session): boole
   if (!couldHold(state, host, session)) return false;
   if (host.reservedForSession !== -1 && host.reservedForSession !== session.id) return false;
   if (state.reserves) return canAllocate(state, host, session.need, -1);
-  return !exceedsLimit(state, host, session.need);
+  return !exceedsLimit(state, host, session);
 }
 
 /** Whether a replica may be moved to the host and run this execution there. */
@@ -53,7 +53,7 @@ export function admitsMigration(
   return (
     canAllocate(state, host, execution.need, execution.id) &&
     couldHold(state, host, session) &&
-    !exceedsLimit(state, host, session.need)
+    !exceedsLimit(state, host, session)
   );
 }
 
@@ -121,7 +121,7 @@ export function refusalOf(
   if (isAvoided(session, host.id, state.now)) return 'avoided';
   if (asMigration) {
     if (holdsReplica(session, host.id)) return 'replica-present';
-    if (ratioWith(state, host, session.need) > state.scaling.limit) return 'subscription-limit';
+    if (exceedsLimit(state, host, session)) return 'subscription-limit';
   } else {
     const at = session.replicas.findIndex((replica) => replica.host === host.id);
     if (at !== -1 && (execution.yielded & (1 << at)) !== 0) return 'yielded';

@@ -1,5 +1,6 @@
 import type { Host } from '../books/host-book.ts';
 import type { ResourceVector } from '../books/resources.ts';
+import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 
 /**
@@ -22,13 +23,19 @@ function share(claimed: number, spec: number): number {
   return spec === 0 ? 0 : claimed / spec;
 }
 
-/** Whether a replica with this need would put the host above the limit. */
-export function exceedsLimit(state: State, host: Host, need: Readonly<ResourceVector>): boolean {
-  return ratioWith(state, host, need) > state.scaling.limit;
+/** Whether the limit has given way for the session's cell, which would wait beside idle GPUs. */
+export function isOverLimit(state: State, { active }: Session): boolean {
+  return active !== -1 && state.executions.slots[active]!.isOverLimit;
+}
+
+/** Whether a replica of the session would put the host above the limit that holds for it. */
+export function exceedsLimit(state: State, host: Host, session: Session): boolean {
+  return ratioWith(state, host, session.need) > state.scaling.limit && !isOverLimit(state, session);
 }
 
 /** Most subscribed GPUs / GPUs of a host under the limit, over all replicas of a kernel. */
-export function mostClaimed(state: State): number {
+export function mostClaimed(state: State, session: Session): number {
+  if (isOverLimit(state, session)) return Number.POSITIVE_INFINITY;
   return state.scaling.limit * state.config.replicas;
 }
 
@@ -43,6 +50,7 @@ export function currentSample(state: State): number {
 export function takeSample(state: State): boolean {
   const { scaling, config } = state;
   const { samples, limit } = scaling;
+  if (config.subscriptionSamples === 0) return false;
   // Shifted by hand: this runs at every round, and the list is a handful of numbers.
   if (samples.length >= config.subscriptionSamples) {
     for (let i = 1; i < samples.length; i++) samples[i - 1] = samples[i]!;

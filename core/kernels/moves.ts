@@ -135,7 +135,7 @@ export function drainTarget(state: State, from: Host, session: Session): Host | 
     need: null,
     accept: (host) => host.id !== from.id && admitsReplica(state, host, session),
     claim: session.need.gpuMillis,
-    mostClaimed: mostClaimed(state),
+    mostClaimed: mostClaimed(state, session),
   });
 }
 

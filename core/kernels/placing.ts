@@ -8,7 +8,7 @@ import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
-import { mostClaimed } from '../hosts/subscription.ts';
+import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
 import type { Reason } from '../record/reasons.ts';
 import {
   awaitHosts,
@@ -81,10 +81,11 @@ function placeWaiting(state: State): void {
   const refused = new Set<string>();
   const smallest: Session[] = [];
   for (let at = 0; at < placementQueue.length; ) {
-    if (refused.size === placementNeeds.size && !renews) return;
+    if (refused.size === placementNeeds.size && !renews && !state.marks.round) return;
     const session = state.sessions[placementQueue[at]!]!;
     // What holds for others may not hold for a kernel with hosts of its own, or against it.
-    const isAlone = session.reserved.length > 0 || session.avoided.length > 0;
+    const isAlone =
+      session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
     if (!isAlone && (refused.has(session.waitingAs) || smallest.some(isWithin(session)))) {
       refused.add(session.waitingAs);
       if (renews) nominate(state, session);
@@ -165,7 +166,7 @@ function hostFor(state: State, session: Session, replica: number): Host | undefi
       need: state.reserves ? session.need : null,
       accept: (candidate) => admitsReplica(state, candidate, session),
       claim: session.need.gpuMillis,
-      mostClaimed: state.reserves ? Number.POSITIVE_INFINITY : mostClaimed(state),
+      mostClaimed: state.reserves ? Number.POSITIVE_INFINITY : mostClaimed(state, session),
     },
     commits: state.reserves,
     gpuMillis: session.need.gpuMillis,

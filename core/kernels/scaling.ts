@@ -6,6 +6,7 @@ import { provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
+import { freeStuckCards, waiveLimit } from './deadlocks.ts';
 import { drainWhole } from './drains.ts';
 
 /**
@@ -20,9 +21,13 @@ function load(state: State): number {
 
 function hostsFor(state: State, factor: number): number {
   const gpuMillis = Math.max(1, state.hostTypes[0]!.gpus * 1000);
-  const { bufferHosts, loadBufferHosts } = state.config;
+  const { bufferHosts, loadBufferHosts, idleBufferHosts } = state.config;
   const buffer = loadBufferHosts === -1 ? bufferHosts : loadBufferHosts;
-  return Math.ceil((factor * load(state)) / gpuMillis) + buffer;
+  const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + buffer;
+  // Idle GPUs that are scattered over busy hosts cannot serve a large cell.
+  const idle = Math.min(buffer, idleBufferHosts);
+  const busy = Math.ceil(state.totals.usedHostGpuMillis / gpuMillis);
+  return idle === 0 ? byLoad : Math.max(byLoad, busy + idle);
 }
 
 /** Hosts wanted: clamp(ceil(f x load / g) + buffer, min, max); on demand, the minimum. */
@@ -53,6 +58,8 @@ export function beginRound(state: State): void {
     markClaims(state);
     markFleet(state);
   }
+  waiveLimit(state);
+  freeStuckCards(state);
   markRound(state);
 }
 
@@ -164,7 +171,10 @@ function isGangWaiting(state: State): boolean {
 
 function emptyMayGo(state: State): boolean {
   // A kernel that lacks hosts for some of its replicas may need an empty one for the others.
-  const isWanted = state.config.replicas > 1 && state.placementQueue.length > 0;
+  // So may a cell behind the head of a strict queue, which would ask for the host again at once.
+  const isWanted =
+    (state.config.replicas > 1 && state.placementQueue.length > 0) ||
+    (state.config.strictOrder && state.queue.size > 0);
   return !isWanted && !isGangWaiting(state) && active(state) > state.bounds.min;
 }
 

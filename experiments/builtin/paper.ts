@@ -34,8 +34,10 @@ const SEASON = 'season';
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
-/** In the paper's model every cell loads and unloads its model. */
-const AS_IN_THE_PAPER: readonly OptionSet[] = [{ label: '', config: { gpuMemory: 'reloaded' } }];
+/** In the paper's model every cell loads and unloads its model, and any idle GPU is buffer. */
+const AS_IN_THE_PAPER: readonly OptionSet[] = [
+  { label: '', config: { gpuMemory: 'reloaded', idleBufferHosts: 0 } },
+];
 
 /**
  * The figures of the paper (Carver et al., ASPLOS 2026) beside ours: 17.5 hours on 30 hosts of 8

@@ -3,6 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type Host, newHost } from '../../core/books/host-book.ts';
 import { vector } from '../../core/books/resources.ts';
+import { newSession } from '../../core/books/session-book.ts';
 import { newState, type State } from '../../core/books/state.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
@@ -54,7 +55,7 @@ test('the ratio of a host is the largest over its dimensions; above the limit is
       const ratio = ratioWith(state, host, wanted);
       assert.ok(near(ratio, Math.max(...ratios)), `${ratio} of ${ratios}`);
       state.scaling.limit = limit;
-      assert.is(exceedsLimit(state, host, wanted), ratio > limit);
+      assert.is(exceedsLimit(state, host, newSession(0, wanted, '', 0, 1)), ratio > limit);
     },
   );
   fc.assert(property, { seed: 20_260_104, numRuns: 500 });

@@ -59,3 +59,20 @@ export function jobs(
   }
   return builder.build({ name: 'jobs', source: 'written for a test' });
 }
+
+export type Cell = readonly [submitS: number, durationS: number, gpus: number];
+
+/** Notebooks `a`, `b` … with these cells, all open from 0 until `endS`. */
+export function notebooks(endS: number, ...list: readonly (readonly Cell[])[]): Trace {
+  const builder = new TraceBuilder();
+  for (const [at, cells] of list.entries()) {
+    const id = at < 26 ? String.fromCharCode(97 + at) : `n${at}`;
+    const shape = cells.length === 0 ? { shape: vectorForGpus(8000) } : {};
+    const session = builder.addSession({ id, startMs: 0, endMs: 1000 * endS, ...shape });
+    for (const [submitS, durationS, gpus] of cells) {
+      const times = { submitMs: 1000 * submitS, durationMs: 1000 * durationS };
+      builder.addCell({ session, ...times, shape: vectorForGpus(1000 * gpus) });
+    }
+  }
+  return builder.build({ name: 'notebooks', source: 'written for a test' });
+}

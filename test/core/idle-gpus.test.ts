@@ -1,0 +1,67 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { vector } from '../../core/books/resources.ts';
+import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { notebookos } from '../../core/policies/notebookos.ts';
+import { IDEAL } from '../../sim/chance/ideal.ts';
+import { Engine } from '../../sim/engine.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
+import { type Cell, notebooks, runCells } from '../sim/run-cells.ts';
+
+test('the subscription limit gives way to a cell where the cluster cannot grow', () => {
+  // Four hosts take 28 kernels of 8 GPUs.
+  const trace = notebooks(28_800, ...Array.from({ length: 28 }, () => []), [[2_400, 60, 8]]);
+  const config = configFor(notebookos, { hosts: 4, fixed: true });
+  const { delayMs } = runCells(trace, notebookos, config).get('n28/0')!;
+  assert.ok(delayMs < 2 * config.scaleIntervalMs, `waited ${delayMs} ms`);
+});
+
+test('the limit gives way to a move, when only a host without a replica has idle GPUs', () => {
+  const busy: Cell[] = [[100, 3_000, 8]];
+  const trace = notebooks(4_000, busy, [], [[200, 60, 8]], []);
+  const options = { hosts: 2, fixed: true, replicas: 1, maxSubscriptionRatio: 2 };
+  const answer = runCells(trace, notebookos, configFor(notebookos, options)).get('c/0')!;
+  assert.is(answer.host, 1);
+  assert.ok(answer.delayMs < 60_000, `waited ${answer.delayMs} ms`);
+});
+
+test('idle GPUs that are scattered over busy hosts are not the whole buffer', () => {
+  const small = [0, 1, 2].map((at): Cell[] => [[1_200 + 60 * at, 3_600, 1]]);
+  const trace = notebooks(5_400, ...small, [[2_400, 60, 8]]);
+  const waited = (idleBufferHosts: number): number => {
+    const config = configFor(notebookos, {
+      idleBufferHosts,
+      replicas: 1,
+      minHosts: 3,
+      bufferHosts: 2,
+    });
+    return runCells(trace, notebookos, config).get('d/0')!.steps['provisioning']!;
+  };
+  assert.ok(waited(0) > 0);
+  assert.is(waited(1), 0);
+});
+
+test('a host that a cell behind the head of a strict queue asked for does not come and go', () => {
+  const type = { cpuMillis: 8_000, memoryMb: 8_000, vramMb: 0, speed: 1, pricePerHour: 1 };
+  const hostTypes = ['A100', 'V100'].map((name) => ({
+    ...type,
+    name,
+    gpuType: name,
+    gpus: 1,
+    maxHosts: 1,
+  }));
+  const builder = new TraceBuilder();
+  for (const [at, gpuType] of ['A100', 'A100', 'V100'].entries()) {
+    const session = builder.addSession({ id: `j${at}`, startMs: at, endMs: 60_000, gpuType });
+    builder.addCell({ session, submitMs: at, durationMs: 50_000, shape: vector(1, 1, 1000, 0) });
+  }
+  const hosts = { hosts: 2, hostTypes, minHosts: 0, bufferHosts: 0, emptyHostHoldMs: 0 };
+  const config = configFor(batchFcfs, IDEAL, hosts, { strictOrder: true });
+  const trace = builder.build({ name: 'strict', source: 'written for a test' });
+  const engine = new Engine(trace, batchFcfs, config, { before() {}, after() {} });
+  assert.not.ok(engine.advance(1_000, Number.POSITIVE_INFINITY), 'the run does not end');
+  assert.is(engine.replies, 3);
+});
+
+test.run();
