@@ -239,6 +239,8 @@ test('a long record is divided into parts, and each cell counts once', () =>
     const made = ['--profile', 'adobe-15s', '--sessions', '220', '--hours', '200', '--seed', '1'];
     await works(['trace', 'synthesize', ...made, '--out', 'trace'], dir);
     const words = ['simulate', '--trace', 'trace', '--hosts', '80', '--out', 'run', '--json'];
+    // Then cells are all that holds GPUs, as the record takes them to be.
+    words.push('--set', 'gpuMemory=reloaded');
     const { summary } = JSON.parse(await works(words, dir));
     assert.ok(summary.completed > 10_000, `${summary.completed}`);
     rmSync(join(dir, 'trace'), { recursive: true });

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector } from '../../core/books/resources.ts';
+import { vector, vectorForGpus } from '../../core/books/resources.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
@@ -27,16 +27,21 @@ test('the limit gives way to a move, when only a host without a replica has idle
 });
 
 test('idle GPUs that are scattered over busy hosts are not the whole buffer', () => {
-  const small = [0, 1, 2].map((at): Cell[] => [[1_200 + 60 * at, 3_600, 1]]);
-  const trace = notebooks(5_400, ...small, [[2_400, 60, 8]]);
-  const waited = (idleBufferHosts: number): number => {
-    const config = configFor(notebookos, {
-      idleBufferHosts,
-      replicas: 1,
-      minHosts: 3,
-      bufferHosts: 2,
+  const builder = new TraceBuilder();
+  for (const [at, gpus] of [1, 1, 1, 1, 8].entries()) {
+    const session = builder.addSession({ id: `s${at}`, startMs: 900_000, endMs: 5_400_000 });
+    const submitMs = gpus === 1 ? 1_200_000 + 60_000 * at : 2_400_000;
+    builder.addCell({
+      session,
+      submitMs,
+      durationMs: 3_000_000,
+      shape: vectorForGpus(1000 * gpus),
     });
-    return runCells(trace, notebookos, config).get('d/0')!.steps['provisioning']!;
+  }
+  const trace = builder.build({ name: 'scattered', source: 'written for a test' });
+  const waited = (idleBufferHosts: number): number => {
+    const config = configFor(notebookos, { idleBufferHosts });
+    return runCells(trace, notebookos, config).get('s4/0')!.steps['provisioning']!;
   };
   assert.ok(waited(0) > 0);
   assert.is(waited(1), 0);

@@ -13,6 +13,7 @@ export const AS_LIVE: PartialConfig = {
   gpusPerHost: 8,
   fixed: true,
   loop: 'open',
+  gpuMemory: 'reloaded',
   deviceStartMs: 0,
   modelSizesMb: {},
   datasetSizesMb: {},

@@ -1,3 +1,4 @@
+import type { KeptCards } from '../../../core/cards/kept.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Brain } from '../../../live/gateway/brain.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
@@ -57,6 +58,8 @@ export class FakeAgents implements Agents {
   readonly lost = new Set<number>();
   /** the last restore, by host and kernel */
   readonly #restores = new Map<string, Promise<unknown>>();
+  /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
+  readonly kept = new Map<string, KeptCards>();
   /** by kernel, how many restores have claimed it in the store */
   readonly #claims = new Map<string, number>();
   readonly #cut = new Set<string>();
@@ -132,7 +135,10 @@ export class FakeAgents implements Agents {
   #beat(): void {
     for (const host of this.hosts.filter((each) => this.#hears(each)))
       this.#say(() => {
-        const positions = this.#logs.reports(host);
+        const positions = this.#logs.reports(host).map((report) => {
+          const kept = this.kept.get(`${host} ${report.kernel}`);
+          return kept === undefined ? report : { ...report, kept };
+        });
         this.brain?.notice(host, { t: 'agent-beat', at: Date.now(), positions }, []);
       });
   }

@@ -8,7 +8,16 @@ import type { NbosError } from '../../../core/errors.ts';
 import type { Brain } from '../../../live/gateway/brain.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { quotasFile } from '../../../live/gateway/quotas.ts';
-import { brainOver, Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  brainOver,
+  Client,
+  create,
+  type Kit,
+  pause,
+  startKit,
+  stopKit,
+  until,
+} from './brain-kit.ts';
 
 const test = suite('quotas');
 const log = pino({ level: 'silent' });
@@ -88,6 +97,24 @@ test('GPU-hours are counted, survive the gateway, and end cells with GPUs only',
   assert.is((await late.reply(late.run('print 1')))['status'], 'ok');
   const refused = await late.reply(late.run('# nbos: gpus=1\nprint 1'));
   assert.match(String(refused['evalue']), /GPU-hours.*gpus=0" go on.*nbos quota ann --gpu-hours/);
+});
+
+test('a process that is stuck on its cards holds them, and its user is charged', async () => {
+  start({});
+  const id = await create(kit);
+  const { state } = kit.brain.loop.core;
+  const hours = () => kit.brain.quotas.usageOf('ann').gpuHours.used;
+  const facts = { cards: [0], keptMb: 900, canPark: false, canRestart: false };
+  kit.agents.kept.set(`h1 ${id}`, { state: 'stuck', ...facts });
+  await until(() => state.totals.allocatedGpuMillis === 1000, 'its card is allocated');
+  await until(() => hours() > 0, 'the time counts');
+  const client = new Client('s').attach(kit.brain, id);
+  assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
+  kit.agents.kept.set(`h1 ${id}`, { state: 'parked', ...facts });
+  await until(() => state.totals.allocatedGpuMillis === 0, 'its card is free');
+  const before = hours();
+  await pause(5);
+  assert.is(hours(), before);
 });
 
 test.run();
