@@ -1,8 +1,10 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { measureNamed } from '../../sim/record/measures.ts';
+import { summaryValue } from '../../sim/record/measures.ts';
+import { readReport } from '../../traces/files/run-folder.ts';
+import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 import { durationLabel, frontierFigure, unbeaten } from '../figures/index.ts';
-import { describe, NO_OPTIONS, type PolicyEntry } from '../matrix/matrix.ts';
-import { comparisonsOf, type Group, groupsOf, measureGroup } from '../report/comparison.ts';
+import { describe, type Matrix, type PolicyEntry } from '../matrix/matrix.ts';
+import { comparisonsOf, type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { ResultRow } from '../run/result.ts';
@@ -11,6 +13,12 @@ import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './wor
 
 const SEEDS = 5;
 const MINUTE_MS = 60_000;
+/**
+ * Left out of all measures. A workload opens all its notebooks at once on a cold cluster: the first
+ * cells wait for hosts, and culling holds GPUs for notebooks that it would have stopped long ago.
+ */
+const WARMUP_MS = 180 * MINUTE_MS;
+const WARMUP = 'warm-up';
 
 /** Every combination of one choice from each list. */
 function product(...lists: (readonly PartialConfig[])[]): PartialConfig[] {
@@ -45,83 +53,97 @@ export function frontierStudy(options: StudyOptions = {}): Study {
       (config): PolicyEntry => ({ label: `${policy} ${describe(config)}`.trim(), policy, config }),
     ),
   );
-  const matrix = {
+  const whole: Matrix = {
     name: 'frontier',
     traces: [excerpt(options)],
     policies,
     clusters: [CLUSTER],
-    options: NO_OPTIONS,
+    options: [{ label: '', config: { warmupMs: WARMUP_MS } }],
     seeds: seedsUpTo(options.seeds ?? SEEDS),
     resample: true,
-    cells: 'none',
-  } as const;
+    cells: 'all',
+  };
+  const cut = [{ label: '', config: { untilMs: WARMUP_MS } }];
   return {
     name: 'frontier',
     title: 'GPU-hours against delay',
-    matrices: [matrix],
+    matrices: [whole, { ...whole, name: WARMUP, options: cut, cells: 'none' }],
     command: commandOf('frontier', options),
     conclude,
   };
 }
 
-const COLUMNS = [
-  'paid_gpu_hours',
-  'delay_p95_ms',
-  'delay_p99_ms',
-  'over_5s_share',
-  'waited_hours',
-  'state_losses',
-];
-
-function mean(group: Group, name: string): number {
-  return measureGroup(group, measureNamed(name), () => undefined).value.mean;
+/** Sums are means over seeds; delays are those of the cells of all seeds together. */
+async function measure({ rows }: Group, warmups: Group) {
+  const after = (column: string): number =>
+    rows.reduce((sum, { summary }, seed) => {
+      const before = summaryValue(warmups.rows[seed]!.summary, column);
+      return sum + (summaryValue(summary, column) - before) / rows.length;
+    }, 0);
+  const all: number[] = [];
+  for (const { folder } of rows) {
+    const cells = await readReport(folder, 'cells.csv', ['status', 'warmup', 'delay_ms']);
+    const [status, isWarmup] = [cells.texts('status'), cells.numbers('warmup')];
+    for (const [at, ms] of cells.numbers('delay_ms').entries())
+      if (status[at] === 'completed' && isWarmup[at] === 0) all.push(ms);
+  }
+  const delays = Float64Array.from(all).sort();
+  const { policy, config } = rows[0]!.policy;
+  const options = describe(config);
+  return {
+    ...{ policy: String(policy), options, isDefault: options === '' },
+    gpuHours: after('paid_gpu_hours'),
+    boundHours: after('oracle_host_gpu_hours'),
+    stateLosses: after('state_losses'),
+    cells: delays.length,
+    p95Ms: quantileSorted(delays, 0.95),
+    delayMs: quantileSorted(delays, 0.99),
+    over5s: delays.filter((ms) => ms > 5_000).length / delays.length,
+  };
 }
 
-function settingsOf(groups: readonly Group[], delay: string) {
-  return groups
-    .map((group) => {
-      const { policy, config } = group.rows[0]!.policy;
-      const options = describe(config);
-      const point = { gpuHours: mean(group, 'paid_gpu_hours'), delayMs: mean(group, delay) };
-      return { group, policy: String(policy), options, isDefault: options === '', ...point };
-    })
-    .filter(({ delayMs }) => Number.isFinite(delayMs));
-}
-
-type Settings = ReturnType<typeof settingsOf>;
+type Setting = Awaited<ReturnType<typeof measure>>;
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
-  const groups = groupsOf(rows);
-  const boundHours = mean(groups[0]!, 'oracle_host_gpu_hours');
-  const panels = ['p99', 'p95'].map((delay) => ({
-    delay,
-    settings: settingsOf(groups, `delay_${delay}_ms`),
-  }));
-  const { settings } = panels[0]!;
+  const whole = rows.filter(({ matrix }) => matrix !== WARMUP);
+  const groups = groupsOf(whole);
+  const warmups = groupsOf(rows.filter(({ matrix }) => matrix === WARMUP));
+  const measured: Setting[] = [];
+  for (const [at, group] of groups.entries()) measured.push(await measure(group, warmups[at]!));
+  const settings = measured.filter(({ cells, boundHours }) => cells > 0 && boundHours > 0);
   const { trace, rows: seeds } = groups[0]!;
+  const warmup = `the first ${durationLabel(WARMUP_MS / 1000)}`;
+  if (settings.length === 0)
+    return { tables: [], figures: [], remarks: [`No GPU cell of ${trace} runs after ${warmup}.`] };
+  const panels = [
+    { delay: 'p99', settings },
+    { delay: 'p95', settings: settings.map((each) => ({ ...each, delayMs: each.p95Ms })) },
+  ];
   return {
-    tables: [tableOf(settings, boundHours)],
-    figures: boundHours > 0 ? [frontierFigure(panels, boundHours)] : [],
+    tables: [tableOf(settings)],
+    figures: [frontierFigure(panels, settings[0]!.boundHours)],
     remarks: [
-      ...[5_000, 60_000].map((ms) => cheapestWithin(ms, settings, boundHours)),
-      `Means over ${seeds.length} workloads drawn from ${trace}. Under culling, users lose their variables.`,
-      ...workRemarksOf(comparisonsOf(rows)),
+      ...[5_000, 60_000].map((ms) => cheapestWithin(ms, settings)),
+      `${seeds.length} workloads drawn from ${trace}, each without ${warmup}.`,
+      'Under culling, users lose their variables; running their cells again is not counted.',
+      ...workRemarksOf(comparisonsOf(whole)),
     ],
   };
 }
 
-function cheapestWithin(ms: number, settings: Settings, boundHours: number): string {
-  const quick = settings.filter(({ delayMs }) => delayMs <= ms);
-  const told = quick
-    .toSorted((a, b) => a.gpuHours - b.gpuHours)
+function cheapestWithin(ms: number, settings: readonly Setting[]): string {
+  const told = settings
+    .filter(({ delayMs }) => delayMs <= ms)
+    .sort((a, b) => a.gpuHours - b.gpuHours)
     .filter((each, at, all) => all.findIndex(({ policy }) => policy === each.policy) === at)
-    .map(({ policy, gpuHours }) => `${policy} ${(gpuHours / boundHours).toFixed(2)}`);
+    .map(({ policy, gpuHours, boundHours }) => `${policy} ${(gpuHours / boundHours).toFixed(2)}`);
   const start = `With 99 % of the cells started within ${durationLabel(ms / 1000)}`;
-  return `${start}, the fewest GPU-hours as a multiple of the lower bound: ${told.join(', ') || 'no setting is so quick'}.`;
+  const cheapest = told.join(', ') || 'no setting is so quick';
+  return `${start}, the fewest GPU-hours as a multiple of the lower bound: ${cheapest}.`;
 }
 
 /** frontier.csv: one row for each setting. */
-function tableOf(settings: Settings, boundHours: number): Table {
+function tableOf(settings: readonly Setting[]): Table {
   const best = new Set(
     Object.keys(SETTINGS).flatMap((name) =>
       unbeaten(settings.filter(({ policy }) => policy === name)),
@@ -130,10 +152,13 @@ function tableOf(settings: Settings, boundHours: number): Table {
   return {
     name: 'frontier',
     title: 'All settings (unbeaten: by no other of its policy, in GPU-hours and p99)',
-    columns: ['policy', 'options', 'unbeaten', 'lower_bound_multiple', ...COLUMNS],
+    columns: [
+      ...['policy', 'options', 'unbeaten', 'lower_bound_multiple', 'paid_gpu_hours'],
+      ...['delay_p95_ms', 'delay_p99_ms', 'over_5s_share', 'state_losses'],
+    ],
     rows: settings.map((each) => [
-      ...[each.policy, each.options, Number(best.has(each)), each.gpuHours / boundHours],
-      ...COLUMNS.map((name) => mean(each.group, name)),
+      ...[each.policy, each.options, Number(best.has(each)), each.gpuHours / each.boundHours],
+      ...[each.gpuHours, each.p95Ms, each.delayMs, each.over5s, each.stateLosses],
     ]),
   };
 }

@@ -108,7 +108,10 @@ test('frontier marks exactly the settings that no other of their policy beats', 
   const study = findStudy('frontier', { seeds: 1 });
   const traces = [{ label: 'small', spec: { synthesize: { ...WORKLOAD, sessions: 12 } } }];
   const out = join(SCRATCH, 'frontier');
-  await runExperiment({ ...study, matrices: [{ ...study.matrices[0]!, traces }] }, { out });
+  await runExperiment(
+    { ...study, matrices: study.matrices.map((each) => ({ ...each, traces })) },
+    { out },
+  );
   const files = finalFiles(out);
   assert.match(files['figures/frontier.svg']!, /lower bound: \d+/);
   const rows = files['frontier.csv']!.trim().split('\n').slice(1);
