@@ -1,0 +1,359 @@
+// libcuda.so.1 without a card. Memory and copies are real; kernels compute nothing.
+// Each rule names its source, which README.md lists.
+#define _GNU_SOURCE
+#include <cuda.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "machine.h"
+
+enum { MOST_BLOCKS = 65536, CONTEXT_BYTES = 414 << 20 };
+
+// An allocation. The host cannot read `address`: the content lies elsewhere.
+struct block {
+  char *address, *content;
+  size_t bytes;
+  int device;
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
+static CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
+static CUprocessState state = CU_PROCESS_STATE_RUNNING;
+static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
+static int has_managed_memory, has_communicator;
+static struct block blocks[MOST_BLOCKS];
+static int block_count;
+static size_t allocated[MOST_CARDS], bytes_to_host;
+// A context is the address of its entry in has_context.
+static __thread int *current, *pushed;
+
+static void leave(int *unused) { pthread_mutex_unlock(&mutex); }
+#define LOCKED __attribute__((cleanup(leave))) int locked = pthread_mutex_lock(&mutex)
+
+// [API] Every call fails before cuInit. [checkpoint] A call of a locked process blocks.
+#define ENTER                                                                       \
+  LOCKED;                                                                           \
+  while (state == CU_PROCESS_STATE_LOCKED || state == CU_PROCESS_STATE_CHECKPOINTED) \
+    pthread_cond_wait(&unlocked, &mutex);                                           \
+  if (started != CUDA_SUCCESS) return CUDA_ERROR_NOT_INITIALIZED
+
+// [API] After an error such as CUDA_ERROR_ASSERT, all further work returns the same error.
+#define ENTER_CONTEXT                               \
+  ENTER;                                            \
+  if (sticky_error) return sticky_error;            \
+  if (!current) return CUDA_ERROR_INVALID_CONTEXT; \
+  int device __attribute__((unused)) = current - has_context
+
+#define CHECK_DEVICE(device) \
+  if (device < 0 || device >= device_count) return CUDA_ERROR_INVALID_DEVICE
+
+static size_t used(int device) { return has_context[device] * CONTEXT_BYTES + allocated[device]; }
+
+static size_t room_on(int card) {
+  size_t others = used_by_others(card);
+  return others < card_bytes ? card_bytes - others : 0;
+}
+
+static void publish_usage(void) {
+  size_t bytes[MOST_CARDS] = {0};
+  if (state != CU_PROCESS_STATE_CHECKPOINTED)
+    for (int device = 0; device < device_count; device++) bytes[card_of[device]] = used(device);
+  publish(bytes);
+}
+
+static void *map(size_t bytes, int protection) {
+  return mmap(NULL, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+}
+
+static struct block *block_at(CUdeviceptr pointer) {
+  for (struct block *block = blocks; block < blocks + block_count; block++)
+    if (pointer - (CUdeviceptr)block->address < block->bytes) return block;
+  return NULL;
+}
+
+static char *content_at(CUdeviceptr pointer) {
+  struct block *block = block_at(pointer);
+  return block ? block->content + ((char *)pointer - block->address) : (char *)pointer;
+}
+
+// [Slurm] Only cards that the process may open are counted, from 0.
+// [guide] CUDA_VISIBLE_DEVICES picks among those, up to its first invalid entry.
+static void find_devices(void) {
+  int usable[MOST_CARDS], count = 0;
+  for (int card = 0; card < card_count; card++)
+    if (can_open(card)) usable[count++] = card;
+  const char *text = getenv("CUDA_VISIBLE_DEVICES");
+  if (!text) memcpy(card_of, usable, sizeof usable), device_count = count;
+  for (char *end; text && device_count < count; text = *end == ',' ? end + 1 : NULL) {
+    long number = strtol(text, &end, 10);
+    if (end == text || number < 0 || number >= count) break;
+    card_of[device_count++] = usable[number];
+  }
+}
+
+// [PyTorch] The variable is read once, also when it names no card.
+CUresult cuInit(unsigned flags) {
+  LOCKED;
+  if (started != CUDA_ERROR_NOT_INITIALIZED) return started;
+  find_devices();
+  return started = device_count > 0 ? CUDA_SUCCESS : CUDA_ERROR_NO_DEVICE;
+}
+
+CUresult cuDriverGetVersion(int *version) {
+  *version = DRIVER >= 580 ? 13020 : DRIVER >= 570 ? 12080 : 12040;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetCount(int *count) {
+  ENTER;
+  *count = device_count;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGet(CUdevice *device, int ordinal) {
+  ENTER;
+  CHECK_DEVICE(ordinal);
+  *device = ordinal;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetAttribute(int *value, CUdevice_attribute attribute, CUdevice device) {
+  ENTER;
+  CHECK_DEVICE(device);
+  *value = 0;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetUuid(CUuuid *uuid, CUdevice device) {
+  ENTER;
+  CHECK_DEVICE(device);
+  memset(uuid, uuid_byte(card_of[device]), sizeof *uuid);
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDevicePrimaryCtxGetState(CUdevice device, unsigned *flags, int *active) {
+  ENTER;
+  CHECK_DEVICE(device);
+  *flags = 0;
+  *active = has_context[device];
+  return CUDA_SUCCESS;
+}
+
+// A context takes memory of its card. It lasts until the process ends, as under the runtime.
+CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device) {
+  ENTER;
+  CHECK_DEVICE(device);
+  if (!has_context[device]) {
+    if (!can_open(card_of[device])) return CUDA_ERROR_DEVICE_UNAVAILABLE;
+    if (room_on(card_of[device]) < CONTEXT_BYTES) return CUDA_ERROR_OUT_OF_MEMORY;
+    has_context[device] = 1;
+    publish_usage();
+  }
+  *context = (CUcontext)&has_context[device];
+  return CUDA_SUCCESS;
+}
+
+CUresult cuDevicePrimaryCtxRelease(CUdevice device) { return CUDA_SUCCESS; }
+
+CUresult cuCtxGetCurrent(CUcontext *context) {
+  ENTER;
+  *context = (CUcontext)current;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuCtxSetCurrent(CUcontext context) {
+  ENTER;
+  current = (int *)context;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuCtxPushCurrent(CUcontext context) {
+  pushed = current;
+  return cuCtxSetCurrent(context);
+}
+
+CUresult cuCtxPopCurrent(CUcontext *context) {
+  if (context) *context = (CUcontext)current;
+  return cuCtxSetCurrent((CUcontext)pushed);
+}
+
+CUresult cuCtxSynchronize(void) {
+  ENTER_CONTEXT;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemGetInfo(size_t *free, size_t *total) {
+  ENTER_CONTEXT;
+  *total = card_bytes;
+  *free = room_on(card_of[device]) - used(device);
+  return CUDA_SUCCESS;
+}
+
+// [API] All processes on a card share its memory.
+CUresult cuMemAlloc(CUdeviceptr *pointer, size_t bytes) {
+  ENTER_CONTEXT;
+  if (used(device) + bytes > room_on(card_of[device]) || block_count == MOST_BLOCKS)
+    return CUDA_ERROR_OUT_OF_MEMORY;
+  struct block block = {map(bytes, PROT_NONE), map(bytes, PROT_READ | PROT_WRITE), bytes, device};
+  blocks[block_count++] = block;
+  allocated[device] += bytes;
+  publish_usage();
+  *pointer = (CUdeviceptr)block.address;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemAllocManaged(CUdeviceptr *pointer, size_t bytes, unsigned flags) {
+  has_managed_memory = 1;
+  return cuMemAlloc(pointer, bytes);
+}
+
+CUresult cuMemFree(CUdeviceptr pointer) {
+  ENTER_CONTEXT;
+  struct block *block = block_at(pointer);
+  if (!block) return pointer ? CUDA_ERROR_INVALID_VALUE : CUDA_SUCCESS;
+  munmap(block->address, block->bytes);
+  munmap(block->content, block->bytes);
+  allocated[block->device] -= block->bytes;
+  *block = blocks[--block_count];
+  publish_usage();
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemcpy(CUdeviceptr to, CUdeviceptr from, size_t bytes) {
+  ENTER_CONTEXT;
+  if (block_at(from) && !block_at(to)) bytes_to_host += bytes;
+  memmove(content_at(to), content_at(from), bytes);
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemcpyDtoH(void *to, CUdeviceptr from, size_t bytes) {
+  return cuMemcpy((CUdeviceptr)to, from, bytes);
+}
+
+CUresult cuMemcpyHtoD(CUdeviceptr to, const void *from, size_t bytes) {
+  return cuMemcpy(to, (CUdeviceptr)from, bytes);
+}
+
+CUresult cuMemsetD8(CUdeviceptr to, unsigned char value, size_t bytes) {
+  ENTER_CONTEXT;
+  memset(content_at(to), value, bytes);
+  return CUDA_SUCCESS;
+}
+
+// The device whose memory this is, -1 for the host's.
+int pretend_device_of(CUdeviceptr pointer) {
+  LOCKED;
+  struct block *block = block_at(pointer);
+  return block ? block->device : -1;
+}
+
+// A kernel that asserts that the byte at `pointer` is not zero. [guide] Later calls report it.
+void pretend_assert(CUdeviceptr pointer) {
+  LOCKED;
+  if (!*content_at(pointer)) sticky_error = CUDA_ERROR_ASSERT;
+}
+
+// For tests: the bytes that this process has copied off its cards.
+size_t pretend_bytes_to_host(void) { return bytes_to_host; }
+
+// For tests: stands for an NCCL communicator, which cannot be made without a card.
+void pretend_communicator(void) { has_communicator = 1; }
+
+// [checkpoint] Driver 570 has the API, and 580 can restore on other cards.
+#if DRIVER >= 570
+
+// This driver serves a process only about itself.
+#define ENTER_IN(expected)                                          \
+  LOCKED;                                                           \
+  if (pid != getpid()) return CUDA_ERROR_INVALID_VALUE;             \
+  if (started != CUDA_SUCCESS) return CUDA_ERROR_NOT_INITIALIZED; \
+  if (state != expected) return CUDA_ERROR_ILLEGAL_STATE
+
+// Parking and restoring take the time of one copy of all memory.
+static void copy_all_memory(void) {
+  for (struct block *block = blocks; block < blocks + block_count; block++) {
+    char *copy = memcpy(map(block->bytes, PROT_READ | PROT_WRITE), block->content, block->bytes);
+    munmap(block->content, block->bytes);
+    block->content = copy;
+  }
+}
+
+CUresult cuCheckpointProcessGetState(int pid, CUprocessState *answer) {
+  ENTER_IN(state);
+  *answer = state;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuCheckpointProcessLock(int pid, CUcheckpointLockArgs *arguments) {
+  ENTER_IN(CU_PROCESS_STATE_RUNNING);
+  state = CU_PROCESS_STATE_LOCKED;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuCheckpointProcessCheckpoint(int pid, CUcheckpointCheckpointArgs *arguments) {
+  ENTER_IN(CU_PROCESS_STATE_LOCKED);
+  // [checkpoint] Managed memory is not supported. [reports] A communicator makes the call hang.
+  if (has_managed_memory) return CUDA_ERROR_NOT_SUPPORTED;
+  while (has_communicator) pause();
+  copy_all_memory();
+  state = CU_PROCESS_STATE_CHECKPOINTED;
+  publish_usage();
+  return CUDA_SUCCESS;
+}
+
+static int device_with(CUuuid uuid) {
+  for (int device = 0; device < device_count; device++)
+    if ((unsigned char)uuid.bytes[0] == uuid_byte(card_of[device])) return device;
+  return -1;
+}
+
+// [reports] The pairs name every visible card, are a permutation, and name no other card.
+static int read_pairs(const CUcheckpointRestoreArgs *arguments, int target[MOST_CARDS]) {
+  unsigned sources = 0, targets = 0, all = (1u << device_count) - 1;
+  for (unsigned at = 0; at < arguments->gpuPairsCount; at++) {
+    int from = device_with(arguments->gpuPairs[at].oldUuid);
+    int to = device_with(arguments->gpuPairs[at].newUuid);
+    if (from < 0 || to < 0) return 0;
+    target[from] = card_of[to];
+    sources |= 1u << from;
+    targets |= 1u << to;
+  }
+  return sources == all && targets == all;
+}
+
+CUresult cuCheckpointProcessRestore(int pid, CUcheckpointRestoreArgs *arguments) {
+  ENTER_IN(CU_PROCESS_STATE_CHECKPOINTED);
+  int target[MOST_CARDS];
+  memcpy(target, card_of, sizeof target);
+  if (arguments && arguments->gpuPairsCount > 0) {
+    if (DRIVER < 580) return CUDA_ERROR_NOT_SUPPORTED;
+    if (!read_pairs(arguments, target)) return CUDA_ERROR_INVALID_VALUE;
+  }
+  for (int device = 0; device < device_count; device++) {
+    // [checkpoint] Parking closed the device files. [reports] A lack of memory is final.
+    int is_denied = has_context[device] && !can_open(target[device]);
+    if (!is_denied && used(device) <= room_on(target[device])) continue;
+    state = CU_PROCESS_STATE_FAILED;
+    sticky_error = CUDA_ERROR_UNKNOWN;
+    pthread_cond_broadcast(&unlocked);
+    return is_denied ? CUDA_ERROR_OPERATING_SYSTEM : CUDA_ERROR_OUT_OF_MEMORY;
+  }
+  memcpy(card_of, target, sizeof target);
+  state = CU_PROCESS_STATE_LOCKED;
+  publish_usage();
+  copy_all_memory();
+  return CUDA_SUCCESS;
+}
+
+CUresult cuCheckpointProcessUnlock(int pid, CUcheckpointUnlockArgs *arguments) {
+  ENTER_IN(CU_PROCESS_STATE_LOCKED);
+  state = CU_PROCESS_STATE_RUNNING;
+  pthread_cond_broadcast(&unlocked);
+  return CUDA_SUCCESS;
+}
+
+#endif

@@ -1,0 +1,31 @@
+// The pretend machine: its cards, and who has memory on them. Both are files in the folder MACHINE,
+// so that all processes and containers see the same.
+#include <stddef.h>
+#include <sys/types.h>
+
+enum { MOST_CARDS = 16, MOST_USERS = 256 };
+
+// Both are set when the libraries are built.
+extern const int card_count;
+extern const size_t card_bytes;
+
+// One process on one card.
+struct user {
+  pid_t pid;
+  int card;
+  size_t bytes;
+};
+
+// The UUID of a card is 16 times the byte 0xa0 + its number.
+unsigned char uuid_byte(int card);
+
+// Whether this process may open /dev/nvidiaN. A devices cgroup refuses with EPERM.
+int can_open(int card);
+
+// Publishes what this process has on each card. The entry ends with the process.
+void publish(const size_t bytes[MOST_CARDS]);
+
+// Lists all other living processes; returns how many entries it wrote.
+int other_users(struct user users[MOST_USERS]);
+
+size_t used_by_others(int card);

@@ -1,0 +1,244 @@
+// libcudart.so.13 over the pretend driver: the calls that PyTorch needs for tensors, generators and
+// autograd. The build adds all other calls of the real library, which answer "not supported".
+#define _GNU_SOURCE
+#include <cuda.h>
+#include <cuda_runtime_api.h>
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "machine.h"
+
+int pretend_device_of(CUdeviceptr pointer);
+void pretend_assert(CUdeviceptr pointer);
+
+static __thread int device;
+static __thread cudaError_t last_error;
+// The kernel of torch._assert_async for a tensor of bool, the only one that does anything.
+static const void *assert_kernel;
+
+// The driver's and the runtime's errors have the same numbers.
+#define TRY(call)                           \
+  do {                                      \
+    int result = (call);                    \
+    if (result) return last_error = result; \
+  } while (0)
+
+// [guide] The runtime starts the driver at its first call, and a context at the first that works.
+static int start(void) {
+  int count;
+  return cuInit(0) ?: cuDeviceGetCount(&count);
+}
+
+static int enter(void) {
+  CUcontext context;
+  return cuInit(0) ?: cuDevicePrimaryCtxRetain(&context, device) ?: cuCtxSetCurrent(context);
+}
+
+static cudaError_t synchronize(void) {
+  TRY(enter() ?: cuCtxSynchronize());
+  return cudaSuccess;
+}
+
+cudaError_t cudaGetLastError(void) {
+  cudaError_t error = last_error;
+  last_error = cudaSuccess;
+  return error;
+}
+
+cudaError_t cudaPeekAtLastError(void) { return last_error; }
+
+const char *cudaGetErrorString(cudaError_t error) {
+  switch (error) {
+    case cudaErrorMemoryAllocation: return "out of memory";
+    case cudaErrorNoDevice: return "no CUDA-capable device is detected";
+    case cudaErrorInvalidDevice: return "invalid device ordinal";
+    case cudaErrorAssert: return "device-side assert triggered";
+    case cudaErrorNotSupported: return "operation not supported by the pretend runtime";
+    default: return "unknown error";
+  }
+}
+
+const char *cudaGetErrorName(cudaError_t error) { return cudaGetErrorString(error); }
+
+cudaError_t cudaRuntimeGetVersion(int *version) {
+  *version = CUDART_VERSION;
+  return cudaSuccess;
+}
+
+// Not the driver's own answer, so that the same PyTorch runs on an older pretend driver.
+cudaError_t cudaDriverGetVersion(int *version) { return cudaRuntimeGetVersion(version); }
+
+cudaError_t cudaGetDriverEntryPointByVersion(const char *name, void **function, unsigned version,
+                                             unsigned long long flags,
+                                             enum cudaDriverEntryPointQueryResult *status) {
+  *function = dlsym(dlopen("libcuda.so.1", RTLD_NOW), name);
+  if (status) *status = *function ? cudaDriverEntryPointSuccess : cudaDriverEntryPointSymbolNotFound;
+  return cudaSuccess;
+}
+
+cudaError_t cudaGetDeviceCount(int *count) {
+  *count = 0;
+  TRY(start() ?: cuDeviceGetCount(count));
+  return cudaSuccess;
+}
+
+cudaError_t cudaGetDevice(int *answer) {
+  TRY(start());
+  *answer = device;
+  return cudaSuccess;
+}
+
+cudaError_t cudaSetDevice(int wanted) {
+  TRY(start() ?: cuDeviceGet(&device, wanted) ?: enter());
+  return cudaSuccess;
+}
+
+cudaError_t cudaGetDeviceProperties(struct cudaDeviceProp *properties, int of) {
+  *properties = (struct cudaDeviceProp){
+      .name = "Pretend A100",
+      .major = 8,
+      .totalGlobalMem = card_bytes,
+      .multiProcessorCount = 108,
+      .warpSize = 32,
+      .maxThreadsPerBlock = 1024,
+      .maxThreadsPerMultiProcessor = 2048,
+      .maxBlocksPerMultiProcessor = 32,
+      .maxThreadsDim = {1024, 1024, 64},
+      .maxGridSize = {2147483647, 65535, 65535},
+      .sharedMemPerBlock = 48 << 10,
+      .regsPerMultiprocessor = 65536,
+      .l2CacheSize = 40 << 20,
+  };
+  TRY(start() ?: cuDeviceGetUuid((CUuuid *)&properties->uuid, of));
+  return cudaSuccess;
+}
+
+cudaError_t cudaMemGetInfo(size_t *free, size_t *total) {
+  TRY(enter() ?: cuMemGetInfo(free, total));
+  return cudaSuccess;
+}
+
+cudaError_t cudaMalloc(void **pointer, size_t bytes) {
+  TRY(enter() ?: cuMemAlloc((CUdeviceptr *)pointer, bytes));
+  return cudaSuccess;
+}
+
+cudaError_t cudaFree(void *pointer) {
+  TRY(enter() ?: cuMemFree((CUdeviceptr)pointer));
+  return cudaSuccess;
+}
+
+cudaError_t cudaHostAlloc(void **pointer, size_t bytes, unsigned flags) {
+  TRY(enter() ?: (posix_memalign(pointer, 4096, bytes) ? cudaErrorMemoryAllocation : 0));
+  return cudaSuccess;
+}
+
+cudaError_t cudaFreeHost(void *pointer) {
+  free(pointer);
+  return cudaSuccess;
+}
+
+cudaError_t cudaMemcpy(void *to, const void *from, size_t bytes, enum cudaMemcpyKind kind) {
+  TRY(enter() ?: cuMemcpy((CUdeviceptr)to, (CUdeviceptr)from, bytes));
+  return cudaSuccess;
+}
+
+cudaError_t cudaMemcpyAsync(void *to, const void *from, size_t bytes, enum cudaMemcpyKind kind,
+                            cudaStream_t stream) {
+  return cudaMemcpy(to, from, bytes, kind);
+}
+
+cudaError_t cudaMemsetAsync(void *to, int value, size_t bytes, cudaStream_t stream) {
+  TRY(enter() ?: cuMemsetD8((CUdeviceptr)to, value, bytes));
+  return cudaSuccess;
+}
+
+cudaError_t cudaPointerGetAttributes(struct cudaPointerAttributes *answer, const void *pointer) {
+  TRY(start());
+  int of = pretend_device_of((CUdeviceptr)pointer);
+  *answer = (struct cudaPointerAttributes){.device = of};
+  answer->type = of < 0 ? cudaMemoryTypeUnregistered : cudaMemoryTypeDevice;
+  return cudaSuccess;
+}
+
+// All work is done when its call returns, so streams and events have nothing to keep.
+
+cudaError_t cudaDeviceSynchronize(void) { return synchronize(); }
+cudaError_t cudaStreamSynchronize(cudaStream_t stream) { return synchronize(); }
+cudaError_t cudaStreamWaitEvent(cudaStream_t s, cudaEvent_t e, unsigned f) { return synchronize(); }
+cudaError_t cudaEventRecord(cudaEvent_t event, cudaStream_t stream) { return synchronize(); }
+cudaError_t cudaEventQuery(cudaEvent_t event) { return synchronize(); }
+cudaError_t cudaEventSynchronize(cudaEvent_t event) { return synchronize(); }
+cudaError_t cudaEventDestroy(cudaEvent_t event) { return cudaSuccess; }
+
+cudaError_t cudaEventRecordWithFlags(cudaEvent_t event, cudaStream_t stream, unsigned flags) {
+  return synchronize();
+}
+
+cudaError_t cudaEventCreateWithFlags(cudaEvent_t *event, unsigned flags) {
+  *event = malloc(1);
+  return synchronize();
+}
+
+cudaError_t cudaStreamCreateWithPriority(cudaStream_t *stream, unsigned flags, int priority) {
+  *stream = malloc(1);
+  return synchronize();
+}
+
+cudaError_t cudaDeviceGetStreamPriorityRange(int *least, int *greatest) {
+  *least = 0;
+  *greatest = -3;
+  return synchronize();
+}
+
+cudaError_t cudaStreamIsCapturing(cudaStream_t stream, enum cudaStreamCaptureStatus *status) {
+  *status = cudaStreamCaptureStatusNone;
+  TRY(start());
+  return cudaSuccess;
+}
+
+cudaError_t cudaStreamGetCaptureInfo(cudaStream_t stream, enum cudaStreamCaptureStatus *status,
+                                     unsigned long long *id, cudaGraph_t *graph,
+                                     const cudaGraphNode_t **nodes, const cudaGraphEdgeData **edges,
+                                     size_t *count) {
+  return cudaStreamIsCapturing(stream, status);
+}
+
+cudaError_t cudaThreadExchangeStreamCaptureMode(enum cudaStreamCaptureMode *mode) { return 0; }
+
+cudaError_t cudaDeviceCanAccessPeer(int *can, int from, int to) {
+  *can = 0;
+  return cudaSuccess;
+}
+
+// What nvcc writes around each kernel.
+
+void **__cudaRegisterFatBinary(void *binary) {
+  static void *handle;
+  return &handle;
+}
+
+void __cudaRegisterFunction(void **binary, const void *function, const char *name) {
+  if (strstr(name, "_assert_async_cuda_kernelIbE")) assert_kernel = function;
+}
+
+unsigned __cudaPushCallConfiguration(void) { return 0; }
+cudaError_t __cudaPopCallConfiguration(void) { return cudaSuccess; }
+
+cudaError_t __cudaGetKernel(const void **kernel, const void *function) {
+  *kernel = function;
+  return cudaSuccess;
+}
+
+cudaError_t cudaLaunchKernel(const void *kernel, dim3 grid, dim3 block, void **arguments,
+                             size_t shared, cudaStream_t stream) {
+  TRY(synchronize());
+  if (kernel == assert_kernel) pretend_assert(*(CUdeviceptr *)arguments[0]);
+  return cudaSuccess;
+}
+
+cudaError_t __cudaLaunchKernel(const void *kernel, dim3 grid, dim3 block, void **arguments,
+                               size_t shared, cudaStream_t stream) {
+  return cudaLaunchKernel(kernel, grid, block, arguments, shared, stream);
+}

@@ -1,0 +1,55 @@
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PROJECT_ROOT } from '../skip.ts';
+
+const DRIVER = join(PROJECT_ROOT, 'test/gpu/driver');
+const CUDA = join(PROJECT_ROOT, '.cache/cuda');
+const PYTHON = join(CUDA, 'bin/python');
+
+/** Why there can be no pretend machine here; '' when there can. */
+export const missingMachine = whyNone();
+
+function whyNone(): string {
+  if (process.getuid?.() !== 0) return 'the device files of pretend cards need root';
+  if (spawnSync('cc', ['--version']).status !== 0) return 'there is no C compiler (cc)';
+  return existsSync(join(CUDA, 'complete')) ? '' : '.cache/cuda is not there (.ci/cuda)';
+}
+
+export interface MachineShape {
+  cards?: number;
+  cardMb?: number;
+  /** 570 can park a process, 580 can restore it on another card */
+  driver?: number;
+}
+
+/**
+ * Runs Node with these words on a machine with pretend cards, which it builds and removes. Gives
+ * the exit status and all that was printed. See driver/README.md.
+ */
+export async function onPretendMachine(
+  words: readonly string[],
+  { cards = 2, cardMb = 8_192, driver = 580 }: MachineShape = {},
+  env: Record<string, string> = {},
+): Promise<{ status: number; output: string }> {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
+  try {
+    execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[cards, cardMb, driver].map(String)]);
+    const enter = [join(DRIVER, 'enter'), folder, String(cards), process.execPath, ...words];
+    const child = spawn('unshare', ['--mount', '--propagation', 'slave', ...enter], {
+      env: { ...process.env, NBOS_TEST_PYTHON: PYTHON, NBOS_TEST_PRETEND: '1', ...env },
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
+    let output = '';
+    for (const stream of [child.stdout, child.stderr])
+      stream.setEncoding('utf8').on('data', (text: string) => {
+        output += text;
+      });
+    const [status] = await once(child, 'close');
+    return { status, output };
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
