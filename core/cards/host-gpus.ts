@@ -85,6 +85,10 @@ export class HostGpus {
     this.#unwelcome = unwelcome;
   }
 
+  isDead(id: number): boolean {
+    return this.#dead.includes(id);
+  }
+
   /** Cells that have a lease of this device. */
   cellsOn(id: number): { kernel: string; cell: number }[] {
     const leases = [...this.#leases.values()].filter(({ devices }) => devices.includes(id));
@@ -273,6 +277,10 @@ export class HostGpus {
   /** How the kernel's process is to give way to another's cell; undefined while none asks. */
   wayOut(kernel: string): WayOut | undefined {
     return this.#wanted.get(kernel)?.way;
+  }
+
+  dropWish(kernel: string): void {
+    this.#wanted.delete(kernel);
   }
 
   /** The processes that must give way before this kernel's cell can start. */

@@ -1,6 +1,8 @@
 import { BEAT, defaultsOf, OR_ZERO, optionsOf } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
 
+const AUTO = { min: -1 };
+
 const HOST = {
   hostBeatMs: [250, "interval of a host's heartbeats", BEAT],
   tickMs: [50, 'interval at which a host polls its kernels'],
@@ -21,6 +23,18 @@ const HOST = {
   gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
   gpuForeignMb: [100, 'GPU memory that a foreign process may hold', OR_ZERO],
   gpuContextMb: [500, 'GPU memory that a CUDA context takes on each device', OR_ZERO],
+  parkedMb: [-1, 'host memory for parked processes; 0: never park; -1: a quarter of it', AUTO],
+  gpuCopyMb: [
+    -1,
+    "host memory per GPU for copies being saved, beyond which they go to disk; -1: an eighth of the host's for all",
+    AUTO,
+  ],
+  gpuMoves: [
+    0,
+    '1: restore a parked process on another GPU of its host (driver 580; cells then see all GPUs)',
+    { min: 0, max: 1 },
+  ],
+  gpuFreeMs: [10_000, 'how long a lease waits for the memory of an ended or parked process'],
   gpuLookMs: [3_000, 'interval of checks for GPU use without a lease'],
   blobCopyMs: [15_000, 'timeout of copying a blob to a majority, plus 1 s per 10 MB'],
   blobFetchMs: [15_000, 'timeout of fetching a blob, plus 1 s per 10 MB'],

@@ -124,6 +124,8 @@ export interface Replica {
    * rejects and keeps the process when its last changes cannot be brought into the log.
    */
   rest(force?: boolean): Promise<void>;
+  /** Resolves once the log has all that the executor's process holds, on its cards too. */
+  flush(): Promise<void>;
   /** Resolves once all that its log holds now is in the store, and was checked there. */
   save(): Promise<SaveAnswer>;
   report(): KernelReport;

@@ -62,7 +62,8 @@ export class Notices {
         // Logs of such a kernel that are not its own any more tell of nothing that is so.
         if (kernel.visits && 'member' in notice && !kernel.members.has(notice.member)) return;
         if (notice.t === 'applied') this.#applied(kernel, notice);
-        else if (notice.t === 'yielded') cells.yielded(kernel, notice.cell, notice.attempt);
+        else if (notice.t === 'yielded')
+          cells.yielded(kernel, notice.cell, notice.attempt, notice.gpus);
         else if (notice.t === 'output' || notice.t === 'from-kernel')
           this.#message(kernel, notice, frames);
         else {

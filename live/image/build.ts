@@ -40,7 +40,10 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const signal = AbortSignal.any([build.signal, AbortSignal.timeout(BUILD_MS)]);
   const folder = recipeFolder();
   const base = build.bootstrap ? BOOTSTRAPPED_BASE : build.base;
-  const chosen = { ...(base === '' ? {} : { BASE: base }), ...(build.slim ? { COMPILER: '' } : {}) };
+  const chosen = {
+    ...(base === '' ? {} : { BASE: base }),
+    ...(build.slim ? { COMPILER: '' } : {}),
+  };
   const recipe = createHash('sha256')
     .update(readFileSync(join(folder, 'Dockerfile')))
     .update(JSON.stringify(chosen))

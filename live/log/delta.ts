@@ -35,10 +35,21 @@ export function mergeDeltas(first: Delta, second: Delta): Delta {
   return { units: [...units.values()], dropped: [...dropped], unreplicated, pinned, stateBytes };
 }
 
+/** How the helper's reason begins when it has put off saving; the agent can make up for that. */
+const LAG = 'the saved state lags: ';
+
+/** The cells that only the kernel's process has, such as "cells 5 to 7"; '' for none. */
+export function lagOf({ pinned }: Pick<Delta, 'pinned'>): string {
+  return pinned[0]?.startsWith(LAG) ? pinned[0].slice(LAG.length) : '';
+}
+
 /** The first thing that would be lost with a kernel's process, for people; '' for nothing. */
 export function heldBy({ pinned, unreplicated }: Pick<Delta, 'pinned' | 'unreplicated'>): string {
   const held = unreplicated.find(({ isGone }) => !isGone);
-  return pinned[0] ?? (held === undefined ? '' : `${held.name}: ${held.reason}`);
+  return (
+    pinned[lagOf({ pinned }) === '' ? 0 : 1] ??
+    (held === undefined ? '' : `${held.name}: ${held.reason}`)
+  );
 }
 
 /** How the helper's reason begins for a tensor whose values travel without their autograd graph. */

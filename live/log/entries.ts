@@ -128,6 +128,8 @@ export interface YieldEntry {
   cell: number;
   attempt: number;
   epoch: number;
+  /** the cell uses variables on so many GPUs, and was given fewer */
+  gpus?: number;
 }
 
 /** Changes between cells: timers, threads, comms, late finds. */

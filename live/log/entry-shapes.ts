@@ -118,7 +118,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     startedAt: optional(isDuration),
     patience: optional((patience) => hasShape(patience, PATIENCE)),
   },
-  yield: CELL,
+  yield: { ...CELL, gpus: optional(isCount) },
   state: { epoch: isCount, executor: optional(isCount), n: optional(isCount), delta: isDelta },
   end: {
     ...CELL,

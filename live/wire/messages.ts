@@ -47,6 +47,8 @@ export type GatewayRequest =
    * Rejects as the store says, and when there is none.
    */
   | { t: 'save-replica'; kernel: string; member: number }
+  /** Answered once the log has what the executor holds on its cards; see `Replica.flush`. */
+  | { t: 'flush-replica'; kernel: string; member: number }
   /**
    * Ends process and Raft member, and removes its files; `closed`: the kernel is no more at all.
    */
@@ -222,9 +224,9 @@ export type AgentNotice =
   | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntry }
   /**
    * The target could not take it: no GPU, or told to. Nothing of it ran. Told by every member once
-   * the YIELD is committed; the first one counts.
+   * the YIELD is committed; the first one counts. `gpus`: the cell needs so many.
    */
-  | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number }
+  | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number; gpus?: number }
   /**
    * A message on iopub, in order, each once. `seq` counts per kernel across cells and executors; of
    * this replica nothing lies between it and `after`. `cell` is -1 when its parent is not a cell's

@@ -14,6 +14,7 @@ const FROM_GATEWAY = {
   'stop-replica': 'kernel:s member:n',
   'rest-replica': 'kernel:s member:n',
   'save-replica': 'kernel:s member:n',
+  'flush-replica': 'kernel:s member:n',
   propose: 'kernel:s entries:a',
   'change-members': 'kernel:s',
   'recover-replica': 'kernel:s member:n as:n',

@@ -13,19 +13,37 @@ except ImportError as error:
 else:
     print(sys.executable if torch.cuda.is_available() else 'its torch cannot use the card')
 `;
-/** Uses the first card until its input ends. */
-const USE = `
-import sys, torch
-kept = torch.ones(1, device='cuda')
-print('uses it', flush=True)
+/** Leaves so many MB of each card free until its input ends. */
+const FILL = `
+import ctypes, sys
+cuda, count, context = ctypes.CDLL('libcuda.so.1'), ctypes.c_int(), ctypes.c_void_p()
+free, total = ctypes.c_size_t(), ctypes.c_size_t()
+cuda.cuInit(0)
+cuda.cuDeviceGetCount(ctypes.byref(count))
+for device in range(count.value):
+    cuda.cuDevicePrimaryCtxRetain(ctypes.byref(context), device)
+    cuda.cuCtxSetCurrent(context)
+    cuda.cuMemGetInfo_v2(ctypes.byref(free), ctypes.byref(total))
+    taken = ctypes.c_size_t(free.value - (int(sys.argv[1]) << 20))
+    assert cuda.cuMemAlloc_v2(ctypes.byref(total), taken) == 0
+print('filled', flush=True)
 sys.stdin.read()
 `;
 
 /** The Python of these tests: NBOS_TEST_PYTHON, else the first on the path. */
 const NAMED = process.env['NBOS_TEST_PYTHON'] || 'python3';
 
+let found: Promise<string> | undefined;
+
 /** Its full path; rejects with what it lacks. */
-export async function pythonWithTorch(): Promise<string> {
+export function pythonWithTorch(): Promise<string> {
+  found ??= probe();
+  return found;
+}
+
+async function probe(): Promise<string> {
+  // The pretend machine knows its Python, and an import of torch takes seconds.
+  if (process.env['NBOS_TEST_PRETEND'] === '1') return NAMED;
   const { stdout } = await promisify(execFile)(NAMED, ['-c', PROBE], { timeout: PROBE_MS });
   const said = stdout.trim();
   if (!said.startsWith('/')) throw new Error(said);
@@ -55,11 +73,21 @@ export async function whyNoCard(): Promise<string> {
  * process numbers of its own it does not, and then nobody can tell which kernel uses a card.
  */
 export async function seesUsers(): Promise<boolean> {
-  const user = spawn(await pythonWithTorch(), ['-c', USE], { stdio: ['pipe', 'pipe', 'inherit'] });
+  return whileFilled(2_000, async (pid) => (await nvidiaUsers()).has(pid));
+}
+
+/** Another program leaves only `freeMb` of each card while `work` lasts. */
+export async function whileFilled<Result>(
+  freeMb: number,
+  work: (pid: number) => Promise<Result>,
+): Promise<Result> {
+  const user = spawn(NAMED, ['-c', FILL, String(freeMb)], { stdio: ['pipe', 'pipe', 'inherit'] });
   const ended = once(user, 'exit');
   await Promise.race([once(user.stdout, 'data'), ended]);
-  const users = await nvidiaUsers();
-  user.stdin.end();
-  await ended;
-  return users.has(user.pid!);
+  try {
+    return await work(user.pid!);
+  } finally {
+    user.stdin.end();
+    await ended;
+  }
 }

@@ -29,8 +29,10 @@ export interface GpuAccess {
   readonly count: number;
   /** memory of each device, MB; 0 where it is not known */
   readonly memoryMb: readonly number[];
-  /** what the processes of kernels call each device */
+  /** what a process that can open all devices calls each */
   readonly numbers: readonly number[];
+  /** NVIDIA's name of each device */
+  readonly uuids?: readonly string[];
   /** whether a device without a lease cannot be opened */
   readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
   /** why not, '' when it is */
@@ -45,6 +47,8 @@ export interface GpuAccess {
   end(container: GpuUser, devices: readonly number[]): Promise<void>;
   /** Which devices each of these uses at the moment, in the order given. */
   usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]>;
+  /** The memory in use on each device, MB; undefined where it does not tell. */
+  usedMb?(): Promise<readonly (number | undefined)[]>;
   /** How busy each device is, in percent; undefined where it does not tell. */
   busy?(): Promise<readonly (number | undefined)[]>;
   /**

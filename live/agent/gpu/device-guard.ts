@@ -1,41 +1,62 @@
+import { totalmem } from 'node:os';
 import type { Logger } from 'pino';
-import { type Asked, HostGpus, type Taken } from '../../../core/cards/host-gpus.ts';
+import { type Asked, HostGpus, type Taken, type WayOut } from '../../../core/cards/host-gpus.ts';
+import type { CardWork, KeptCards } from '../../../core/cards/kept.ts';
 import { inBackground } from '../../background.ts';
+import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
+import { FreedMemory } from './freed-memory.ts';
 
-type GuardLimits = Pick<AgentLimits, 'gpuContextMb' | 'gpuLookMs'>;
-
-/** What is asked of a kernel's process because of the devices that it keeps or uses. */
+/** What is asked of a kernel's process because it uses devices that are not its own. */
 export interface DeviceClaim {
   /** a process that loses nothing by it is started anew */
   readonly letsGo: boolean;
-  /** else it is ended, and its user told this; '' to leave it */
+  /** else it is ended, and its user told this */
   readonly exit: string;
 }
 
-/** Devices of the host, for one kernel. */
+/** Devices of the host, for one kernel. HostGpus explains the methods that it has too. */
 export interface KernelDevices {
-  /** As many as are booked, all or none. */
+  /** host memory for copies of one card's state, MB */
+  readonly copyMb: number;
   take(cell: number, booked: readonly number[], asked: Asked): Taken;
-  /** What the kernel's process calls a device. */
-  nameOf(device: number): number;
+  /** Whether other processes are giving way for the cell that `take` has found `busy`. */
+  awaitsOthers(): boolean;
+  /** What was done for the cell that has taken its devices; undefined for nothing. */
+  work(): CardWork | undefined;
+  shown(devices: readonly number[]): ShownDevices;
+  /** The UUIDs that restore the parked process on these devices; none when they are its own. */
+  pairs(devices: readonly number[]): string[][];
+  /** Whether the parked process fits on these devices: a restore that lacks memory is final. */
+  fits(devices: readonly number[]): Promise<boolean>;
   release(cell: number): void;
   /**
    * Lets a process use what the cell has taken, until it is released. Rejects `gpu-lease-failed`.
-   * Undefined where nothing keeps processes from devices.
+   * Undefined where nothing is behind the devices.
    */
   readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
-  /** CUDA has started in the process with these devices visible. */
+  /** Lets a process open the cards that it keeps, also when `parked`, while the work lasts. */
+  visit<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[]): void;
-  /** The process has ended, and what it held of them. */
-  unbind(): void;
+  describe(facts: Parameters<HostGpus['describe']>[1]): void;
+  kept(): KeptCards | undefined;
+  /** Whether the running cell has all cards that the process keeps. */
+  leasesAll(): boolean;
+  hasDeadCard(): boolean;
+  wayOut(): WayOut | undefined;
+  /** The process has done what it can: a cell that still needs its cards must ask again. */
+  dropWish(): void;
+  parked(): void;
+  restored(devices: readonly number[]): void;
+  /** The process is being ended. Its cards can be leased, and are opened once it has `ended`. */
+  unbind(ended?: Promise<unknown>): void;
   /** In each tick: the process to watch, 0 for none. Each claim is told once. */
   watch(pid: number, now: number): DeviceClaim | undefined;
   /** ms for which all devices that the kernel has for itself have done nothing */
   idleMs?(): number;
   /** The replica is gone from this host. */
-  forget(): void;
+  forget(ended?: Promise<unknown>): void;
 }
 
 /**
@@ -46,7 +67,13 @@ export interface KernelDevices {
 export class DeviceGuard {
   readonly gpus: HostGpus;
   readonly #access: GpuAccess | undefined;
-  readonly #limits: GuardLimits;
+  readonly #limits: AgentLimits;
+  readonly #copyMb: number;
+  readonly #moves: boolean;
+  readonly #freed: FreedMemory;
+  readonly #visits = new Set<{ kernel: string; ids: readonly number[] }>();
+  /** counts parkings: a look that one has overtaken has seen what is no longer so */
+  #changes = 0;
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
@@ -62,39 +89,129 @@ export class DeviceGuard {
     count: number,
     access: GpuAccess | undefined,
     log: Logger,
-    limits: GuardLimits = AGENT_LIMITS,
+    limits: Partial<AgentLimits> = {},
   ) {
-    const { gpuContextMb: contextMb } = limits;
-    this.gpus = new HostGpus(count, { memoryMb: access?.memoryMb ?? [], contextMb });
+    this.#limits = { ...AGENT_LIMITS, ...limits };
+    const { gpuContextMb: contextMb, parkedMb, gpuCopyMb, gpuMoves } = this.#limits;
+    const hostMb = totalmem() / 2 ** 20;
+    this.#copyMb = gpuCopyMb < 0 ? Math.floor(hostMb / 8 / Math.max(1, count)) : gpuCopyMb;
+    // A process can move only to cards that it could open when CUDA started.
+    this.#moves = gpuMoves === 1 && access?.enforced === 'none';
+    if (gpuMoves === 1 && !this.#moves) log.warn('gpuMoves is off: leases are enforced here');
+    this.gpus = new HostGpus(count, {
+      memoryMb: access?.memoryMb ?? [],
+      contextMb,
+      parkedMb: parkedMb < 0 ? hostMb / 4 : parkedMb || -1,
+      moves: this.#moves,
+    });
+    this.#freed = new FreedMemory(access, this.#limits);
     this.#access = access;
-    this.#limits = limits;
     this.#log = log;
   }
 
   /** The devices as one kernel's replica knows them. */
   devicesOf(kernel: string): KernelDevices {
     const { gpus } = this;
+    const resident = (): readonly number[] => {
+      const kept = gpus.keptBy(kernel);
+      return kept === undefined || kept.state === 'parked' ? [] : kept.cards;
+    };
+    const unbind = (ended?: Promise<unknown>): void => {
+      this.#freed.expect(resident(), ended);
+      gpus.unbind(kernel);
+      this.#claims.delete(kernel);
+    };
     return {
+      copyMb: this.#copyMb,
       take: (cell, ids, asked) => gpus.take(kernel, cell, ids, asked),
+      awaitsOthers: () => gpus.askedBy(kernel).length > 0,
+      work: () => {
+        const work = gpus.workFor(kernel);
+        return work.process === 'kept' && work.parkings + work.restarts === 0 ? undefined : work;
+      },
+      shown: (ids) => this.#shown(ids),
+      pairs: (ids) => this.#pairs(gpus.keptBy(kernel)?.cards ?? [], ids),
+      fits: (ids) => {
+        const { keptMb = 0, cards = ids } = gpus.keptBy(kernel) ?? {};
+        return this.#freed.hasRoom(ids, keptMb / cards.length);
+      },
       release: (cell) => {
         this.#idleSince.delete(kernel);
-        const ids = gpus.release(kernel, cell);
-        if (ids.length > 0) this.#close(kernel, ids);
+        gpus.withdraw(kernel);
+        this.#close(kernel, gpus.release(kernel, cell));
       },
-      nameOf: (id) => this.#access?.numbers[id] ?? id,
       open: this.#access && ((pid, ids) => this.#open(kernel, pid, ids)),
-      bind: (ids) => gpus.bind(kernel, ids),
-      unbind: () => {
-        gpus.unbind(kernel);
-        this.#claims.delete(kernel);
+      visit: (pid, work, parked) => {
+        const ids = parked ? (gpus.keptBy(kernel)?.cards ?? []) : resident();
+        return ids.length === 0 ? work() : this.#visit(kernel, pid, ids, work);
       },
+      bind: (ids) => gpus.bind(kernel, ids),
+      describe: (facts) => gpus.describe(kernel, facts),
+      kept: () => gpus.keptBy(kernel),
+      leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
+      hasDeadCard: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
+      wayOut: () => gpus.wayOut(kernel),
+      dropWish: () => gpus.dropWish(kernel),
+      parked: () => {
+        this.#freed.expect(resident());
+        gpus.parked(kernel);
+        this.#changes++;
+      },
+      restored: (ids) => gpus.restored(kernel, ids),
+      unbind,
       watch: (pid, now) => this.#watch(kernel, pid, now),
       idleMs: () => {
         const since = this.#idleSince.get(kernel);
         return since === undefined ? 0 : performance.now() - since;
       },
-      forget: () => this.#forget(kernel),
+      forget: (ended) => {
+        unbind(ended);
+        this.#forget(kernel);
+      },
     };
+  }
+
+  /** CUDA counts only the cards that a process may open, in the order of their bus. */
+  #shown(ids: readonly number[]): ShownDevices {
+    const { enforced = 'none', numbers = [] } = this.#access ?? {};
+    if (enforced !== 'none')
+      return { devices: ids.map((id) => ids.filter((other) => other < id).length) };
+    const devices = ids.map((id) => numbers[id] ?? id);
+    if (!this.#moves || ids.length === 0) return { devices };
+    return { devices, spare: numbers.filter((each) => !devices.includes(each)) };
+  }
+
+  /** The driver wants a permutation of all visible cards. */
+  #pairs(from: readonly number[], to: readonly number[]): string[][] {
+    if (to.every((id, at) => from[at] === id)) return [];
+    const uuids = this.#access?.uuids ?? [];
+    const ordered = (first: readonly number[]): string[] => [
+      ...first.map((id) => uuids[id]!),
+      ...uuids.filter((_, id) => !first.includes(id)),
+    ];
+    const targets = ordered(to);
+    return ordered(from).map((uuid, at) => [uuid, targets[at]!]);
+  }
+
+  #leases(kernel: string, id: number): boolean {
+    return this.gpus.cellsOn(id).some((each) => each.kernel === kernel);
+  }
+
+  async #visit<Result>(
+    kernel: string,
+    pid: number,
+    ids: readonly number[],
+    work: () => Promise<Result>,
+  ): Promise<Result> {
+    const visit = { kernel, ids };
+    this.#visits.add(visit);
+    try {
+      await this.#open(kernel, pid, ids);
+      return await work();
+    } finally {
+      this.#visits.delete(visit);
+      this.#close(kernel, ids);
+    }
   }
 
   /** Processes of kernels on this host. */
@@ -110,7 +227,12 @@ export class DeviceGuard {
       this.#pids.delete(kernel);
       throw error;
     }
-    if (ids.length > 0) await this.#access?.lease({ id: kernel, pid }, ids);
+    if (ids.length === 0) return;
+    const holders = this.gpus.holders();
+    const isAlone = (id: number): boolean => holders[id] === kernel;
+    const { state = 'parked', keptMb = 0 } = this.gpus.keptBy(kernel) ?? {};
+    await this.#freed.wait(ids, isAlone, state === 'parked' ? 0 : keptMb);
+    await this.#access?.lease({ id: kernel, pid }, ids);
   }
 
   /** A process is seen while it starts: none of the user's code has run in it. */
@@ -122,9 +244,11 @@ export class DeviceGuard {
     await this.#denied.get(kernel);
   }
 
-  #close(kernel: string, ids: readonly number[]): void {
+  #close(kernel: string, opened: readonly number[]): void {
     const pid = this.#pids.get(kernel);
-    if (pid === undefined) return;
+    const visited = [...this.#visits].flatMap((each) => (each.kernel === kernel ? each.ids : []));
+    const ids = opened.filter((id) => !visited.includes(id) && !this.#leases(kernel, id));
+    if (pid === undefined || ids.length === 0) return;
     const ended = this.#access?.end({ id: kernel, pid }, ids);
     if (ended !== undefined) inBackground(this.#log, 'devices stay open', ended, { kernel });
   }
@@ -141,8 +265,7 @@ export class DeviceGuard {
     if (this.#access !== undefined) this.#attend(kernel, pid, now);
     const claim = this.#claims.get(kernel);
     this.#claims.delete(kernel);
-    if (claim !== undefined) return claim;
-    return this.gpus.wayOut(kernel) !== undefined ? { letsGo: true, exit: '' } : undefined;
+    return claim;
   }
 
   #attend(kernel: string, pid: number, now: number): void {
@@ -181,7 +304,9 @@ export class DeviceGuard {
     const users = this.users();
     if (users.length === 0) return;
     if (this.gpus.holders().some((kernel) => kernel !== undefined)) await this.#lookAtWork();
+    const changes = this.#changes;
     const used = await this.#access?.usedBy(users);
+    if (changes !== this.#changes) return;
     for (const [index, { id, pid }] of users.entries()) {
       const ids = used?.[index] ?? [];
       if (ids.length > 0 && this.#pids.get(id) === pid) this.#judge(id, ids);

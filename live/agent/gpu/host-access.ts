@@ -19,7 +19,7 @@ import type { Gpu, GpuInventory } from './discovery.ts';
 import {
   NVIDIA_PLACES,
   type NvidiaPlaces,
-  nvidiaBusy,
+  nvidiaNumbers,
   nvidiaUsers,
   tellsHostPids,
 } from './nvidia.ts';
@@ -166,9 +166,19 @@ export class HostGpuAccess implements GpuAccess {
     });
   }
 
+  get uuids(): readonly string[] {
+    return this.#inventory.gpus.map(({ uuid }) => uuid);
+  }
+
+  async usedMb(): Promise<readonly (number | undefined)[]> {
+    if (this.#inventory.kind !== 'nvidia') return [];
+    const used = await nvidiaNumbers('memory.used', this.#nvidia);
+    return this.uuids.map((uuid) => used.get(uuid));
+  }
+
   async busy(): Promise<readonly (number | undefined)[]> {
     if (this.#inventory.kind !== 'nvidia') return [];
-    const percent = await nvidiaBusy(this.#nvidia);
+    const percent = await nvidiaNumbers('utilization.gpu', this.#nvidia);
     return this.#inventory.gpus.map(({ uuid }) => percent.get(uuid));
   }
 

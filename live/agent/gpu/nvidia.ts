@@ -108,9 +108,12 @@ export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, s
   return users;
 }
 
-/** How busy each GPU is in percent, by uuid; those that do not tell are left out. */
-export async function nvidiaBusy(places = NVIDIA_PLACES): Promise<Map<string, number>> {
-  const answer = await askNvidia(places, '--query-gpu=uuid,utilization.gpu');
+/** One number of each GPU, by uuid; those that do not tell are left out. */
+export async function nvidiaNumbers(
+  field: string,
+  places = NVIDIA_PLACES,
+): Promise<Map<string, number>> {
+  const answer = await askNvidia(places, `--query-gpu=uuid,${field}`);
   const pairs = linesOf(answer ?? '').map((line) => line.split(',').map((field) => field.trim()));
   const told = pairs.filter(([, percent]) => /^\d+$/.test(percent ?? ''));
   return new Map(told.map(([uuid, percent]) => [uuid!, Number(percent)]));

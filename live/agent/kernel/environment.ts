@@ -139,6 +139,11 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   environment['PYDEVD_DISABLE_FILE_VALIDATION'] ??= '1';
   // Else torch.cuda.is_available() starts CUDA, and the process never sees the GPUs of later cells.
   environment['PYTORCH_NVML_BASED_CUDA_CHECK'] ??= '1';
+  // The helper shows a process its cards when a cell has leased them.
+  if (place !== undefined) environment['CUDA_VISIBLE_DEVICES'] = '';
+  // JAX and TensorFlow would take nearly all of a card, which parking must then copy.
+  environment['XLA_PYTHON_CLIENT_PREALLOCATE'] ??= 'false';
+  environment['TF_FORCE_GPU_ALLOW_GROWTH'] ??= 'true';
   if (packages !== '') environment['PYTHONUSERBASE'] = userBase(packages);
   if (place !== undefined) {
     environment['VIRTUAL_ENV'] = place.prefix;

@@ -11,6 +11,7 @@ import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.t
 import { BegunMark } from './begun-mark.ts';
 import { asksToExit, requestOf } from './cell-request.ts';
 import type { KernelChannel } from './client.ts';
+import { HelperCuda, type KernelCuda } from './cuda.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log } from './place.ts';
@@ -73,6 +74,9 @@ export class ProcessRuntime implements KernelRuntime {
   #mayBeBusy = false;
   readonly #mark = new BegunMark();
   readonly #subshells = new Subshells();
+  readonly #cuda = new HelperCuda((channel, type, content, ms = this.#limits.loadMs) =>
+    this.#kernel!.ask(channel, type, content, ms),
+  );
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
   #stopping = false;
@@ -103,6 +107,10 @@ export class ProcessRuntime implements KernelRuntime {
 
   get state(): KernelRuntime['state'] {
     return this.#running !== undefined ? 'busy' : this.#state;
+  }
+
+  get cards(): KernelCuda | undefined {
+    return this.#helper ? this.#cuda : undefined;
   }
 
   /** Why the helper is not in, '' when it is. */
@@ -272,8 +280,9 @@ export class ProcessRuntime implements KernelRuntime {
       const record = await this.#exchange?.recordOfCell(name, text);
       if (record === undefined)
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
-      const { delta, error: helperError, cuda, captureMs } = record;
-      return { delta, helperError, cuda, captureMs };
+      const { delta, error: helperError, gpu, captureMs } = record;
+      this.#cuda.learn(gpu);
+      return { delta, helperError, captureMs };
     } catch (error) {
       return { delta: null, helperError: (error as Error).message, captureMs: 0 };
     }
@@ -297,8 +306,14 @@ export class ProcessRuntime implements KernelRuntime {
       const failed = (answer['failed'] ?? []) as ApplyResult['failed'];
       const outdated = (answer['outdated'] ?? []) as readonly string[];
       const recovered = (answer['recovered'] ?? []) as readonly string[];
+      const waiting = (answer['waiting'] ?? []) as readonly string[];
+      this.#cuda.learn(answer['gpu']);
       if (outdated.length > 0) return { failed, outdated };
-      return recovered.length === 0 ? { failed } : { failed, recovered };
+      return {
+        failed,
+        ...(recovered.length > 0 && { recovered }),
+        ...(waiting.length > 0 && { waiting }),
+      };
     } finally {
       this.#applying = false;
     }
@@ -313,12 +328,15 @@ export class ProcessRuntime implements KernelRuntime {
     };
   }
 
-  async collect(): Promise<Delta | null> {
+  async collect(flush = false): Promise<Delta | null> {
     const kernel = this.#usable('collect state');
     if (!this.#helper) return null;
-    const record = await this.#exchange?.collected((asked) =>
-      kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs),
-    );
+    const record = await this.#exchange?.collected(async (again) => {
+      const asked = { ...again, flush };
+      const answer = await kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs);
+      this.#cuda.learn(answer['gpu']);
+      return answer;
+    });
     return record?.delta ?? null;
   }
 

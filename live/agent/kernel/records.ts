@@ -22,8 +22,8 @@ export interface PickedRecord {
   /** null when it could not say what changed */
   delta: Delta | null;
   error: string;
-  /** CUDA has started in the process */
-  cuda: boolean;
+  /** unchecked CudaFacts; undefined until the process has loaded CUDA */
+  gpu?: unknown;
   captureMs: number;
 }
 
@@ -115,13 +115,13 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
     throw damaged(file, 'it is not JSON');
   }
   if (record.v !== RECORD_FORMAT) throw damaged(file, `its format is ${String(record.v)}`);
-  const { delta = null, error = '', cuda = false, captureMs = 0 } = record;
+  const { delta = null, error = '', gpu, captureMs = 0 } = record;
   if (delta !== null && !isDelta(delta)) throw damaged(file, 'its delta is not one');
   const took = isDuration(captureMs) ? captureMs : 0;
   return {
     delta: delta && knownFields(delta),
     error: String(error),
-    cuda: cuda === true,
+    ...(gpu === undefined ? {} : { gpu }),
     captureMs: took,
   };
 }

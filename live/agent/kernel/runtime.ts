@@ -1,5 +1,6 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
+import type { KernelCuda, ShownDevices } from './cuda.ts';
 import type { KernelUser } from './user-place.ts';
 
 /**
@@ -15,6 +16,8 @@ export interface KernelRuntime {
    */
   readonly begun: boolean;
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
+  /** undefined where no helper can tell of CUDA */
+  readonly cards?: KernelCuda | undefined;
   /** Resolves once kernel_info is answered and the helper is in. Rejects with `kernel-failed`. */
   start(): Promise<void>;
   /** Runs one cell; resolves after reply, idle and the helper's record of what changed. */
@@ -23,8 +26,11 @@ export interface KernelRuntime {
   apply(state: StateUpdate): Promise<ApplyResult>;
   /** What the process is doing during `apply`; left out where it cannot say. */
   progress?(): Promise<LoadProgress>;
-  /** What has changed since the last record while nothing ran; null for nothing. */
-  collect(): Promise<Delta | null>;
+  /**
+   * What has changed since the last record while nothing ran; null for nothing. Only with `flush`
+   * is all on the cards looked at.
+   */
+  collect(flush?: boolean): Promise<Delta | null>;
   /** Passes a client's message on; what comes back is an event. */
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
@@ -67,6 +73,8 @@ export interface CellRun {
   count: number;
   /** as the process calls them */
   devices: readonly number[];
+  /** for the helper, where cards are behind the devices: see docs/helper-protocol.md */
+  cards?: object;
   request: SubmitEntry;
 }
 
@@ -76,8 +84,6 @@ export interface CellResult {
   /** what changed; null when the helper could not say (its error is in `helperError`) */
   delta: Delta | null;
   helperError: string;
-  /** CUDA has started in the process */
-  cuda?: boolean;
   /** the cell has called `exit()`: the process ends by itself, and the kernel's state with it */
   exits?: boolean;
   runMs: number;
@@ -93,7 +99,7 @@ export interface LostUnit {
 }
 
 /** From the state a process has to the table's: the units that differ. */
-export interface StateUpdate {
+export interface StateUpdate extends Partial<ShownDevices> {
   /** nothing of before remains; false when `units` and `dropped` are relative to what it has */
   reset: boolean;
   units: readonly Unit[];
@@ -117,6 +123,8 @@ export interface ApplyResult {
   failed: readonly { unit: string; names: readonly string[]; message: string }[];
   /** units that failed in an earlier update and are loaded now */
   recovered?: readonly string[];
+  /** units that need more cards than the update had; they must be given again with a lease */
+  waiting?: readonly string[];
   /**
    * Packages that the process has loaded and that were upgraded or removed since. When there are
    * any, nothing was taken: only a fresh process can have the state as the others have it.

@@ -36,8 +36,8 @@ export class StateExchange {
   }
 
   /** What the helper is told of a cell. */
-  askedOf({ count, devices }: CellRun, record: string): object {
-    return { record, count, devices, ...this.#again() };
+  askedOf({ count, devices, cards }: CellRun, record: string): object {
+    return { record, count, devices, ...cards, ...this.#again() };
   }
 
   /** The update as it is sent; all it refers to can be read then. */

@@ -1,39 +1,31 @@
+import type { CardWork } from '../../../core/cards/kept.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { AbortReason, StartEntry, SubmitEntry } from '../../log/entries.ts';
 import { PATIENCE } from '../../log/patience.ts';
-import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { CellResult, CellRun } from '../kernel/runtime.ts';
-import type { Logger } from '../raft/options.ts';
+import { CardLease, type LeaseOf } from './card-lease.ts';
 import { Fence } from './fence.ts';
 import { ProcessEnded } from './lane.ts';
-import type { ReplicaLimits } from './options.ts';
-import type { KernelProcess } from './process.ts';
-import type { KernelTable } from './state-table.ts';
-import type { Ticks } from './ticks.ts';
 
-export interface CellOf {
-  readonly kernel: string;
-  readonly process: KernelProcess;
-  readonly table: KernelTable;
-  readonly devices: KernelDevices;
-  readonly ticks: Ticks;
-  readonly limits: ReplicaLimits;
-  readonly log: Logger;
-  now(): number;
-}
+export type CellOf = LeaseOf;
 
 /** What is to become of a cell, as its executor sees it; its log decides. */
 export type Outcome =
-  | { readonly type: 'end'; readonly result: CellResult; readonly prepareMs: number }
+  | {
+      readonly type: 'end';
+      readonly result: CellResult;
+      readonly prepareMs: number;
+      readonly cards?: CardWork | undefined;
+    }
   /** it has not begun: it may run elsewhere */
-  | { readonly type: 'yield' }
+  | { readonly type: 'yield'; readonly gpus?: number }
   | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };
 
 /** Asked for, to see what becomes of it: the cell is yielded, or its process ends. */
 export type CellFault = 'yield' | 'fail';
 
-const MILLIS_A_GPU = 1_000;
-const RETRY_MS = 100;
+/** Processes that may end while one cell takes its cards. */
+const MOST_TRIES = 3;
 const YIELD: Outcome = { type: 'yield' };
 
 /**
@@ -46,7 +38,7 @@ export class CellRunner {
   readonly #of: CellOf;
   readonly #fence: Fence;
   #phase: 'preparing' | 'running' | 'over' = 'preparing';
-  #devices: readonly number[] = [];
+  readonly #lease: CardLease;
   /** of the process that the cell has reached, -1 for none */
   #generation = -1;
   #ranAt = 0;
@@ -56,6 +48,7 @@ export class CellRunner {
     this.#of = of;
     this.start = start;
     this.#submit = submit;
+    this.#lease = new CardLease(of, start, submit);
     const { fenceMarginMs: marginMs, contactMs } = of.limits;
     this.#fence = new Fence({ patience: start.patience ?? PATIENCE, marginMs, contactMs });
   }
@@ -63,6 +56,12 @@ export class CellRunner {
   /** Whether the process that there is now has run the cell, or a part of it. */
   get isInProcess(): boolean {
     return this.#generation === this.#of.process.generation;
+  }
+
+  /** How long the cell has had the process for itself; undefined while it waits for its cards. */
+  get blockedMs(): number | undefined {
+    if (!this.#lease.isTaken) return undefined;
+    return this.#ranAt === 0 ? 0 : this.#of.now() - this.#ranAt;
   }
 
   /** Never rejects; never resolves once the cell is let go of. */
@@ -90,7 +89,7 @@ export class CellRunner {
    */
   letGo(): void {
     this.#phase = 'over';
-    this.#of.devices.release(this.start.cell);
+    this.#lease.release();
   }
 
   giveUp(reason: AbortReason, message: string): void {
@@ -138,70 +137,36 @@ export class CellRunner {
   async #run(fails: boolean): Promise<Outcome> {
     const { process, now } = this.#of;
     const from = now();
+    let tries = 0;
     while (this.#phase === 'preparing') {
       process.prioritize();
       try {
         await process.inStep();
+        const refusal = await this.#lease.take();
+        if (refusal !== undefined) return refusal;
       } catch (error) {
+        if (error instanceof ProcessEnded && process.state !== 'ready' && tries++ < MOST_TRIES)
+          continue;
+        if (process.state === 'ready') return this.#notPrepared(error);
         const message = `No process could be started: ${(error as Error).message}.`;
         return { type: 'abort', reason: 'executor-died', message };
       }
-      if (!(await this.#lease())) return YIELD;
       const outcome = await this.#execute(from, fails);
       if (outcome !== undefined) return outcome;
     }
     return YIELD;
   }
 
-  /** Takes the devices that START names. False when they cannot be had. */
-  async #lease(): Promise<boolean> {
-    const { devices, process, now, limits, ticks } = this.#of;
-    const { cell, devices: booked } = this.start;
-    const { gpuMillis, vramMb } = this.#submit.need;
-    const asked = {
-      shared: gpuMillis < MILLIS_A_GPU,
-      vramMb: vramMb / Math.max(1, booked.length),
-    };
-    // Their last cell's end may be on its way to this host still.
-    const until = now() + limits.devicesMs;
-    while (this.#phase === 'preparing') {
-      const taken = devices.take(cell, booked, asked);
-      if (taken === 'restart-process') {
-        devices.unbind();
-        process.restart();
-        await process.inStep();
-        continue;
-      }
-      const isTaken = typeof taken !== 'string';
-      if (isTaken) this.#devices = taken;
-      if (isTaken && (await this.#open())) return true;
-      if (taken === 'unknown-device' || now() >= until) return false;
-      await ticks.wait(RETRY_MS);
-      // A process that has ended is being started anew.
-      if (isTaken) await process.inStep();
-    }
-    return false;
-  }
-
-  /** Lets the process use the cell's devices and no others. False when it cannot, or has just ended. */
-  async #open(): Promise<boolean> {
-    const { devices, process } = this.#of;
-    if (devices.open === undefined) return true;
-    try {
-      await devices.open(process.pid, this.#devices);
-      return true;
-    } catch (error) {
-      this.#warn(error, 'devices were not opened');
-      return false;
-    }
+  #notPrepared(error: unknown): Outcome {
+    this.#warn(error, 'a process was not brought onto its GPUs');
+    return YIELD;
   }
 
   /** Undefined when the process ended before the cell had reached it. */
   async #execute(from: number, fails: boolean): Promise<Outcome | undefined> {
     const { process, devices, now } = this.#of;
     const { cell, attempt, count } = this.start;
-    const named = this.#devices.map((id) => devices.nameOf(id));
-    const run: CellRun = { cell, attempt, count, devices: named, request: this.#submit };
+    const cards = devices.work();
     try {
       const result = await process.use((runtime) => {
         if (this.#phase !== 'preparing') throw new NbosError('kernel-died', 'it was given up');
@@ -209,10 +174,17 @@ export class CellRunner {
         this.#generation = process.generation;
         this.#ranAt = now();
         if (fails) queueMicrotask(() => process.crash('ended by a fault that was asked for'));
+        const run: CellRun = {
+          cell,
+          attempt,
+          count,
+          request: this.#submit,
+          ...this.#lease.forCell(),
+        };
         return runtime.run(run);
       });
-      if (result.cuda && this.isInProcess) devices.bind(this.#devices);
-      return { type: 'end', result, prepareMs: this.#ranAt - from };
+      if (this.isInProcess) this.#lease.bind();
+      return { type: 'end', result, prepareMs: this.#ranAt - from, cards };
     } catch (error) {
       return this.#phase === 'preparing' ? undefined : this.#lost(error);
     }

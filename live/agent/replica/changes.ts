@@ -105,11 +105,11 @@ export class Changes {
   }
 
   /** Resolves when the log has all that changed since the last cell, and rejects otherwise. */
-  async collect(): Promise<void> {
+  async collect(flush = false): Promise<void> {
     const { process } = this.#of;
     const { generation, state } = process;
     if (state !== 'ready') return;
-    const delta = await process.use((runtime) => runtime.collect());
+    const delta = await process.use((runtime) => runtime.collect(flush));
     if (generation === process.generation) await (delta ? this.#propose(delta) : this.#send());
   }
 

@@ -53,7 +53,7 @@ export class Decider {
     if (outcome.type === 'abort') return this.#abort(start, outcome.reason, outcome.message);
     try {
       if (outcome.type === 'end') await this.#end(start, outcome);
-      else await this.#propose(start, { v: 1, type: 'yield', cell, attempt, epoch });
+      else await this.#propose(start, { v: 1, ...outcome, cell, attempt, epoch });
     } catch (error) {
       await this.#abort(start, 'executor-died', `The cell's result was refused: ${String(error)}.`);
     }
@@ -69,7 +69,8 @@ export class Decider {
     void this.#abort(start, 'executor-died', message);
   }
 
-  async #end(start: StartEntry, { result, prepareMs }: Outcome & { type: 'end' }): Promise<void> {
+  async #end(start: StartEntry, outcome: Outcome & { type: 'end' }): Promise<void> {
+    const { result, prepareMs, cards } = outcome;
     const { group, table, changes, outputs, limits, now } = this.#of;
     const { reply, helperError, runMs, captureMs } = result;
     const own = result.delta ?? table.unchanged(helperError);
@@ -85,7 +86,7 @@ export class Decider {
       reply: replyOf(reply, limits.replyBytes, start.count),
       lastOutput: outputs.lastOfCell,
       ...whole,
-      timings: { prepareMs, runMs, captureMs, saveMs: now() - from },
+      timings: { prepareMs, runMs, captureMs, saveMs: now() - from, ...(cards && { cards }) },
     };
     // The log ignores this RESET once a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];

@@ -36,6 +36,20 @@ const KERNEL = {
     { min: 1, max: 2 ** 22 },
   ],
   devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
+  gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
+  gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
+  gpuSyncMb: [
+    64,
+    'most GPU state that is saved before its cell replies; more is saved after the lease',
+    OR_ZERO,
+  ],
+  gpuSavePercent: [10, 'most time for saving large GPU state, against the time that cells run'],
+  gpuSaveFreeMs: [
+    5_000,
+    'GPU state that is saved within this time is saved after every cell',
+    OR_ZERO,
+  ],
+  gpuSaveIdleMs: [60_000, 'idle time after which GPU state that lags is saved'],
   // A process that ends says itself whether its cell had begun, and user code may lie.
   maxYields: [2, 'yields after which a cell counts as started'],
 } as const;

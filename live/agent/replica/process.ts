@@ -6,6 +6,7 @@ import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import type { ProcessState } from '../../wire/messages.ts';
+import { type CudaFacts, type KernelCuda, NO_CUDA, type ShownDevices } from '../kernel/cuda.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import { Lane, ProcessEnded } from './lane.ts';
@@ -42,6 +43,12 @@ export type ProcessEvent =
   | { type: 'failed'; error: NbosError };
 
 export type ClientChannel = 'shell' | 'control' | 'stdin';
+
+/** The cards of a cell that is about to run. */
+export interface Lent extends ShownDevices {
+  /** Lets this process use them. */
+  open(pid: number): Promise<void>;
+}
 
 /** How long a standby lets changes gather: each take-over costs the cells beside it time. */
 const STANDBY_MS = 200;
@@ -81,8 +88,10 @@ export class KernelProcess {
   /** loads in a row that timed out */
   #timeouts = 0;
   #ending: Promise<void> = Promise.resolve();
+  #killed: Promise<void> | undefined;
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
+  #lent: Lent | undefined;
   #oneByOne = false;
   /** when changes are taken over, 0 for never */
   #syncAt = 0;
@@ -113,6 +122,30 @@ export class KernelProcess {
   get isSpared(): boolean {
     const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
     return this.state === 'behind' && !isAsked && this.#spare.putsOff(this.#units.imports);
+  }
+
+  get cards(): KernelCuda | undefined {
+    return this.#up?.cards;
+  }
+
+  get cuda(): CudaFacts {
+    return this.cards?.facts ?? NO_CUDA;
+  }
+
+  /** Whether variables are not loaded because they lie on cards. */
+  get hasWaiting(): boolean {
+    return this.#units.hasWaiting;
+  }
+
+  /** Resolves when the processes before the present one are gone. */
+  get ended(): Promise<unknown> {
+    return Promise.allSettled([this.#ending, this.#killed]);
+  }
+
+  /** What is loaded from now on, in this process or the next, may use these cards. */
+  lend(lent: Lent | undefined): void {
+    this.#lent = lent;
+    if (lent !== undefined) this.#units.retryWaiting();
   }
 
   /** What the process is doing while a load takes long, for people; '' otherwise. */
@@ -220,9 +253,10 @@ export class KernelProcess {
   #discard(exit: string): ProcessEnded {
     const runtime = this.#life?.runtime;
     const ended = this.#leave(exit);
-    runtime
-      ?.stop(true)
-      .catch((error: unknown) => this.#warn(error, 'a kernel process did not end'));
+    if (runtime !== undefined)
+      this.#killed = runtime
+        .stop(true)
+        .catch((error: unknown) => this.#warn(error, 'a kernel process did not end'));
     return ended;
   }
 
@@ -313,12 +347,18 @@ export class KernelProcess {
     const taken = this.#oneByOne ? units.slice(0, 1) : units;
     if (taken.length + dropped.length + lost.length === 0) return;
     await ensure(taken);
+    const { open, ...shown } = this.#lent ?? {};
+    if (open !== undefined) await open(runtime.pid);
     if (life !== this.#life) return;
     const bytes = filesOf(taken).reduce((sum, file) => sum + file.bytes, 0);
     const stallMs = limits.applyMs * 2 ** this.#timeouts + bytes / SLOW_BYTES_PER_MS;
     life.loading = { units: taken, watch: new LoadWatch(runtime, stallMs, now) };
     const update = { reset: false, units: taken, dropped, lost, count: table.log.count };
-    const result = await runtime.apply({ ...update, hungImports: this.#units.hungImports });
+    const result = await runtime.apply({
+      ...update,
+      ...shown,
+      hungImports: this.#units.hungImports,
+    });
     if (life !== this.#life) return;
     life.loading = undefined;
     // Upgraded packages that it has loaded would mix with their new files.

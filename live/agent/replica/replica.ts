@@ -1,9 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
 import { inBackground } from '../../background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { filesOf, heldBy } from '../../log/delta.ts';
+import { filesOf, heldBy, lagOf } from '../../log/delta.ts';
 import type { AbortEntry, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { framesOf } from '../../wire/codec.ts';
@@ -18,6 +19,7 @@ import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
 import type { GroupMachine } from '../raft/options.ts';
+import { CardKeeper } from './card-keeper.ts';
 import { type CellFault, type CellOf, CellRunner } from './cell-runner.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
@@ -50,6 +52,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #group: Group;
   readonly #outputs: OutputGate;
   readonly #changes: Changes;
+  readonly #keeper: CardKeeper;
   readonly #decider: Decider;
   readonly #saving: ReplicaSaving;
   readonly #reporter: Reporter;
@@ -70,10 +73,10 @@ export class KernelReplica implements Replica, GroupMachine {
     this.kernel = kernel;
     this.#meta = found.identity.meta;
     const table = new KernelTable({ ...limits, kernel, blobs });
-    const process = new KernelProcess({
+    const process: KernelProcess = new KernelProcess({
       ...{ kernel, table, limits, log, now },
       make: (first, events) => {
-        devices.unbind();
+        devices.unbind(process.ended);
         const niced = options.niced && !this.#isExecutor;
         return options.makeRuntime(table.log.meta ?? this.#meta, niced, first, events);
       },
@@ -88,9 +91,10 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#process = process;
     this.#group = group;
     this.#ticks = ticks;
-    this.#cellOf = { ...of, devices };
     this.#outputs = new OutputGate({ ...options, member: group.member });
     this.#changes = new Changes(of);
+    this.#keeper = new CardKeeper({ ...of, devices, changes: this.#changes });
+    this.#cellOf = { ...of, devices, keeper: this.#keeper };
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
     this.#saving = saving;
@@ -166,9 +170,9 @@ export class KernelReplica implements Replica, GroupMachine {
         this.#onStart(index, former);
         break;
       case 'yield': {
-        const { cell, attempt } = entry;
+        const { cell, attempt, gpus } = entry;
         this.#letGo();
-        this.#options.tell({ t: 'yielded', kernel, cell, attempt, member });
+        this.#options.tell({ t: 'yielded', kernel, cell, attempt, member, ...(gpus && { gpus }) });
         break;
       }
       case 'end':
@@ -194,7 +198,8 @@ export class KernelReplica implements Replica, GroupMachine {
     if (executor !== this.member) {
       // What lives on in a former executor's process is of no kernel any more.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
-      if (former === this.member && lives) this.#process.restart();
+      const hasCards = this.#options.devices.kept() !== undefined;
+      if (hasCards || (former === this.member && lives)) this.#process.restart();
       const standbys = this.#group.members.filter((each) => each.member !== executor);
       const isVoter = this.#group.node.config.voters.includes(this.member);
       this.#process.standBy(standbys[0]?.member === this.member, isVoter);
@@ -232,6 +237,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (cell?.isInProcess) this.#process.took(entry.delta);
     else this.#process.changed();
     if (cell !== undefined) this.#changes.afterCell(entry.n ?? 0);
+    if (cell?.isInProcess) this.#keeper.afterCell(entry.timings);
     this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
   }
 
@@ -299,6 +305,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#process.tick();
     this.#hurryForCells();
     this.#watchDevices();
+    this.#keeper.tick(this.#cell?.blockedMs);
     this.#cell?.tick(silenceOf(this.#group.voterHosts, peers, now()));
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
@@ -315,13 +322,13 @@ export class KernelReplica implements Replica, GroupMachine {
       this.#process.prioritize();
   }
 
-  /** Devices that the process keeps may be needed by another kernel, or be none of its own. */
+  /** The process may use devices that are none of its own. */
   #watchDevices(): void {
     const claim = this.#options.devices.watch(this.#process.pid, this.#options.now());
     if (claim === undefined) return;
-    const isSettled = !this.#changes.isAhead && this.#log.pinned.length === 0;
+    const isSettled = !this.#changes.isAhead && !this.#keeper.held && !lagOf(this.#log);
     if (claim.letsGo && this.#cell === undefined && isSettled) this.#process.restart();
-    else if (claim.exit !== '') this.#process.crash(claim.exit);
+    else this.#process.crash(claim.exit);
   }
 
   hostGone(host: string): void {
@@ -381,16 +388,21 @@ export class KernelReplica implements Replica, GroupMachine {
         throw new NbosError('change-refused', 'a cell has started meanwhile');
     }
     await this.#process.rest();
-    if (this.#process.state === 'resting') this.#options.devices.unbind();
+    if (this.#process.state === 'resting') this.#options.devices.unbind(this.#process.ended);
   }
 
   /** Rejects when the process holds something that the log does not have. */
   async #collectLast(): Promise<void> {
     const before = heldBy(this.#log);
-    await this.#changes.collect();
+    await this.flush();
     const held = heldBy(this.#log);
     if (before === '' && held !== '')
       throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${held}`);
+  }
+
+  async flush(): Promise<void> {
+    await this.#keeper.work;
+    if (this.#isExecutor && this.#cell === undefined) await this.#keeper.flush();
   }
 
   save(): Promise<SaveAnswer> {
@@ -399,11 +411,20 @@ export class KernelReplica implements Replica, GroupMachine {
 
   position(): KernelPosition {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
-    return { ...this.#reporter.position(), ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}) };
+    return {
+      ...this.#reporter.position(),
+      ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}),
+      ...this.#kept(),
+    };
   }
 
   report(): KernelReport {
-    return this.#reporter.report();
+    return { ...this.#reporter.report(), ...this.#kept() };
+  }
+
+  #kept(): Pick<KernelPosition, 'kept'> {
+    const kept = this.#options.devices.kept();
+    return kept === undefined ? {} : { kept };
   }
 
   fault(fault: AgentFault): void {
@@ -415,18 +436,28 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async stop(how: 'leave' | 'purge'): Promise<void> {
     const { store, blobs, outputs, devices } = this.#options;
+    if (how === 'leave' && !this.#dead && lagOf(this.#log) !== '') await this.#flushLast();
     const isPaused = this.#cell?.isPaused === true;
     this.#dead = true;
     this.#decider.stop();
     this.#saving.stop();
     this.#letGo();
-    devices.forget();
-    await this.#group.stop();
-    await this.#process.stop(how === 'leave' || isPaused);
+    const stopped = this.#group.stop().then(() => this.#process.stop(how === 'leave' || isPaused));
+    devices.forget(stopped);
+    await stopped;
     await outputs.close();
     if (how === 'leave') return;
     await store.remove(this.kernel);
     await blobs.remove(this.kernel);
+  }
+
+  /** The other hosts may be ending too, so the wait for them is limited. */
+  async #flushLast(): Promise<void> {
+    const { log, limits } = this.#options;
+    const late = sleep(limits.gpuParkMs, undefined, { ref: false });
+    await Promise.race([this.flush(), late]).catch((error: unknown) =>
+      log.warn({ kernel: this.kernel, err: error }, 'the last cells were not saved'),
+    );
   }
 
   #inBackground(what: string, work: Promise<unknown>): void {

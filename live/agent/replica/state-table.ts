@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
+import { filesOf, inlineBytes, lagOf, withFewerInline } from '../../log/delta.ts';
 import type { Delta, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { writeWhole } from '../../write-whole.ts';
@@ -112,7 +112,9 @@ export class KernelTable {
     const isModule = ({ kind }: Unit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all.flatMap(({ names }) => names).filter((name) => !isLost.has(name));
+    const lag = lagOf(this.#log);
     const said = [
+      ...(lag === '' ? [] : [`Also lost, since the saved state lagged: ${lag}.`]),
       listed('Lost with the process, in whole or in part', lost),
       listed('Kept, as they were before it', kept),
     ].join(' ');
@@ -138,12 +140,14 @@ function bytesOf(unit: Unit): number {
 }
 
 /** What IPython names by itself: `_`, `__`, `___` and `Out[3]`. */
-const UNNAMED = /^(_{1,3}|Out\[.*)$/;
+export function isUnnamed(name: string): boolean {
+  return /^(_{1,3}|Out\[.*)$/.test(name);
+}
 
 /** A sentence with the first of the names, those that begin with `_` last; '' for none. */
 function listed(what: string, all: readonly string[]): string {
   const isPrivate = (name: string): number => Number(name.startsWith('_'));
-  const names = all.filter((name) => !UNNAMED.test(name));
+  const names = all.filter((name) => !isUnnamed(name));
   if (names.length === 0) return '';
   const some = names.sort((a, b) => isPrivate(a) - isPrivate(b)).slice(0, NAMES_TOLD);
   const more = names.length > NAMES_TOLD ? ` and ${names.length - NAMES_TOLD} more` : '';

@@ -27,6 +27,8 @@ export class ProcessUnits {
   /** how often the import of a module has timed out since the process last rested */
   readonly #importTimeouts = new Map<string, number>();
   #imports: Unit | undefined;
+  /** units that the process loads only under a lease of enough cards */
+  readonly #waiting = new Set<string>();
   #behind = false;
   /** revision of the table that `#behind` is about; -1 when what the process has changed since */
   #comparedAt = -1;
@@ -36,6 +38,7 @@ export class ProcessUnits {
     this.#have.clear();
     this.#imports = undefined;
     this.#failed.clear();
+    this.#waiting.clear();
     this.#comparedAt = -1;
   }
 
@@ -46,6 +49,16 @@ export class ProcessUnits {
 
   get failed(): Iterable<FailedUnit> {
     return this.#failed.values();
+  }
+
+  get hasWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  /** The process has a lease: it lacks the units that waited for one. */
+  retryWaiting(): void {
+    for (const id of this.#waiting) this.#have.set(id, -1);
+    if (this.hasWaiting) this.#comparedAt = -1;
   }
 
   /** Whether the process lacks something; compared once for each revision of the table. */
@@ -80,16 +93,19 @@ export class ProcessUnits {
     this.#imports = units.find(({ id }) => id === IMPORTS) ?? this.#imports;
     for (const id of dropped) {
       this.#have.delete(id);
+      this.#waiting.delete(id);
       this.#failed.delete(id);
     }
     for (const { id, version } of units) {
       this.#have.set(id, version);
+      this.#waiting.delete(id);
       this.#failed.delete(id);
     }
   }
 
   /** What the process said of units that it was to load. */
-  note({ failed, recovered = [] }: ApplyResult): void {
+  note({ failed, recovered = [], waiting = [] }: ApplyResult): void {
+    for (const unit of waiting) if (this.#have.has(unit)) this.#waiting.add(unit);
     for (const unit of recovered) this.#failed.delete(unit);
     for (const { unit, names, message } of failed) this.#failed.set(unit, { names, message });
   }

@@ -6,7 +6,9 @@ import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import { needOfGpus } from '../kernels/request.ts';
 import { patienceOf } from '../limits.ts';
+import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
 import { submittedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
@@ -21,6 +23,7 @@ export interface CellsOptions
   delivery: Delivery;
   notices: WaitNotices;
   savedFirst: SavedFirst;
+  quotas: Quotas;
   /** each cell runs elsewhere than the one before */
   moveEveryCell: () => boolean;
 }
@@ -180,13 +183,19 @@ export class Cells {
   }
 
   /** The kernel of such a cell is there to run it. */
-  place({ session, cell: number, container, devices: bits }: Execute): void {
+  place({ session, cell: number, container, devices: bits, ticket }: Execute): void {
     const kernel = this.#options.table.bySession(session);
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
-    const member = kernel.memberOfContainer(container)?.member ?? 0;
-    const devices = devicesIn(bits);
-    this.step(kernel, cell, { kind: 'placed', member, devices, hasLog: this.#hasLog(kernel) });
+    const memberOf = (): number => kernel.memberOfContainer(container)?.member ?? 0;
+    const placed = (): void => {
+      const where = { member: memberOf(), devices: devicesIn(bits) };
+      this.step(kernel, cell, { kind: 'placed', ...where, hasLog: this.#hasLog(kernel) });
+    };
+    const leaving = memberOf() === kernel.executor ? undefined : kernel.executor;
+    const flushed = this.#options.savedFirst.flush(kernel, leaving);
+    if (flushed === undefined) placed();
+    else void flushed.then(() => cell.ticket === ticket && placed());
   }
 
   /**
@@ -278,10 +287,15 @@ export class Cells {
     else this.step(kernel, cell, { kind: 'not-started', attempt, running });
   }
 
-  /** The agent could not take it; nothing of it ran. */
-  yielded(kernel: LiveKernel, number: number, attempt: number): void {
+  /** The agent could not take it; nothing of it ran. `gpus`: its variables lie on so many. */
+  yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0): void {
     const cell = kernel.cells.get(number);
-    if (cell !== undefined) this.step(kernel, cell, { kind: 'yielded', attempt });
+    if (cell === undefined) return;
+    const { need: usual, userId } = kernel.meta;
+    const need = Math.ceil(usual.gpuMillis / 1000) === gpus ? usual : needOfGpus(gpus);
+    const why = gpus > 0 ? this.#options.quotas.whyNot(userId, need.gpuMillis) : '';
+    const refusal = why && `this cell uses variables on a GPU, and so needs one: ${why}`;
+    this.step(kernel, cell, { kind: 'yielded', attempt, ...(gpus > 0 && { need, refusal }) });
   }
 
   /** The user's interrupt, of the cell that runs or is the next to run. */

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
+import { lagOf } from '../../log/delta.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
@@ -67,6 +68,20 @@ export class SavedFirst {
     return Promise.race([this.#ask(kernel, member, over.signal), unknown]).finally(() =>
       over.abort(),
     );
+  }
+
+  /**
+   * An executor that keeps cards may have changes that its log lacks. Resolves when it has saved
+   * them, or has failed to; undefined when `leaving` is no such member.
+   */
+  flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
+    const { links, limits, log, isLost } = this.#options;
+    const { host, position, member } = kernel.members.get(kernel.executor) ?? {};
+    if (host === undefined || member !== leaving || isLost(host)) return undefined;
+    if (position?.kept === undefined && lagOf(kernel) === '') return undefined;
+    return links
+      .request(host, { t: 'flush-replica', kernel: kernel.id, member: member! }, limits.restoreMs)
+      .catch((error) => log.warn({ err: error, kernel: kernel.id }, 'a kernel moves unsaved'));
   }
 
   async #ask(kernel: LiveKernel, member: Member, over: AbortSignal) {

@@ -1,4 +1,4 @@
-import type { AbortEntry, AbortReason, LogEntry } from '../../log/entries.ts';
+import type { AbortEntry, AbortReason, LogEntry, SubmitEntry } from '../../log/entries.ts';
 import type { Occurrence } from '../core-loop.ts';
 import {
   type Cell,
@@ -47,8 +47,8 @@ export type CellEvent =
     }
   /** The log has refused the START, because the cell `running` runs where that is given. */
   | { kind: 'not-started'; attempt: number; running: number | undefined }
-  /** The executor could not take the cell, and ran nothing of it. */
-  | { kind: 'yielded'; attempt: number }
+  /** The executor could not take the cell, and ran nothing of it. It may `need` more GPUs. */
+  | { kind: 'yielded'; attempt: number; need?: SubmitEntry['need']; refusal?: string }
   /** The log has accepted an END or ABORT. `hasOutputs`: all outputs of the cell came before. */
   | { kind: 'decided'; entry: DecidedEntry; at: number; hasOutputs: boolean }
   /** The store has what the cell did, or the user was told that it does not. */
@@ -288,9 +288,13 @@ function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffec
   return running === line.running?.cell ? [] : [{ kind: 'look' }];
 }
 
-function yielded(line: Line, cell: Cell, { attempt }: Of<'yielded'>): CellEffect[] {
+function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
+  const { attempt, need, refusal } = event;
   if (cell.attempt !== attempt || cell.state === 'deciding') return [];
-  return reschedule(line, cell);
+  if (refusal) cell.ending ??= { reason: 'rejected', message: refusal };
+  if (need === undefined || cell.ending !== undefined) return reschedule(line, cell);
+  Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
+  return [release(line, cell), { kind: 'schedule' }];
 }
 
 /** Nothing of the cell ran: core finds another place, also for one that it had given up. */

@@ -211,9 +211,11 @@ export class LifecycleRunner {
   }
 
   async #ask(kernel: LiveKernel, { host, request, withinMs }: LifeEffect & { kind: 'ask' }) {
-    const { links, pools, delivery } = this.#options;
+    const { links, pools, delivery, savedFirst } = this.#options;
     const isStart = request.t === 'start-replica' || request.t === 'restore-replica';
     if (isStart) pools.taken(request.pooled);
+    const flushed = request.t === 'change-members' && savedFirst.flush(kernel, request.remove);
+    if (flushed) await flushed;
     const answer = await links.request(host, request, withinMs);
     if (isStart) delivery.tellReplied(kernel, host);
     return answer;

@@ -26,6 +26,7 @@ class HelperState:
         self.directory = ''
         self.blobs = ''
         self.quota_bytes = 0
+        self.copy_bytes = sys.maxsize
         self.output_bytes = self.output_buffers = sys.maxsize
         # Names that the user keeps out of the state, each with the reason shown.
         self.excluded = {}

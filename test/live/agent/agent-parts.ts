@@ -125,6 +125,10 @@ export class PaperReplica implements Replica {
   async rest(): Promise<void> {
     this.said.push('rest');
   }
+  async flush(): Promise<void> {
+    this.said.push('flush');
+  }
+
   async save(): ReturnType<Replica['save']> {
     this.said.push('save');
     return { checked: 'listed' };

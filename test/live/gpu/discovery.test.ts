@@ -8,7 +8,7 @@ import { cdiDevices, type EngineCdi } from '../../../live/agent/gpu/cdi.ts';
 import { deviceNodes, numberOf } from '../../../live/agent/gpu/device-node.ts';
 import { cellMemoryMb, findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
-import { nvidiaBusy, nvidiaGpus, nvidiaUsers } from '../../../live/agent/gpu/nvidia.ts';
+import { nvidiaGpus, nvidiaNumbers, nvidiaUsers } from '../../../live/agent/gpu/nvidia.ts';
 import { refusal } from './refusal.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbg-'));
@@ -44,7 +44,12 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
       path: '/dev/nvidia5',
     },
   ]);
-  assert.equal([...(await nvidiaBusy(places))].flat(), ['GPU-aa11', 0, 'GPU-cc33', 41]);
+  assert.equal([...(await nvidiaNumbers('utilization.gpu', places))].flat(), [
+    'GPU-aa11',
+    0,
+    'GPU-cc33',
+    41,
+  ]);
   assert.equal(
     [...(await nvidiaUsers(places))],
     [

@@ -1,7 +1,7 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostGpus } from '../../../core/cards/host-gpus.ts';
+import { type GpuMemory, HostGpus } from '../../../core/cards/host-gpus.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
@@ -40,13 +40,13 @@ test('devices are leased whole, all or none, and shared where asked', () => {
   gpus.release('k1', 1);
   gpus.release('k2', 1);
   assert.equal(gpus.holders(), [undefined, undefined]);
-  assert.equal(gpus.take('k1', 2, [1], shareOf(0)), [0]);
-  assert.equal(gpus.take('k2', 2, [1], shareOf(0)), [0], 'who shares in the books does here');
-  assert.equal(gpus.take('k3', 2, [0], shareOf(0)), [1]);
+  assert.equal(gpus.take('k1', 2, [1], shareOf(0)), [1]);
+  assert.equal(gpus.take('k2', 2, [1], shareOf(0)), [1], 'who shares in the books does here');
+  assert.equal(gpus.take('k3', 2, [0], shareOf(0)), [0]);
   assert.is(gpus.take('k4', 2, [0], WHOLE), 'busy');
   gpus.forget('k3');
-  assert.equal(gpus.take('k4', 2, [0], WHOLE), [1]);
-  assert.equal(gpus.take('k4', 2, [0], WHOLE), [1], 'asked again, it has the same');
+  assert.equal(gpus.take('k4', 2, [0], WHOLE), [0]);
+  assert.equal(gpus.take('k4', 2, [1], WHOLE), [0], 'asked again, it has the same');
 });
 
 test('a process has the devices again that it sees, whichever the books name', () => {
@@ -110,6 +110,78 @@ test('contexts of CUDA and shares must fit into the memory of a device', () => {
   assert.ok(gpus.wayOut('k2'), 'a context that only waits makes room');
   gpus.unbind('k2');
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_501)), [0]);
+});
+
+/** A host whose kernels k0, k1, … each keep the card of their number, with 1,000 MB on it. */
+function kept(count: number, memory: Partial<GpuMemory> = {}): HostGpus {
+  const gpus = new HostGpus(count, { memoryMb: [], contextMb: 0, parkedMb: 10_000, ...memory });
+  for (let card = 0; card < count; card++) {
+    gpus.take(`k${card}`, 0, [card]);
+    gpus.bind(`k${card}`, [card]);
+    gpus.describe(`k${card}`, { usedMb: 1_000, canPark: true });
+    gpus.release(`k${card}`, 0);
+  }
+  return gpus;
+}
+
+test('a keeper that cannot let go is passed over, and the one idle longest is parked', () => {
+  const gpus = kept(3);
+  gpus.describe('k0', { canPark: false, canRestart: false });
+  assert.is(gpus.keptBy('k0')?.state, 'stuck');
+  assert.is(gpus.take('new', 1, [0]), 'busy');
+  assert.equal(gpus.askedBy('new'), [{ kernel: 'k1', way: 'park' }]);
+  gpus.parked('k1');
+  assert.equal(gpus.take('new', 1, [0]), [1]);
+  assert.equal(gpus.workFor('new'), { process: 'kept', parkings: 1, restarts: 0 });
+  assert.is(gpus.take('k1', 1, [2]), 'restart-process', 'its own card is leased');
+  gpus.describe('k1', { canRestart: false });
+  assert.is(gpus.take('k1', 1, [2]), 'busy', 'it would lose something');
+  gpus.release('new', 1);
+  assert.equal(gpus.take('k1', 1, [2]), [1]);
+});
+
+test('parked memory has a budget, beyond which the kernel idle longest ends', () => {
+  const gpus = kept(2, { parkedMb: 1_500 });
+  gpus.parked('k0');
+  assert.is(gpus.take('new', 1, [0, 1]), 'busy');
+  assert.equal(gpus.askedBy('new'), [{ kernel: 'k0', way: 'restart' }]);
+  gpus.describe('k0', { canRestart: false });
+  gpus.take('new', 1, [0, 1]);
+  assert.equal(gpus.askedBy('new'), [{ kernel: 'k1', way: 'restart' }], 'no variable is lost');
+});
+
+test('what an idle process keeps of a card is not handed out as a share', () => {
+  const gpus = kept(1, { memoryMb: [3_000], contextMb: 500 });
+  assert.is(gpus.take('new', 1, [0], shareOf(1_001)), 'busy');
+  assert.equal(gpus.take('new', 1, [0], shareOf(1_000)), [0]);
+});
+
+test('a card is opened only when the memory of its last process has fallen', async () => {
+  const [used, said]: [number[], string[]] = [[300, 0], []];
+  const access = { ...fakeAccess({}, said), usedMb: async () => [...used] };
+  const guard = new DeviceGuard(2, access, pino({ level: 'silent' }), { gpuFreeMs: 1 });
+  const [one, two] = ['k1', 'k2'].map((name) => guard.devicesOf(name));
+  for (const [leftMb, outcome] of [
+    [9_000, 'gpu-lease-failed'],
+    [300, 'opened'],
+  ] as const) {
+    one!.take(1, [0], WHOLE);
+    await one!.open!(101, [0]);
+    one!.bind([0]);
+    one!.release(1);
+    one!.unbind();
+    used[0] = leftMb;
+    two!.take(1, [0], WHOLE);
+    const opened = two!.open!(102, [0]);
+    assert.is(
+      await opened.then(
+        () => 'opened',
+        ({ code }) => code,
+      ),
+      outcome,
+    );
+    two!.release(1);
+  }
 });
 
 test('devices in use bind a kernel to those it could see, and tell what is not its own', () => {

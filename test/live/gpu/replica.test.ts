@@ -100,7 +100,7 @@ test('a process that keeps a device gives it up for another kernel, with its sta
   assert.is(notices(world, 'process-died').length, 0);
 
   guard.gpus.forget('k2');
-  await runOn(world, 1, 'x=8;thread', [1]);
+  await runOn(world, 1, 'x=8;thread', [0]);
   used.push(0);
   await world.run(1_000);
   const pinned = host.python;

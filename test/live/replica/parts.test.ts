@@ -1,8 +1,10 @@
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { Blobs, Peers } from '../../../live/agent/ports.ts';
 import {
   addressOf,
@@ -67,13 +69,16 @@ test('a cell that ends while its process is paused leaves none that stands still
   let end = (): void => undefined;
   const process = {
     ...{ generation: 1, prioritize: () => undefined, inStep: async () => undefined },
+    ...{ cuda: { state: 'off' }, lend: () => undefined },
     pause: () => told.push('pause'),
     resume: () => told.push('resume'),
     use: (work: (runtime: object) => unknown) =>
       work({ run: () => new Promise((resolve) => (end = () => resolve({}))) }),
   };
-  const devices = { take: () => [], nameOf: Number, release: () => undefined };
-  const of = { process, devices, limits: REPLICA_LIMITS, now: () => 0 } as unknown as CellOf;
+  const devices = new DeviceGuard(0, undefined, pino({ level: 'silent' })).devicesOf('k');
+  const [keeper, table] = [{ takeNotes: () => [] }, { log: {} }];
+  const parts = { process, devices, keeper, table, limits: REPLICA_LIMITS, now: () => 0 };
+  const of = parts as unknown as CellOf;
   const cell = new CellRunner(of, startOf(0, 1, 1, 1) as StartEntry, submitOf(0, ''));
   const outcome = cell.run();
   await new Promise(setImmediate);

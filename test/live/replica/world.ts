@@ -1,5 +1,6 @@
+import { pino } from 'pino';
 import type { Payload } from '../../../core/raft/index.ts';
-import type { KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
+import { DeviceGuard, type KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts';
@@ -152,18 +153,14 @@ export class Host {
   readonly held = new Map<number, readonly number[]>();
   busy = false;
   devices: KernelDevices = {
+    ...new DeviceGuard(8, undefined, pino({ level: 'silent' })).devicesOf('k'),
     take: (cell, devices) => {
       if (devices.some((id) => id > 7)) return 'unknown-device';
       if (this.busy) return 'busy';
       this.held.set(cell, devices);
       return devices;
     },
-    nameOf: (id) => id,
     release: (cell) => void this.held.delete(cell),
-    bind: () => undefined,
-    unbind: () => undefined,
-    watch: () => undefined,
-    forget: () => undefined,
   };
   makePython: (python: FakePython) => FakePython = (python) => python;
   readonly contact = new Map<string, number>();

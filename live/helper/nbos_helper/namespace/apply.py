@@ -4,10 +4,13 @@ import io
 import linecache
 import pickle
 import sys
+from typing import Any
 
 from .. import wire
 from .capture import remove_unit, replace_unit
 from ..class_making import BY_NAME_ONLY, make_class, set_attribute
+from ..gpu.cards import CARDS
+from ..gpu.copies import calls_cuda
 from ..pickling.classes import can_become
 from ..buffers.packs import unpack
 from .patches import apply_patch
@@ -15,10 +18,15 @@ from .registry import UnitRecord, cell_numbers
 from ..pickling.set_order import fill_in_order
 from .units import LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKELETON_FORMAT
 from ..wire import Placeholder
+from ..wire.cards import WAITS_FOR_GPU, NeedsCards, Uploads
 from .witness import Look
 
 # Of a name whose value was lost with what led to it.
 LOST = Placeholder('value', 'it could not be pickled')
+NO_ROOM = (
+    'the GPU has no room for %s. The values are still saved, and each cell with a GPU tries to '
+    'load them again: delete other variables to make room.'
+)
 
 
 class ClassMissing(LookupError):
@@ -28,9 +36,12 @@ class ClassMissing(LookupError):
 class Load:
     """One apply: what the functions that rebuild objects need to know."""
 
-    def __init__(self, user_ns, registry):
+    def __init__(self, user_ns, registry, cards=0):
         self.user_ns = user_ns
         self.registry = registry
+        self.uploads = Uploads(cards)
+        # unit id -> (unit, the cards that it lacks, what its skeleton refers to)
+        self.put_off = {}
         # class id -> its unit on the way in, and its declaration as pickle
         self.bringing = {}
         self.settled = set()
@@ -42,6 +53,8 @@ class Load:
         known = self.registry.class_of(class_id)
         unit, declared = self.bringing.get(class_id, (None, None))
         if unit is None or class_id in self.settled:
+            if known is None and class_id in self.registry.waiting_classes:
+                raise NeedsCards(self.registry.waiting_classes[class_id])
             if known is None:
                 raise ClassMissing(class_id)
             return known
@@ -89,6 +102,8 @@ class LoadedUnit:
         self.unit = unit
         content = read_blob(unit['skeleton'])
         outer = pickle.loads(content)
+        if outer.get('cards', 0) > wire.LOADING.uploads.cards:
+            raise NeedsCards(outer['cards'], outer)
         self.buffers = [read_blob(blob) for blob in unit['buffers']]
         self.patch = b''
         if outer['v'] == PATCHED_FORMAT:
@@ -127,7 +142,8 @@ def apply_state(user_ns, update, registry, read_blob):
     units = [unit for unit in update['units'] if unit['kind'] != 'ambient']
     for unit_id in [unit['id'] for unit in units] + list(update['dropped']):
         registry.waiting.pop(unit_id, None)
-    before, wire.LOADING = wire.LOADING, Load(user_ns, registry)
+    before, wire.LOADING = wire.LOADING, Load(user_ns, registry, len(update.get('devices') or ()))
+    load = wire.LOADING
     try:
         for unit in units:
             bring(unit, read_blob, loaded, failed)
@@ -144,11 +160,26 @@ def apply_state(user_ns, update, registry, read_blob):
                     recovered.append(unit_id)
                 take_unit(user_ns, registry, each)
                 continue
+            if isinstance(each.error, NeedsCards):
+                put_off(each.unit, each.error.args[0], each.outer)
+                continue
+            if each.outer.get('cards') and 'out of memory' in str(each.error).lower():
+                put_off(each.unit, each.outer['cards'], each.outer)
+                CARDS.notes.append(NO_ROOM % ', '.join(each.unit['names']))
+                continue
             failed.append(failure_of(each.unit, each.error))
             if isinstance(each.error, ClassMissing):
                 registry.waiting[unit_id] = (each.unit, each.error.args[0])
     finally:
         wire.LOADING = before
+        load.uploads.moved.clear()
+        # Their tracebacks hold what was loaded in part, on a card too.
+        for each in loaded:
+            each.error = None
+    for each in load.put_off.values():
+        mark_waiting(user_ns, registry, *each)
+    if load.uploads.fell_back:
+        CARDS.notes.append('this host has no real GPU, so values that were on one are on the CPU.')
     for unit_id in update['dropped']:
         if unit_id in registry.units:
             remove_unit(registry, unit_id)
@@ -160,7 +191,7 @@ def apply_state(user_ns, update, registry, read_blob):
         mark_missing(user_ns, registry, unit, unit['message'])
     bound = {key for record in registry.units.values() for kind, key in record.roots if kind == 'n'}
     remove_names(user_ns, registry, [name for name in registry.bound if name not in bound])
-    return {'failed': failed, 'recovered': recovered}
+    return {'failed': failed, 'recovered': recovered, 'waiting': list(load.put_off)}
 
 
 def bring(unit, read_blob, loaded, failed):
@@ -170,8 +201,31 @@ def bring(unit, read_blob, loaded, failed):
         for class_id, declared in each.classes:
             wire.LOADING.bringing[class_id] = (each, declared)
         loaded.append(each)
+    except NeedsCards as needs:
+        put_off(unit, *needs.args)
     except Exception as error:
         failed.append(failure_of(unit, error))
+
+
+def put_off(unit: dict, cards: int, outer: dict) -> None:
+    load = wire.LOADING
+    load.put_off[unit['id']] = (unit, cards, outer['refers'])
+    load.registry.waiting.pop(unit['id'], None)
+    load.registry.waiting_classes.update((class_id, cards) for class_id, _ in outer['classes'])
+
+
+def mark_waiting(user_ns: dict, registry: Any, unit: dict, cards: int, refers: tuple) -> None:
+    """The unit keeps its last record, and no capture looks at its placeholders."""
+    names = sorted(name for name in unit['names'] if name not in registry.places)
+    record = UnitRecord(unit['id'], unit['version'], tuple(('n', name) for name in names))
+    record.cards, record.is_waiting = cards, True
+    record.classes, record.globals = map(frozenset, refers)
+    for name in names:
+        placeholder = Placeholder('the value of ' + name, WAITS_FOR_GPU)
+        bind(user_ns, name, placeholder)
+        registry.bound[name] = id(placeholder)
+    registry.clock = max(registry.clock, unit['version'])
+    replace_unit(registry, record)
 
 
 def failure_of(unit, error):
@@ -234,6 +288,8 @@ def take_unit(user_ns, registry, loaded):
     record.classes, record.globals = map(frozenset, outer['refers'])
     record.reasons = dict(outer['reasons'])
     record.nbytes = loaded.nbytes
+    record.cards = outer.get('cards', 0)
+    record.calls_cuda = calls_cuda(outer['body'])
     if 'inline' not in unit['skeleton'] and not loaded.patch:
         record.pickled = unit['skeleton']
     registry.clock = max(registry.clock, unit['version'])

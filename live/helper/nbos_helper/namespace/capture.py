@@ -6,6 +6,7 @@ import sys
 import types
 
 from .. import wire
+from ..gpu.copies import Copies, PutOff, calls_cuda, watching_cards
 from ..pickling.own_dicts import find_shared
 from ..buffers.hashing import hex_of
 from ..buffers.packs import Pack
@@ -61,6 +62,8 @@ class Pass:
         # unit id -> Dump, of units that changed
         self.dump_of = {}
         self.tracker = None
+        self.copies = Copies()
+        self.aliases = ()
         self.names = {}
         # name of a cell's code -> its number in `In [n]`
         self.cell_numbers = cell_numbers()
@@ -80,7 +83,7 @@ class Pass:
     def handler_of(self, cls):
         """How objects of a type are taken apart, None for pickle's own way."""
         if cls not in self.handlers:
-            self.handlers[cls] = classify(cls)
+            self.handlers[cls] = watching_cards(cls, classify(cls))
         return self.handlers[cls]
 
     def __enter__(self):
@@ -117,10 +120,18 @@ def capture(user_ns, reached, registry, tracker, limits):
     registry.clock += 1
     with Pass(user_ns, registry, limits.get('unitSeconds', UNIT_SECONDS)) as run:
         run.tracker = tracker
+        run.copies, run.aliases = limits.get('copies', run.copies), limits.get('aliases', ())
         question = question_of(run, reached)
         run.names = question.names
         find_shared(run)
         dumps = dump_all(question)
+        if run.copies.is_put_off:
+            # These witnesses have seen changes that no record tells.
+            for unit_id in question.patches:
+                registry.units[unit_id].witness = None
+            raise PutOff
+        # What was counted already is not counted again when units are joined.
+        run.copies.bytes_left = sys.maxsize
         units, taken = [], set(question.unchanged)
         for group in join(run, dumps):
             record, changed = settle(run, question, group, taken)
@@ -183,6 +194,7 @@ def settle(run, question, group, taken):
     record.careful = dump.careful
     record.has_refused = dump.findings.has_refused
     record.reasons = dump.reasons
+    record.cards, record.calls_cuda = dump.findings.cards, calls_cuda(dump.body)
     record.nbytes = len(dump.skeleton) + sum(view.nbytes for view in dump.views)
     replace_unit(registry, record)
     run.dump_of[record.id] = dump
@@ -206,7 +218,7 @@ def take_patch(run, unit_id, patch):
 
 def witness_of(run, record, dump):
     """For a unit that was pickled more than once, so that this is not done each time."""
-    is_plain = not dump.careful and not record.hashes and not record.reasons
+    is_plain = not (dump.careful or record.hashes or record.reasons or record.cards)
     if not is_plain or any(kind == 'c' for kind, _ in record.roots):
         return False
     return find_witness(run, values_of(run.names, record), record.nbytes, dump.memo) or False

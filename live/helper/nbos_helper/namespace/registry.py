@@ -16,18 +16,18 @@ capture(user_ns, reached, registry, tracker, limits) -> delta
     `tracker.write_blob(view) -> blob` hashes and spools bytes (and keeps no reference to `view`).
     `limits`: {'quotaBytes': 0 for none, 'outBytes': of one Out
     entry, 'unitSeconds': of one call of user code while pickling, 'excluded': names that stay out
-    with the reason shown, 'pieces': most buffers of all units}; each may be left out.
+    with the reason shown, 'pieces': most buffers of all units, 'copies': the Copies of gpu/,
+    'aliases': names that travel by other means}; each may be left out. Raises PutOff of gpu/.
 
 apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, message}],
-                                                       'recovered': [ids]}
+                                                       'recovered': [ids], 'waiting': [ids]}
     `update` is a StateUpdate of live/agent/kernel/runtime.ts; units of kind 'ambient' are passed
     over. `read_blob(blob)` gives a verified buffer; writable and private for large ones. A unit
     that fails because a class is not there yet is loaded once the class comes: `recovered`.
-    `lost` of the update lists units that ended processes: {id, version, names, message}.
+    `lost` of the update lists units that ended processes: {id, version, names, message}. A unit
+    that needs more cards than the update's `devices` is `waiting`, and must be given again.
 
 unreplicated_names(registry) -> [{name, reason, isGone?}];  state_bytes(registry) -> int
-to_devices(registry)
-    Moves tensors that were on a GPU back to it, before a cell that has one.
 """
 
 import os
@@ -64,7 +64,8 @@ class UnitRecord:
 
     __slots__ = (
         'id', 'version', 'roots', 'digest', 'hashes', 'classes', 'globals', 'careful', 'reasons',
-        'nbytes', 'travels', 'witness', 'pickled', 'is_restless', 'has_refused',
+        'nbytes', 'travels', 'witness', 'pickled', 'is_restless', 'has_refused', 'cards',
+        'is_waiting', 'calls_cuda',
     )
 
     def __init__(self, unit_id, version, roots):
@@ -92,6 +93,11 @@ class UnitRecord:
         self.is_restless = False
         # whether this process has what others have placeholders for
         self.has_refused = False
+        # cards that it needs, and whether its names are placeholders until a cell has as many
+        self.cards = 0
+        self.is_waiting = False
+        # whether it holds something of a library that may call CUDA
+        self.calls_cuda = False
 
 
 class Registry:
@@ -121,7 +127,8 @@ class Registry:
         self.refused_types = weakref.WeakKeyDictionary()
         # root -> (id of its value, why nothing of it can be carried)
         self.hopeless = {}
-        self.gpu_tensors = []
+        # class id -> cards, of classes whose unit waits for them
+        self.waiting_classes = {}
         # process ids of data loaders' workers that wait for the next epoch
         self.idle_workers = set()
         # name -> what the last capture had to say of a value that travels

@@ -51,6 +51,7 @@ def roots_of_namespace(run):
     found = {
         name: value for name, value in run.user_ns.copy().items()
         if name not in numbered and isinstance(name, str) and name not in excluded
+        and name not in run.aliases
         and registry.carries(name, value)
     }
     out = run.user_ns.get('Out')
@@ -69,6 +70,7 @@ class Question:
         self.units = {}
         self.fresh = set()
         self.used_all = False
+        self.left_alone = run.copies.left_alone(run.registry, names)
         # unit id -> its objects, of units that need not be pickled to know what changed
         self.unchanged = {}
         # unit id -> patch for the last pickle, of those among them that did change
@@ -81,7 +83,7 @@ class Question:
         if unit_id is None:
             if self.exists(root):
                 self.fresh.add(root)
-        elif unit_id not in self.units:
+        elif unit_id not in self.units and unit_id not in self.left_alone:
             record = self.units[unit_id] = registry.units[unit_id]
             self.add_links(record.classes, record.globals)
 
@@ -188,7 +190,7 @@ def dump_all(question):
             if not roots:
                 continue
             whole = dump(roots, record.careful, record.reasons)
-            if len(roots) > 1 and not is_as_known(whole, record):
+            if len(roots) > 1 and not run.copies.is_put_off and not is_as_known(whole, record):
                 # It may have come apart.
                 dumps.pop()
                 for root in roots:
@@ -240,6 +242,7 @@ def finish_dump(run, dump, reasons):
     dump.views, layout = pack([buffer.raw() for buffer in findings.buffers])
     dump.skeleton = pickle.dumps({
         **({'v': PACKED_FORMAT, 'layout': layout} if layout else {'v': SKELETON_FORMAT}),
+        **({'cards': findings.cards} if findings.cards else {}),
         'names': names,
         'classes': classes,
         'refers': (sorted(findings.classes), sorted(findings.globals)),
@@ -251,6 +254,9 @@ def finish_dump(run, dump, reasons):
         'body': dump.body,
     }, 5)
     dump.digest = hashlib.sha256(dump.skeleton).hexdigest()
+    if run.copies.is_put_off:
+        dump.hashes = []
+        return
     places = [
         None if isinstance(view, Pack) else (address_of_buffer(view), view.nbytes)
         for view in dump.views

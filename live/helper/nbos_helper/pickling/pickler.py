@@ -59,6 +59,8 @@ class Findings:
         self.also = set()
         # ids of StorageMemory written as bytes
         self.storages = set()
+        # cards that a process needs to load what was met
+        self.cards = 0
         # met something that the namespace itself holds
         self.near_namespace = False
 

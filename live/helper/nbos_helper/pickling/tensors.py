@@ -10,7 +10,7 @@ import sys
 from typing import Any
 
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
-from ..naming import loaded
+from ..gpu.copies import SKIPPED
 from ..wire import (
     GRAPH_LEFT_BEHIND, as_subclass, call, in_inference_mode, make_computed, make_storage,
     make_tensor, set_tensor, storage_on_array,
@@ -51,6 +51,8 @@ def reduce_tensor(pickler, tensor):
 def take_apart(torch, pickler, tensor):
     node = tensor.grad_fn
     if is_plain_tensor(torch, tensor):
+        if tensor.is_cuda:
+            pickler.findings.cards = max(pickler.findings.cards, tensor.device.index + 1)
         make, arguments = make_tensor, (
             memory_of(torch, pickler.run, tensor.detach()), tensor.dtype, tensor.storage_offset(),
             tuple(tensor.size()), tensor.stride(), tensor.requires_grad and node is None,
@@ -59,6 +61,8 @@ def take_apart(torch, pickler, tensor):
         )
         if type(tensor) not in (torch.Tensor, torch.nn.Parameter):
             make, arguments = as_subclass, (type(tensor), arguments)
+    elif tensor.is_cuda and not pickler.run.copies.by_library(pickler, tensor.device.index, 0):
+        return SKIPPED
     else:
         # torch's own pickle has the values, but neither gradient nor hooks.
         reduced = tensor.__reduce_ex__(PICKLE_PROTOCOL)
@@ -120,9 +124,9 @@ def memory_of(torch, run, tensor):
     if memory is not None:
         return memory
     if tensor.device.type != 'cpu':
-        flat = torch.tensor([], dtype=torch.uint8, device=tensor.device)
-        tensor = flat.set_(storage, 0, (storage.nbytes(),), (1,)).cpu()
-        storage = untyped_storage(tensor)
+        storage = run.copies.of_storage(torch, key, tensor)
+        if storage is None:
+            return StorageMemory(None, 0, 0)
     memory = StorageMemory(storage, storage.data_ptr(), storage.nbytes())
     if memory.nbytes > 0:
         run.storages[key] = memory
@@ -140,45 +144,3 @@ def reduce_storage_memory(pickler, memory):
         return make_storage, (ctypes.string_at(memory.address, memory.nbytes),)
     content = (ctypes.c_ubyte * memory.nbytes).from_address(memory.address)
     return make_storage, (pickle.PickleBuffer(memoryview(content).cast('B')),)
-
-
-def cuda_has_started():
-    """Whether the process holds GPUs by torch; those it sees are fixed from then on."""
-    # A module of that name may be the user's own.
-    cuda = getattr(loaded('torch'), 'cuda', None)
-    return hasattr(cuda, 'is_initialized') and bool(cuda.is_initialized())
-
-
-def to_devices(registry):
-    """Moves tensors that were on a GPU back to it; those whose GPU is not there stay.
-
-    Each memory is moved once, so that views of it go on sharing it.
-    """
-    waiting, registry.gpu_tensors = registry.gpu_tensors, []
-    moved = {}
-    for ref, device in waiting:
-        tensor = ref()
-        if tensor is None:
-            continue
-        try:
-            tensor.data = on_device(tensor.data, device, moved)
-            if tensor.grad is not None:
-                tensor.grad.data = on_device(tensor.grad.data, device, moved)
-        except Exception:
-            registry.gpu_tensors.append((ref, device))
-
-
-def on_device(tensor, device, moved):
-    """The tensor on that device. `moved` has the memories that are there already."""
-    torch = sys.modules['torch']
-    if tensor.device.type != 'cpu':
-        return tensor
-    storage = untyped_storage(tensor)
-    key = (device, storage.data_ptr(), storage.nbytes())
-    if key not in moved:
-        flat = torch.tensor([], dtype=torch.uint8, device='cpu')
-        flat.set_(storage, 0, (storage.nbytes(),), (1,))
-        # The old memory is kept until all is moved: its address must not become another's.
-        moved[key] = (storage, untyped_storage(flat.to(device)))
-    view = torch.empty(0, dtype=tensor.dtype, device=device)
-    return view.set_(moved[key][1], tensor.storage_offset(), tensor.size(), tensor.stride())

@@ -6,6 +6,7 @@ import sys
 import warnings
 
 from .ambient import ABSENT, adapter
+from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..kernel import HELPER
 from ..naming import is_plain, loaded
 
@@ -159,22 +160,14 @@ class TorchRandom:
         torch = loaded('torch')
         if torch is None or not hasattr(torch, 'get_rng_state'):
             return ABSENT
-        devices = []
-        if torch.cuda.is_initialized():
-            devices = [bytes(state.numpy()) for state in torch.cuda.get_rng_state_all()]
-        return (bytes(torch.get_rng_state().numpy()), devices)
+        return (bytes(torch.get_rng_state().numpy()), [])
 
     @staticmethod
     def give(value):
         import torch
 
-        def tensor(content):
-            return torch.frombuffer(bytearray(content), dtype=torch.uint8)
-
-        torch.set_rng_state(tensor(value[0]))
-        if value[1] and torch.cuda.is_available():
-            if len(value[1]) == torch.cuda.device_count():
-                torch.cuda.set_rng_state_all([tensor(each) for each in value[1]])
+        torch.set_rng_state(torch.frombuffer(bytearray(value[0]), dtype=torch.uint8))
+        give_old_states(value[1])
 
 
 @adapter('torch-options')
@@ -184,10 +177,7 @@ class TorchOptions:
         torch = loaded('torch')
         if torch is None or not hasattr(torch, 'get_default_dtype'):
             return ABSENT
-        # Not get_default_device(), which makes a tensor there, and so starts the device.
-        mode = getattr(torch, '_GLOBAL_DEVICE_CONTEXT', None)
-        device = getattr(getattr(mode, 'device_context', mode), 'device', 'cpu')
-        return (str(torch.get_default_dtype()).partition('.')[2], str(device),
+        return (str(torch.get_default_dtype()).partition('.')[2], DefaultDevice.take(torch),
                 torch.is_grad_enabled())
 
     @staticmethod
@@ -197,10 +187,4 @@ class TorchOptions:
         dtype, device, grad = value
         torch.set_default_dtype(getattr(torch, dtype))
         torch.set_grad_enabled(grad)
-        # A device that this process does not have is set before the next cell that has one. Setting
-        # the one that it has would make each call of torch twice as slow.
-        if device == TorchOptions.take()[1]:
-            return
-        if device and hasattr(torch, 'set_default_device') and (
-                not device.startswith('cuda') or torch.cuda.is_available()):
-            torch.set_default_device(device)
+        DefaultDevice.give(torch, device)

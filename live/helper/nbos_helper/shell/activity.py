@@ -119,6 +119,11 @@ def is_waiting(thread, function):
 
 
 def live_processes(idle_workers):
+    pids = user_processes(idle_workers)
+    return ['process %d (%s) is running' % (pid, command_of(pid)) for pid in pids]
+
+
+def user_processes(idle_workers):
     """Children and background jobs. Asking for any costs microseconds, naming them more."""
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
@@ -128,8 +133,7 @@ def live_processes(idle_workers):
     # One lock of multiprocessing, as tqdm has it, starts a tracker. That never starts a job.
     may_start_jobs = any(b'.resource_tracker' not in command_line(pid) for pid in children)
     return [
-        'process %d (%s) is running' % (pid, command_of(pid))
-        for pid in children + background_jobs(may_start_jobs)
+        pid for pid in children + background_jobs(may_start_jobs)
         if pid not in idle_workers and not is_benign_child(pid)
     ]
 

@@ -13,6 +13,7 @@ from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
 from ..process.history import begin_input
 from ..kernel import HELPER, no_interrupts, on_main_thread
+from ..gpu.cards import CARDS, guard_environment
 from .jobs import mark_descendants
 from .orphan import start_orphan_timer
 from ..packages import search_user_site
@@ -20,12 +21,14 @@ from .progress import load_progress
 from .publishing import keep_all_output, leave_out_huge_output
 from .reach import ALL_NAMES, names_reached
 from .records import (
-    REGISTRY, TRACKER, add_record, apply_update, collect_record, forget_captured,
+    REGISTRY, TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured,
 )
 from ..process.libraries import Changes
 from ..process.set_up import look_before, note_set_up
 from .shortcuts import can_skip_announcement, take_shortcuts
-from ..pickling.tensors import cuda_has_started, to_devices
+from .lease import (
+    add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
+)
 from .told import waiting_note
 from .user_module import add_user_module, say
 
@@ -61,6 +64,7 @@ def handle_setup(content):
         with contextlib.suppress(OSError):
             os.chdir(content['cwd'])
     if not START['cwd']:
+        guard_environment()
         search_user_site()
         mark_descendants()
         remember_start()
@@ -90,7 +94,13 @@ def versions_of(*packages):
 def handle_collect(content):
     if content.get('all'):
         forget_captured()
-    return {'record': collect_record()}
+    return {'record': collect_record(bool(content.get('flush'))), 'gpu': cuda_facts()}
+
+
+def handle_apply(update: dict) -> dict:
+    with lent_for(update):
+        result = apply_update(update)
+    return {**result, 'gpu': cuda_facts()}
 
 
 def handle_status(content):
@@ -136,6 +146,7 @@ def wrap_execute_request(original):
             await finished(original(stream, ident, parent))
         finally:
             HELPER.cell = None
+            end_lease()
 
     return execute_request
 
@@ -152,20 +163,7 @@ def prepare_cell(cell):
     if isinstance(count, int):
         begin_input(count)
         HELPER.shell.execution_count = count
-    devices = cell.get('devices')
-    if isinstance(devices, list):
-        show_devices(devices)
-    if devices and REGISTRY.gpu_tensors:
-        to_devices(REGISTRY)
-
-
-def show_devices(devices):
-    """Which GPUs the process sees; once CUDA has started that cannot change any more."""
-    if cuda_has_started():
-        return
-    # Numbers are those of nvidia-smi.
-    os.environ['CUDA_DEVICE_ORDER'] = 'PCI_BUS_ID'
-    os.environ['CUDA_VISIBLE_DEVICES'] = ','.join(str(device) for device in devices)
+    prepare_cards(cell)
 
 
 def begin_cell(record):
@@ -191,6 +189,7 @@ def wrap_do_execute(original):
             code = kwargs['code'] if 'code' in kwargs else args[0]
             with contextlib.suppress(Exception), no_interrupts(repeat=True):
                 reached = names_reached(code)
+                begin_on_cards(code)
                 look_before(code)
             begin_cell(cell['record'])
             with contextlib.suppress(Exception), no_interrupts(repeat=True):
@@ -202,11 +201,13 @@ def wrap_do_execute(original):
             Changes.is_due |= any(mark in code for mark in '(.@')
             with contextlib.suppress(Exception), no_interrupts():
                 note_set_up(code, reply['status'] == 'error')
+            with contextlib.suppress(Exception), no_interrupts():
+                end_on_cards(reply)
             with contextlib.suppress(OSError):
                 add_record(reply, cell['record'], reached)
             with contextlib.suppress(Exception):
                 note = waiting_note()
-                say(note if HELPER.is_watched else '')
+                say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
         return reply
 
     return do_execute
@@ -235,7 +236,7 @@ def install():
     kernel = HELPER.kernel
     shell, control = kernel.shell_handlers, kernel.control_handlers
     shell['nbos_setup_request'] = answering(handle_setup)
-    shell['nbos_apply_request'] = answering(apply_update)
+    shell['nbos_apply_request'] = answering(handle_apply)
     shell['nbos_path_request'] = answering(handle_path)
     shell['nbos_collect_request'] = answering(handle_collect)
     for handlers in (shell, control):
@@ -243,6 +244,7 @@ def install():
         handlers['nbos_ping_request'] = answering(handle_ping)
     control['nbos_loaded_request'] = answering(handle_loaded)
     control['nbos_progress_request'] = answering(lambda content: load_progress())
+    add_gpu_requests(answering)
     shell['execute_request'] = wrap_execute_request(shell['execute_request'])
     for kind in ('comm_open', 'comm_msg', 'comm_close'):
         if kind in shell:

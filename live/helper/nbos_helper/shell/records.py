@@ -24,7 +24,11 @@ from ..namespace.registry import Registry
 from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
-from ..pickling.tensors import cuda_has_started
+from ..gpu.backlog import BACKLOG
+from ..gpu.cards import CARDS
+from ..gpu.copies import Copies, PutOff
+from ..gpu.parking import why_not_park
+from ..gpu.reach import LastOutputs
 from .told import note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
 
@@ -32,9 +36,10 @@ REGISTRY = Registry(places=PLACES, attached=attached_values)
 TRACKER = BufferTracker()
 
 
-def capture_delta(reached):
+def capture_delta(reached, copies, goes_on=False):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
+    reached = ALL_NAMES if BACKLOG.cells else reached
     before = activity(REGISTRY.idle_workers)
     Changes.is_due |= bool(before) or HELPER.foreign or reached is ALL_NAMES and Changes.is_put_off
     if before or not HELPER.verified:
@@ -43,10 +48,12 @@ def capture_delta(reached):
     # Before the capture, so that the mark of a callback that ends meanwhile stays.
     HELPER.verified = reached is ALL_NAMES and not before
     HELPER.foreign = bool(before)
-    limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded}
+    limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
+              'copies': copies, 'aliases': LastOutputs.take()}
     idle_workers = len(REGISTRY.idle_workers)
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
+    BACKLOG.saved(REGISTRY, copies, goes_on)
     if len(REGISTRY.idle_workers) > idle_workers:
         before = activity(REGISTRY.idle_workers)
     mark_gone(delta['unreplicated'])
@@ -64,7 +71,7 @@ def capture_delta(reached):
 def write_record(name, reached):
     """Captures and spools one record; what fails inside is told in it, never to the user's cell."""
     with HELPER.lock, no_interrupts(), contexts_aside(is_inside_cell=True):
-        record = make_record(reached)
+        record = make_record(lambda: delta_inside_cell(reached))
         put_record(name, record, json.dumps(record))
     return record
 
@@ -72,7 +79,7 @@ def write_record(name, reached):
 def add_record(reply, name, reached):
     """Captures a record and puts it into the reply, or into the spool if either is large."""
     with HELPER.lock, no_interrupts(), contexts_aside():
-        record = make_record(reached)
+        record = make_record(lambda: delta_after_cell(reached))
         text = json.dumps(record)
         if isinstance(reply, dict) and max(len(text), len(str(reply))) <= REPLY_RECORD_BYTES:
             reply['nbos_record'] = text
@@ -80,16 +87,49 @@ def add_record(reply, name, reached):
             put_record(name, record, text)
 
 
-def make_record(reached):
+def delta_inside_cell(reached):
+    CARDS.look(may_have_tried=False)
+    CARDS.synchronize()
+    if CARDS.error:
+        raise PutOff('CUDA error: ' + CARDS.error)
+    wanted = None if CARDS.lease else BACKLOG.reached
+    return capture_delta(reached, Copies(wanted), goes_on=True)
+
+
+def delta_after_cell(reached):
+    """Changes nothing after a fatal CUDA error, or when saving is put off."""
+    copies = None
+    if not CARDS.error:
+        try:
+            copies = BACKLOG.for_cell(HELPER.cell)
+            return capture_delta(reached, copies)
+        except PutOff:
+            BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
+    pinned = [] if CARDS.error else BACKLOG.lag() + HELPER.pinned
+    gone = {'isGone': True} if CARDS.error else {}
+    return {'units': [], 'dropped': [], 'pinned': pinned, 'stateBytes': HELPER.state_bytes,
+            'unreplicated': [{**each, **gone} for each in HELPER.unreplicated]}
+
+
+def cuda_facts() -> dict:
+    """The `CudaFacts` of live/agent/kernel/cuda.ts."""
+    is_on = CARDS.state() == 'on'
+    return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),
+            'canPark': is_on and not why_not_park(REGISTRY.idle_workers)}
+
+
+def make_record(take_delta):
     started = time.perf_counter()
     record = {'v': RECORD_FORMAT, 'delta': None}
     try:
-        record['delta'] = with_unsent(capture_delta(reached))
+        record['delta'] = with_unsent(take_delta())
+    except PutOff as error:
+        record['error'] = str(error) or 'the values on the GPU cannot be read'
     except Exception as error:
         record['error'] = '%s: %s' % (type(error).__name__, error)
         forget_captured()
-    if cuda_has_started():
-        record['cuda'] = True
+    if CARDS.state() != 'off':
+        record['gpu'] = cuda_facts()
     record['captureMs'] = (time.perf_counter() - started) * 1000
     return record
 
@@ -129,19 +169,31 @@ def forget_captured():
     HELPER.verified, HELPER.foreign = False, True
 
 
-def collect_record():
+def collect_record(is_flush=False):
     """The name of a record of what changed while nothing ran, None for nothing.
 
-    Free when the last record looked at everything and nothing has run since.
+    Free when the last record looked at everything and nothing has run since. Only with
+    `is_flush` does it look at units on cards that no cell has named, and at cells that lag.
     """
+    CARDS.look(may_have_tried=HELPER.foreign)
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
-    if is_known and not activity(REGISTRY.idle_workers):
+    is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
+    if is_known and not is_behind and not activity(REGISTRY.idle_workers):
         return None
-    told = HELPER.pinned, HELPER.unreplicated
+    if is_behind or HELPER.foreign:
+        CARDS.synchronize()
+    if CARDS.error:
+        return None
+    told = BACKLOG.lag() + HELPER.pinned, HELPER.unreplicated
     with HELPER.lock, no_interrupts(), contexts_aside():
         started = time.perf_counter()
         try:
-            delta = with_unsent(capture_delta(ALL_NAMES))
+            delta = with_unsent(capture_delta(ALL_NAMES, BACKLOG.for_collect(is_flush)))
+        except PutOff:
+            HELPER.verified, BACKLOG.copies = False, None
+            if is_flush:
+                raise RuntimeError('the values on the GPU cannot be read now') from None
+            return None
         except Exception:
             forget_captured()
             raise
@@ -183,6 +235,7 @@ def apply_update(update):
         while REGISTRY.to_attach:
             attach(*REGISTRY.to_attach.popitem())
         result = apply_failed(update, result)
+        LastOutputs.give(AMBIENT.values.get('last-outputs') or {})
         failed += result['failed']
         for name in HELPER.excluded:
             # What this process has of it is older than what the executor had.
@@ -193,7 +246,7 @@ def apply_update(update):
         failed += apply_history(units, update['count'], update['reset'])
     put_streams()
     LOADED_PACKAGES.look()
-    return {'failed': failed, 'recovered': result['recovered'],
+    return {'failed': failed, 'recovered': result['recovered'], 'waiting': result['waiting'],
             'outdated': sorted(LOADED_PACKAGES.outdated)}
 
 
@@ -203,6 +256,7 @@ def apply_failed(update, result):
     if not failed:
         return result
     units = [unit for unit in update['units'] if unit['id'] in failed]
-    again = {'reset': False, 'units': units, 'dropped': []}
+    again = {'reset': False, 'units': units, 'dropped': [], 'devices': update.get('devices')}
     later = apply_state(HELPER.shell.user_ns, again, REGISTRY, TRACKER.read_blob)
-    return {'failed': later['failed'], 'recovered': result['recovered'] + later['recovered']}
+    return {'failed': later['failed'], 'recovered': result['recovered'] + later['recovered'],
+            'waiting': result['waiting'] + later['waiting']}

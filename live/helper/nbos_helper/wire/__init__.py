@@ -16,12 +16,12 @@ import types
 import weakref
 
 from ..class_making import fill_class, set_attribute
-from ..buffers.memory import untyped_storage
 from .arrays import (  # noqa: F401 Pickles look for them here.
-    make_array_owner, make_array_view, make_memmap, make_storage, make_torch_generator,
+    make_array_owner, make_array_view, make_memmap, make_storage,
     set_array_state, storage_on_array,
 )
 from .caches import make_remembering, set_remembered  # noqa: F401 Pickles look for them here.
+from .cards import WAITS_FOR_GPU
 from .csv import LinesLeft, csv_reader, csv_writer  # noqa: F401 Pickles look for them here.
 from .elements import (  # noqa: F401 Pickles look for them here.
     element_at, parse_element, tree_of,
@@ -88,6 +88,10 @@ class Placeholder:
 def refuse_use(placeholder, *rest, **named):
     # IPython leaves such frames out of the traceback.
     __tracebackhide__ = True
+    if placeholder._nbos_reason == WAITS_FOR_GPU:
+        raise NotCarriedError(
+            f'{placeholder._nbos_what} is saved, but was not loaded onto a GPU for this cell. '
+            'Use it in a cell that has enough GPUs, with room for it.')
     raise NotCarriedError(
         f'{placeholder._nbos_what} did not come along when the kernel moved to another process '
         f'({placeholder._nbos_reason}). Make it again.'
@@ -339,24 +343,28 @@ def set_class_cell(cell, cls):
 
 def make_tensor(memory, dtype, offset, size, stride, requires_grad, is_parameter, device):
     torch = importlib.import_module('torch')
-    tensor = torch.empty(0, dtype=dtype, device='cpu')
-    tensor.set_(untyped_storage(memory), offset, size, stride)
+    device = LOADING.uploads.device(device)
+    tensor = torch.empty(0, dtype=dtype, device=device)
+    tensor.set_(LOADING.uploads.storage(memory, device), offset, size, stride)
     if is_parameter:
         tensor = torch.nn.Parameter(tensor, requires_grad)
     elif requires_grad:
         tensor.requires_grad_()
-    if device:
-        LOADING.registry.gpu_tensors.append((weakref.ref(tensor), device))
     return tensor
 
 
 def as_subclass(cls, made):
     """torch's own pickle turns a leaf into a result, and a subclass of Parameter into Parameter."""
-    plain = make_tensor(*made[:-1], '')
-    tensor = importlib.import_module('torch').Tensor._make_subclass(cls, plain, plain.requires_grad)
-    if made[-1]:
-        LOADING.registry.gpu_tensors.append((weakref.ref(tensor), made[-1]))
-    return tensor
+    plain = make_tensor(*made)
+    return importlib.import_module('torch').Tensor._make_subclass(cls, plain, plain.requires_grad)
+
+
+def make_torch_generator(device, state):
+    # Raises without a lease. A generator of a card cannot fall back to the CPU.
+    LOADING.uploads.device(device)
+    generator = importlib.import_module('torch').Generator(device)
+    generator.set_state(state)
+    return generator
 
 
 def make_computed(make, arguments, name, fate, leaves):

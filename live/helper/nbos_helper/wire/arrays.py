@@ -83,9 +83,3 @@ def make_storage(content):
 def storage_on_array(array):
     numpy = sys.modules['numpy']
     return importlib.import_module('torch').from_numpy(flat_memory(numpy, array))
-
-
-def make_torch_generator(device, state):
-    generator = importlib.import_module('torch').Generator(device)
-    generator.set_state(state)
-    return generator

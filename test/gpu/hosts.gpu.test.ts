@@ -10,12 +10,11 @@ import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
 import { pythonWithTorch, seesUsers } from './card.ts';
+import { CELL_MS, LAGGING } from './one-host.ts';
 
 /** Cells on real cards. All three hosts are this machine and have all its cards, so one is enough. */
 const test = suite('cells on cards');
 const HOSTS = ['h1', 'h2', 'h3'];
-/** The first import of torch reads gigabytes. */
-const CELL_MS = 300_000;
 const cards = await nvidiaGpus();
 const isWatched = await seesUsers();
 const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-gpu-')));
@@ -39,7 +38,7 @@ test.before(async () => {
       ...['agent', '--join', `tcp://${address}`, '--keys', join(keys, `${host}.keys`)],
       ...['--data', data, '--workspace', workspace, '--python', python, '--trust-network'],
       // To each of these agents, kernels of the others are foreign programs.
-      ...['--set', 'gpuForeignMb=1000000'],
+      ...['--set', 'gpuForeignMb=1000000', ...LAGGING.flatMap((each) => ['--set', each])],
     ]);
   }
   await system.until('all hosts are up', async () => {
@@ -103,7 +102,7 @@ else
     await printed(client, 'kept = 5');
     const { reply } = await client.run(
       `import os, time
-os.environ['CUDA_VISIBLE_DEVICES'] = '${cards[0]!.index}'
+os.putenv('CUDA_VISIBLE_DEVICES', '${cards[0]!.index}')
 import torch
 taken = torch.ones(1000, device='cuda')
 time.sleep(${CELL_MS / 1000})`,
@@ -117,19 +116,34 @@ time.sleep(${CELL_MS / 1000})`,
 
 test('a tensor leaves its card with its host, and is on a card of the next host', async () => {
   const { id, client } = await system.notebook({ KERNEL_GPUS: '1' });
-  const look = 'print(x.device, x.sum().item(), part.device, part.tolist())';
+  const look = 'print(x.device, x.cpu().sum().item(), part.device, part.tolist())';
   const made = await printed(
     client,
-    `import torch\nx = torch.ones(1_000_000, device='cuda')\npart = x[:3]\npart[1] = 7\n${look}`,
+    `import torch\nx = torch.ones(1_000).cuda()\npart = x[:3]\npart[1].copy_(torch.tensor(7))\n${look}`,
   );
-  assert.is(made, 'cuda:0 1000006.0 cuda:0 [1.0, 7.0, 1.0]');
+  assert.is(made, 'cuda:0 1006.0 cuda:0 [1.0, 7.0, 1.0]');
+  await printed(client, 'large = torch.zeros(2 ** 20).cuda()');
+  await printed(client, 'large[0].copy_(torch.tensor(5));');
+  await system.until('the saved state lags', async () => (await system.kernel(id)).pinned[0]);
+  const before = await executorOf(id);
+  await system.fault({ fault: 'yield-next', kernel: id, times: 1 });
+  assert.is(
+    await printed(client, 'print(large[0].item()); del large'),
+    '5.0',
+    'saved for the move',
+  );
+  assert.is.not((await executorOf(id)).host, before.host);
   const first = await executorOf(id);
   const host = async () => (await system.status()).hosts.find(({ id }) => id === first.host)!;
   system.kill((await host()).pid);
   await system.until('the host is given up', async () => !(await host()).up);
   assert.is(await printed(client, look), made);
   assert.is.not((await executorOf(id)).host, first.host);
-  assert.is(await printed(client, 'part[0] = 2; print(x[0].item())'), '2.0', 'still one memory');
+  assert.is(
+    await printed(client, 'part[0].copy_(torch.tensor(2)); print(x[0].item())'),
+    '2.0',
+    'still one memory',
+  );
 });
 
 test.run();

@@ -1,0 +1,71 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { AgentLimits } from '../limits.ts';
+import type { GpuAccess } from './access.ts';
+
+type Limits = Pick<AgentLimits, 'gpuContextMb' | 'gpuFreeMs'>;
+
+const POLL_MS = 50;
+
+/** Keeps a lease waiting until the process before it has really left the memory of its cards. */
+export class FreedMemory {
+  readonly #access: GpuAccess | undefined;
+  readonly #limits: Limits;
+  /** by device: resolves when the process that was on it has ended or is parked */
+  readonly #leaving = new Map<number, Promise<unknown>>();
+  /** the least that was seen in use on each device, MB: a display, or the driver itself */
+  readonly #emptyMb: number[] = [];
+  #first: Promise<unknown> | undefined;
+
+  constructor(access: GpuAccess | undefined, limits: Limits) {
+    this.#access = access;
+    this.#limits = limits;
+  }
+
+  expect(devices: readonly number[], ended?: Promise<unknown>): void {
+    for (const id of devices)
+      this.#leaving.set(id, Promise.allSettled([this.#leaving.get(id), ended]));
+  }
+
+  /**
+   * Memory is checked on devices where the kernel `isAlone`, with `ownMb` of its own.
+   * @throws NbosError gpu-lease-failed
+   */
+  async wait(devices: readonly number[], isAlone: (id: number) => boolean, ownMb: number) {
+    this.#first ??= this.#read();
+    await this.#first;
+    const { gpuFreeMs, gpuContextMb } = this.#limits;
+    const until = performance.now() + gpuFreeMs;
+    for (const id of devices) {
+      const leaving = this.#leaving.get(id);
+      if (leaving === undefined) continue;
+      await Promise.race([leaving, sleep(gpuFreeMs, undefined, { ref: false })]);
+      const excessMb = async (): Promise<number> =>
+        ((await this.#read())[id] ?? 0) - (this.#emptyMb[id] ?? 0) - ownMb;
+      let excess = isAlone(id) ? await excessMb() : 0;
+      for (; excess > gpuContextMb / 2 && performance.now() < until; excess = await excessMb())
+        await sleep(POLL_MS);
+      // What stays is no process of ours, and the health checks deal with it.
+      if (this.#leaving.get(id) === leaving) this.#leaving.delete(id);
+      if (excess > gpuContextMb / 2)
+        throw new NbosError(
+          'gpu-lease-failed',
+          `GPU ${id} still has ${excess} MB in use, ${gpuFreeMs} ms after its last kernel left`,
+          '`nvidia-smi` shows which process holds the memory.',
+        );
+    }
+  }
+
+  /** Whether each device has so much free memory now, as far as the driver tells. */
+  async hasRoom(devices: readonly number[], mb: number): Promise<boolean> {
+    const used = await this.#read();
+    return devices.every((id) => (this.#access?.memoryMb[id] || Infinity) - (used[id] ?? 0) >= mb);
+  }
+
+  async #read(): Promise<readonly (number | undefined)[]> {
+    const used = (await this.#access?.usedMb?.().catch(() => undefined)) ?? [];
+    for (const [id, mb] of used.entries())
+      if (mb !== undefined) this.#emptyMb[id] = Math.min(this.#emptyMb[id] ?? mb, mb);
+    return used;
+  }
+}

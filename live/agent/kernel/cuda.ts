@@ -1,0 +1,101 @@
+import { isCount } from '../../log/value-checks.ts';
+
+const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
+const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
+
+/** What the helper last said of CUDA in its process. */
+export interface CudaFacts {
+  /**
+   * `doubtful`: code has run without a lease, and may have started CUDA without any card. `on`:
+   * CUDA has started with cards. `broken`: after a fatal error, which only a new process is rid of.
+   */
+  readonly state: (typeof STATES)[number];
+  readonly usedMb: number;
+  readonly canPark: boolean;
+  /**
+   * What the cards hold that no record has. `unchecked`: perhaps changes that no cell has named.
+   * `copied`: the last cell's, all in host memory, for the next `collect`. `cells`: those of cells
+   * whose saving was put off.
+   */
+  readonly unsaved: (typeof UNSAVED)[number];
+}
+
+export const NO_CUDA: CudaFacts = { state: 'off', usedMb: 0, canPark: false, unsaved: 'nothing' };
+
+/** Cards as a kernel's process calls them. */
+export interface ShownDevices {
+  readonly devices: readonly number[];
+  /** visible too when CUDA starts, so that the process can move to them */
+  readonly spare?: readonly number[];
+}
+
+/** After `refused` the process goes on as before; after `failed` it is unusable. */
+export interface ParkAnswer {
+  readonly state: 'done' | 'refused' | 'failed';
+  readonly reason: string;
+}
+
+/** Requests about the cards of one process. They reject `kernel-died` and `kernel-timeout`. */
+export interface KernelCuda {
+  readonly facts: CudaFacts;
+  /** How many cards the variables need that this code can reach. */
+  needs(code: string): Promise<number>;
+  /** False when CUDA has started without cards, and will not find these. */
+  finds(shown: ShownDevices): Promise<boolean>;
+  /** May be asked while the process does other work. */
+  park(limitMs: number): Promise<ParkAnswer>;
+  /** `pairs`: the old and the new UUID of every visible card; none for the same cards. */
+  restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
+}
+
+type Answer = Record<string, unknown>;
+type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number) => Promise<Answer>;
+
+/** KernelCuda over the helper's messages. */
+export class HelperCuda implements KernelCuda {
+  readonly #ask: Ask;
+  #facts = NO_CUDA;
+
+  constructor(ask: Ask) {
+    this.#ask = ask;
+  }
+
+  get facts(): CudaFacts {
+    return this.#facts;
+  }
+
+  /** Takes `gpu` of a record or a reply. User code can forge it, so only its shape is believed. */
+  learn(told: unknown): void {
+    const { state, usedMb, canPark, unsaved } = (told ?? {}) as CudaFacts;
+    if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
+      this.#facts = { state, usedMb, canPark: canPark === true, unsaved };
+  }
+
+  async needs(code: string): Promise<number> {
+    const { cards } = await this.#ask('shell', 'nbos_needs_request', { code });
+    return isCount(cards) ? (cards as number) : 0;
+  }
+
+  async finds(shown: ShownDevices): Promise<boolean> {
+    const { finds, gpu } = await this.#ask('shell', 'nbos_check_request', shown);
+    this.learn(gpu);
+    return finds !== false;
+  }
+
+  async park(limitMs: number): Promise<ParkAnswer> {
+    const asked = { lockMs: Math.ceil(limitMs / 2) };
+    const answer = answerOf(await this.#ask('control', 'nbos_park_request', asked, limitMs));
+    if (answer.state === 'refused') this.#facts = { ...this.#facts, canPark: false };
+    return answer;
+  }
+
+  async restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number) {
+    const asked = { ...shown, pairs };
+    return answerOf(await this.#ask('control', 'nbos_restore_request', asked, limitMs));
+  }
+}
+
+function answerOf({ state, reason, evalue }: Answer): ParkAnswer {
+  const known = state === 'done' || state === 'refused' ? state : 'failed';
+  return { state: known, reason: String(reason ?? evalue ?? '').slice(0, 200) };
+}

@@ -1,0 +1,1 @@
+"""The GPUs of a kernel: its lease, parking, and copies of what lies on the cards."""

@@ -1,0 +1,164 @@
+"""The cards of this process: which it may see, whether CUDA has started, and what it keeps."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+from collections.abc import Sequence
+from typing import Any
+
+from ..naming import loaded
+from .driver import FATAL_ERRORS, Driver, loaded_driver
+
+VISIBLE = 'CUDA_VISIBLE_DEVICES'
+# Libraries beside PyTorch that keep memory on a card.
+OTHER_LIBRARIES = frozenset('jax cupy cupyx cudf cuml rmm numba pycuda tensorflow'.split())
+
+
+class Cards:
+    """There is one, `CARDS`."""
+
+    def __init__(self) -> None:
+        # What CUDA calls the cards of the lease; empty between cells.
+        self.lease: Sequence[int] = ()
+        self.driver: Driver | None = None
+        # CUDA has started with cards, and sees no others until the process ends.
+        self.has_started = False
+        # Code has run without a lease, and may have started CUDA without any card.
+        self.is_doubtful = False
+        self.is_parked = False
+        # The fatal CUDA error of this process, '' for none.
+        self.error = ''
+        self.used_bytes = 0
+        # Held by the helper around its own CUDA calls, which would block in a parked process.
+        self.lock = threading.RLock()
+        # Lines for the user, shown under the next cell that ends.
+        self.notes: list[str] = []
+
+    def lend(self, devices: Sequence[int], spare: Sequence[int] = ()) -> None:
+        """`spare` cards are visible too when CUDA starts, so that the process can move to them."""
+        self.lease = devices
+        shown = [*devices, *(() if self.has_started else spare)]
+        # Numbers are those of nvidia-smi.
+        os.environ['CUDA_DEVICE_ORDER'] = 'PCI_BUS_ID'
+        Environment.put(os.environ, VISIBLE, ','.join(map(str, shown)))
+
+    def look(self, may_have_tried: bool) -> None:
+        """Asks the driver, since PyTorch does not know that `backward()` has started CUDA."""
+        if self.has_started:
+            return
+        self.driver = self.driver or loaded_driver()
+        has_devices = self.driver is not None and self.driver.device_count() > 0
+        self.has_started = has_devices or torch_cuda() is not None
+        self.is_doubtful |= may_have_tried and self.driver is not None
+
+    def finds_cards(self) -> bool:
+        """Under a lease: False if a library has started without cards, and will find none."""
+        if self.has_started or not self.is_doubtful or self.driver is None:
+            return True
+        if not self.driver.start():
+            return False
+        count_devices = getattr(getattr(loaded('torch'), '_C', None), '_cuda_getDeviceCount', None)
+        failed = getattr(loaded('jax._src.xla_bridge'), '_backend_errors', ())
+        self.has_started = 'cuda' not in failed and (count_devices is None or count_devices() > 0)
+        return self.has_started
+
+    def synchronize(self) -> None:
+        """Waits for the cards, and notes their fatal error or the memory in use."""
+        with self.lock:
+            if not self.has_started or self.is_parked or self.driver is None:
+                return
+            code, self.used_bytes = self.driver.synchronize()
+            self.error = FATAL_ERRORS.get(code, self.error)
+            cuda = torch_cuda()
+            # The driver's number includes contexts, and other kernels on a shared card.
+            if cuda is not None and OTHER_LIBRARIES.isdisjoint(sys.modules):
+                devices = range(len(cuda.default_generators))
+                self.used_bytes = sum(map(cuda.memory_reserved, devices))
+
+    def take_notes(self) -> str:
+        notes, self.notes = dict.fromkeys(self.notes), []
+        return ''.join(f'NotebookOS: {note}\n' for note in notes)
+
+    def state(self) -> str:
+        """See `CudaFacts` in live/agent/kernel/cuda.ts."""
+        if self.error:
+            return 'broken'
+        if self.has_started:
+            return 'on'
+        return 'doubtful' if self.is_doubtful else 'off'
+
+
+CARDS = Cards()
+
+
+def torch_cuda() -> Any:
+    """`torch.cuda` once it is initialized, else None. A module `torch` may be the user's own."""
+    cuda: Any = getattr(loaded('torch'), 'cuda', None)
+    return cuda if hasattr(cuda, 'is_initialized') and cuda.is_initialized() else None
+
+
+class Environment(os._Environ):
+    """`os.environ`, in which the numbers that a cell gives to CUDA_VISIBLE_DEVICES count the cards
+    of its lease. Notebooks often begin by setting that variable to 0."""
+
+    # It is pickled as the environment, not refused as a part of the helper.
+    __module__ = 'os'
+    put = os._Environ.__setitem__
+
+    def __setitem__(self, key: str, value: str) -> None:
+        if key == VISIBLE and isinstance(value, str) and value != self.get(key):
+            value = within_lease(value)
+        self.put(key, value)
+
+    def __delitem__(self, key: str) -> None:
+        # Without the variable, CUDA would see all cards of the host.
+        if key == VISIBLE:
+            self.put(key, ','.join(map(str, CARDS.lease)))
+        else:
+            super().__delitem__(key)
+
+    def clear(self) -> None:
+        for key in list(self):
+            del self[key]
+
+
+def within_lease(text: str) -> str:
+    names = [name.strip() for name in text.split(',')]
+    if names[0] in ('', '-1'):
+        return text
+    lease = list(map(str, CARDS.lease))
+    if all(name.isdigit() and int(name) < len(lease) for name in names):
+        return ','.join(lease[int(name)] for name in names)
+    if not set(names) <= set(lease):
+        CARDS.notes.append(
+            f'{VISIBLE}={text} names GPUs that this cell does not have. It has {len(lease)}, '
+            'counted from 0, and uses those.')
+        names = lease[:len(names)]
+    return ','.join(names)
+
+
+def guard_environment() -> None:
+    os.environ.__class__ = Environment
+
+
+def host_room() -> int:
+    """Bytes that this process can still take of its machine's memory and of its container's."""
+    rooms = [sys.maxsize]
+    with contextlib.suppress(OSError, KeyError):
+        rooms.append(numbers_in('/proc/meminfo')['MemAvailable:'] * 1024)
+    # Version 2 and version 1 of cgroups. Cached files give way, so they do not count.
+    for folder, limit, used in (('', 'memory.max', 'anon'),
+                                ('memory/', 'memory.limit_in_bytes', 'total_rss')):
+        with contextlib.suppress(OSError, ValueError, KeyError):
+            with open(f'/sys/fs/cgroup/{folder}{limit}') as file:
+                most = int(file.read())
+            rooms.append(most - numbers_in(f'/sys/fs/cgroup/{folder}memory.stat')[used])
+    return min(rooms)
+
+
+def numbers_in(path: str) -> dict[str, int]:
+    with open(path) as file:
+        return {line.split()[0]: int(line.split()[1]) for line in file}

@@ -1,0 +1,159 @@
+"""What one capture copies off the cards, and which units it leaves alone.
+
+A card has no pages whose changes could be watched, so a unit on a card is copied whenever it is
+looked at. A capture therefore looks only at the units that it is told to.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Callable
+from typing import Any
+
+from ..buffers.memory import untyped_storage
+from ..kernel import HELPER
+from ..wire import Placeholder
+from .cards import CARDS, OTHER_LIBRARIES, host_room
+
+# Device types of DLPack: CUDA, and its managed memory.
+DLPACK_CUDA = (2, 13)
+# Code of these packages may call CUDA, whatever its data is.
+CALLS_CUDA = re.compile('|'.join([
+    'torch', 'flax', 'keras', 'transformers', 'diffusers', 'lightning', 'accelerate', 'vllm',
+    *OTHER_LIBRARIES,
+]).encode())
+# A pickle names its modules at its beginning.
+SEARCHED_BYTES = 16 * 1024
+# Stands for an object in a capture that is put off, and whose pickles nobody reads.
+SKIPPED = Placeholder, ('', '')
+
+
+class PutOff(Exception):
+    """The capture has changed nothing, and must be made again later."""
+
+
+class Copies:
+    def __init__(self, wanted: set[str] | None = None, most_bytes: int = sys.maxsize,
+                 may_stage: bool = False, staged: dict | None = None) -> None:
+        """`wanted`: ids of the units on cards to look at, None for all. A capture that finds more
+        than `most_bytes` on cards is put off. With `may_stage` it copies them all the same, into
+        `staged`, from which a later capture can take them."""
+        self.wanted = wanted
+        self.bytes_left = most_bytes
+        self.may_stage = may_stage
+        # place of a storage on a card -> its copy in host memory
+        self.staged: dict[tuple, Any] = staged or {}
+        self.is_put_off = False
+        # whether `staged` has all that the capture met
+        self.is_complete = True
+        self.error = ''
+        self.room: int | None = None
+
+    def left_alone(self, registry: Any, names: dict) -> set[str]:
+        """Ids of units that this capture must not look at, unless a name of theirs was rebound."""
+        return {
+            record.id for record in registry.units.values()
+            if record.cards
+            and (record.is_waiting or (self.wanted is not None and record.id not in self.wanted))
+            and all(kind == 'c' or (key in names and id(names[key]) == registry.bound.get(key))
+                    for kind, key in record.roots)
+        }
+
+    def meet(self, nbytes: int) -> None:
+        self.bytes_left -= nbytes
+        self.is_put_off |= self.bytes_left < 0 or CARDS.is_parked
+
+    def of_storage(self, torch: Any, key: tuple, tensor: Any) -> Any:
+        """The storage of a tensor in host memory; None in a capture that is put off."""
+        if key in self.staged:
+            return self.staged[key]
+        storage = untyped_storage(tensor)
+        with CARDS.lock:
+            self.meet(storage.nbytes())
+            if not self.is_put_off or (self.may_stage and not CARDS.is_parked):
+                try:
+                    flat = torch.empty(0, dtype=torch.uint8, device=tensor.device)
+                    flat.set_(storage, 0, (storage.nbytes(),), (1,))
+                    self.staged[key] = untyped_storage(self.buffer(torch, len(flat)).copy_(flat))
+                    return self.staged[key]
+                except Exception as error:
+                    # A placeholder must not take the place of the good copy that was saved before.
+                    self.is_put_off, self.error = True, f'{type(error).__name__}: {error}'[:200]
+        self.is_complete = False
+        return None
+
+    def buffer(self, torch: Any, nbytes: int) -> Any:
+        """Host memory for a copy. What exceeds the kernel's allowance lies in a temporary file."""
+        if self.room is None:
+            self.room = min(HELPER.copy_bytes, host_room() // 2)
+        if nbytes <= self.room or nbytes < mmap.PAGESIZE:
+            self.room -= nbytes
+            return torch.empty(nbytes, dtype=torch.uint8, device='cpu')
+        with tempfile.TemporaryFile(dir=os.path.join(HELPER.directory, 'spool')) as file:
+            # A full disk must raise here: a write to the map would end the process.
+            os.posix_fallocate(file.fileno(), 0, nbytes)
+            return torch.frombuffer(mmap.mmap(file.fileno(), nbytes), dtype=torch.uint8)
+
+    def by_library(self, pickler: Any, card: int, nbytes: int) -> bool:
+        """Notes an object that its own library copies off a card; whether it may do so now."""
+        pickler.findings.cards = max(pickler.findings.cards, card + 1)
+        self.meet(nbytes)
+        self.is_complete = False
+        return not self.is_put_off
+
+
+def watching_cards(cls: type, handler: Callable | None) -> Callable | None:
+    """The handler of a type, which also notes objects on a card where the type can have any."""
+    if not CARDS.has_started or not may_be_on_card(cls):
+        return handler
+
+    def watching(pickler: Any, obj: Any) -> Any:
+        card = card_of(obj)
+        if card is not None:
+            nbytes = getattr(obj, 'nbytes', 0)
+            nbytes = nbytes if type(nbytes) is int else 0
+            if not pickler.run.copies.by_library(pickler, card, nbytes):
+                return SKIPPED
+            if card > 0 and package_of(cls) != 'torch':
+                pickler.findings.remarks.append(
+                    f'values on GPU {card}, which return to the first GPU after a move')
+        return NotImplemented if handler is None else handler(pickler, obj)
+
+    return watching
+
+
+def package_of(cls: type) -> str:
+    return str(cls.__module__).partition('.')[0]
+
+
+def may_be_on_card(cls: type) -> bool:
+    packages = set(map(package_of, cls.__mro__))
+    if 'torch' in packages:
+        # Tensors have a handler of their own.
+        return cls.__name__ in ('Generator', 'UntypedStorage', 'TypedStorage')
+    if 'numpy' in packages or issubclass(cls, type):
+        return False
+    is_array = any(hasattr(cls, name) for name in ('__cuda_array_interface__', '__dlpack_device__'))
+    return is_array or not packages.isdisjoint(OTHER_LIBRARIES - {'jax', 'numba'})
+
+
+def card_of(obj: Any) -> int | None:
+    """The number of the card that holds an object, None for host memory. In doubt it is card 0."""
+    try:
+        if package_of(type(obj)) == 'torch':
+            return (obj.device.index or 0) if obj.device.type == 'cuda' else None
+        kind, number = obj.__dlpack_device__()
+        return int(number) if kind in DLPACK_CUDA else None
+    except Exception:
+        return 0
+
+
+def calls_cuda(pickled: bytes) -> bool:
+    """Whether a pickle names a package that may call CUDA."""
+    if 'torch' not in sys.modules and OTHER_LIBRARIES.isdisjoint(sys.modules):
+        return False
+    return CALLS_CUDA.search(pickled, 0, SEARCHED_BYTES) is not None

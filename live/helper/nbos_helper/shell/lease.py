@@ -1,0 +1,111 @@
+"""What happens to the cards before and after a cell, and the agent's requests about them."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ..gpu.backlog import BACKLOG
+from ..gpu.cards import CARDS
+from ..gpu.parking import Parking, park, restore
+from ..gpu.reach import cards_needed
+from ..gpu.torch_settings import DefaultDevice
+from ..kernel import HELPER
+from .records import REGISTRY, cuda_facts
+
+BROKEN = (
+    'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '
+    'the variables as they were before %s.'
+)
+
+
+def lend(request: dict) -> None:
+    CARDS.lend(request.get('devices') or (), request.get('spare') or ())
+
+
+def end_lease() -> None:
+    """A thread or a widget that starts CUDA between cells finds no card."""
+    if CARDS.lease:
+        CARDS.lend(())
+
+
+@contextlib.contextmanager
+def lent_for(update: dict) -> Iterator[None]:
+    lend(update)
+    try:
+        yield
+    finally:
+        CARDS.look(may_have_tried=not CARDS.lease)
+        end_lease()
+
+
+def prepare_cards(cell: dict) -> None:
+    lend(cell)
+    HELPER.copy_bytes = cell.get('copyBytes', HELPER.copy_bytes)
+    CARDS.notes += cell.get('notes') or ()
+    Parking.refusal = ''
+    DefaultDevice.begin_cell()
+
+
+def begin_on_cards(code: str) -> None:
+    BACKLOG.begin_cell(REGISTRY, code)
+
+
+def end_on_cards(reply: dict) -> None:
+    """The lease ends only when the cards have finished the cell's work."""
+    CARDS.look(may_have_tried=not CARDS.lease)
+    CARDS.synchronize()
+    if not CARDS.error:
+        return
+    since = f'cell {BACKLOG.cells[0]}' if BACKLOG.cells else 'this cell'
+    lost = [each['name'] for each in HELPER.unreplicated if not each.get('isGone')]
+    CARDS.notes.append(BROKEN % (CARDS.error, since) + (
+        f' Not saved, and so lost: {", ".join(lost)}.' if lost else ''))
+    # Kernels run behind the Python code, so the cell itself may not have noticed.
+    if reply['status'] == 'ok':
+        message = 'CUDA error: ' + CARDS.error
+        reply.update(status='error', ename='RuntimeError', evalue=message, traceback=[message])
+
+
+def handle_needs(content: dict) -> dict:
+    # What unsaved cells have made is not known.
+    return {'cards': max(cards_needed(REGISTRY, content['code']), int(bool(BACKLOG.cells)))}
+
+
+def handle_check(content: dict) -> dict:
+    with lent_for(content):
+        finds = CARDS.finds_cards()
+    return {'finds': finds, 'gpu': cuda_facts()}
+
+
+def handle_park(content: dict) -> dict:
+    return park(content['lockMs'], REGISTRY.idle_workers)
+
+
+def handle_restore(content: dict) -> dict:
+    with lent_for(content):
+        return restore(content.get('pairs') or ())
+
+
+def not_while_parked(do_inspect: Callable) -> Callable:
+    """Help on a tensor shows its values, and would block until the next cell with a GPU."""
+
+    @functools.wraps(do_inspect)
+    def inspect(code: str, *arguments: Any, **named: Any) -> Any:
+        if CARDS.is_parked and cards_needed(REGISTRY, code) > 0:
+            return {'status': 'ok', 'found': False, 'data': {}, 'metadata': {}}
+        return do_inspect(code, *arguments, **named)
+
+    return inspect
+
+
+def add_gpu_requests(answering: Callable) -> None:
+    kernel = HELPER.kernel
+    kernel.shell_handlers['nbos_needs_request'] = answering(handle_needs)
+    kernel.shell_handlers['nbos_check_request'] = answering(handle_check)
+    # On the control channel, because the shell may be hashing, or blocked in a call of CUDA.
+    kernel.control_handlers['nbos_park_request'] = answering(handle_park)
+    kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)
+    kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -1,0 +1,66 @@
+// time-limit: 900 s
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
+import { skipAloud } from '../skip.ts';
+import { CARDS, LAGGING, OneHost, PID } from './one-host.ts';
+
+function onTwoCards(name: string, body: () => Promise<void>): void {
+  if (CARDS.length === 2) test(name, body);
+  else skipAloud(test, name, 'it needs two cards');
+}
+
+onTwoCards('with gpuMoves (driver 580) a parked process continues on another card', async () => {
+  const host = await OneHost.up(['gpuMoves=1']);
+  try {
+    const notebook = await host.notebook();
+    const before = await notebook.printed(`import torch; x = torch.arange(3.).cuda(); ${PID}`);
+    const own = await notebook.printed("print(__import__('os').environ['CUDA_VISIBLE_DEVICES'])");
+    const held = [await host.hold(), await host.hold()];
+    await held.find(({ card }) => card !== own)!.end();
+    const seen = await notebook.printed(`${PID}; print(x.device, x.tolist())`);
+    assert.is(seen.split('\n').slice(-2).join(), `${before},cuda:0 [0.0, 1.0, 2.0]`);
+    const other = CARDS.find(({ index }) => String(index) !== own)!;
+    assert.equal([...(await nvidiaUsers()).values()], [[other.uuid]]);
+  } finally {
+    await host.stop();
+  }
+});
+
+onTwoCards('a large state lags, is saved before a move, and a crash names its cells', async () => {
+  const host = await OneHost.up(LAGGING, 2);
+  try {
+    const { system } = host;
+    const notebook = await host.notebook();
+    const replica = async () => (await system.kernel(notebook.id)).replicas[0]!;
+    const lags = (cells: string) =>
+      system.until(`${cells} lag`, async () => {
+        const { pinned } = await system.kernel(notebook.id);
+        return pinned.join() === (cells && `the saved state lags: ${cells}`);
+      });
+    const step = (to: number) => notebook.printed(`step = ${to}; x[0].copy_(torch.tensor(${to}));`);
+    const look = 'print(step, x[0].item())';
+    await notebook.printed('import torch; step = 0; x = torch.zeros(2 ** 20).cuda()');
+    await system.until('the first cell is saved', async () => {
+      return (await system.kernel(notebook.id)).stateBytes > 2 ** 22;
+    });
+    await step(1);
+    await step(2);
+    await lags('cells 2 to 3');
+
+    const first = await replica();
+    assert.is((await system.nbos(['hosts', 'drain', first.host], 300_000)).status, 0);
+    await system.until('it has moved', async () => (await replica()).host !== first.host);
+    assert.is(await notebook.printed(look), '2 2.0');
+    await lags('');
+
+    await step(3);
+    await lags('cell 5');
+    system.kill((await replica()).pid);
+    assert.match(await notebook.printed(look), /^2 2.0\n.*ended before it had saved cell 5/);
+  } finally {
+    await host.stop();
+  }
+});
+
+test.run();

@@ -1,0 +1,119 @@
+import type { Test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { startEngines } from '../live/container/engines.ts';
+import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
+import { PATIENT, System } from '../live/e2e/system.ts';
+import { skipAloud } from '../skip.ts';
+import { pythonWithTorch } from './card.ts';
+
+/** The first import of torch reads gigabytes. */
+export const CELL_MS = 150_000;
+/** With NBOS_TEST_CONTAINERS=1 kernels run in containers, and their leases are enforced. */
+export const IS_CONTAINED = process.env['NBOS_TEST_CONTAINERS'] === '1';
+/** The cards that the tests use. */
+export const CARDS = (await nvidiaGpus()).slice(0, 2);
+export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
+
+/** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
+export const LAGGING = ['gpuSyncMb=1', 'gpuSaveFreeMs=0', 'gpuSavePercent=1', 'gpuCopyMb=2'];
+
+/** Python expressions: the UUID of `cuda:0`, and the MB that the pretend driver has copied off. */
+export const CARD = "'GPU-%s' % torch.cuda.get_device_properties(0).uuid";
+export const DRIVER = "__import__('ctypes').CDLL('libcuda.so.1')";
+export const COPIED_MB = `${DRIVER}.pretend_bytes_to_host() >> 20`;
+export const PID = "print(__import__('os').getpid(), open('/proc/self/stat').read().split()[21])";
+
+export function onPretend(test: Test, name: string, body: () => Promise<void>): void {
+  if (IS_PRETEND) test(name, body);
+  else skipAloud(test, name, 'it needs the counters and faults of the pretend driver');
+}
+
+/** A notebook whose cells must succeed, unless a test asks for their failure. */
+export class Notebook {
+  readonly id: string;
+  readonly client: NotebookClient;
+
+  constructor({ id, client }: { id: string; client: NotebookClient }) {
+    this.id = id;
+    this.client = client;
+  }
+
+  async printed(code: string): Promise<string> {
+    const { text, reply } = await this.client.run(code, { limitMs: CELL_MS });
+    assert.is(reply['status'], 'ok', `${code}\n${text}${JSON.stringify(reply)}`);
+    return text.trim();
+  }
+
+  /** The error, and what was printed beside it. */
+  async failure(code: string): Promise<string> {
+    const { text, reply } = await this.client.run(code, { limitMs: CELL_MS });
+    assert.is(reply['status'], 'error', text);
+    return `${reply['ename']}: ${reply['evalue']}\n${text}`;
+  }
+}
+
+/** A host with the cards, or a host for each, and one replica of each kernel. */
+export class OneHost {
+  readonly system: System;
+  readonly #end: () => Promise<unknown[]>;
+  #neighbour: Notebook | undefined;
+
+  private constructor(system: System, end: () => Promise<unknown[]>) {
+    this.system = system;
+    this.#end = end;
+  }
+
+  static async up(options: readonly string[] = [], hosts = 1): Promise<OneHost> {
+    const engines = IS_CONTAINED ? await startEngines(1) : undefined;
+    const place = engines
+      ? ['--docker', engines.all[0]!.engine, '--workspace', engines.folder]
+      : ['--python', await pythonWithTorch()];
+    // Tests fill the cards with a program of their own.
+    const settings = ['gpuForeignMb=1000000', ...options].flatMap((option) => ['--set', option]);
+    const end = async () => (await engines?.stop()) ?? [];
+    const system = await System.up([
+      ...['--hosts', String(hosts), '--replicas', '1', ...PATIENT, ...settings, ...place],
+      ...['--gpu-device', ...CARDS.map(({ uuid }) => uuid)],
+    ]).catch(async (error) => {
+      await end();
+      throw error;
+    });
+    return new OneHost(system, end);
+  }
+
+  async notebook(gpus = 1): Promise<Notebook> {
+    return new Notebook(await this.system.notebook({ KERNEL_GPUS: String(gpus) }));
+  }
+
+  /** A notebook that never starts CUDA. */
+  async neighbour(): Promise<Notebook> {
+    this.#neighbour ??= await this.notebook(0);
+    return this.#neighbour;
+  }
+
+  /** A neighbour's cell takes all cards; gives the MB that are in use on them meanwhile. */
+  async evict(): Promise<number> {
+    const used =
+      "subprocess.getoutput('nvidia-smi --query-gpu=memory.used --format=csv,noheader,nounits')";
+    const code = `# nbos: gpus=${CARDS.length}\nimport subprocess\nprint(sum(map(int, ${used}.split())))`;
+    return Number((await (await this.neighbour()).printed(code)).split('\n').at(-1));
+  }
+
+  /** A new notebook's cell holds one card until `end`; `card` is its CUDA_VISIBLE_DEVICES. */
+  async hold(): Promise<{ card: string; end(): Promise<void> }> {
+    const { id, client } = await this.notebook(0);
+    const code = `# nbos: gpus=1
+import os, time
+print('holds', os.environ['CUDA_VISIBLE_DEVICES'] + '.', flush=True)
+time.sleep(3600)`;
+    const { outputs } = client.execute(code, { limitMs: CELL_MS });
+    const said = async () => /holds (\d+)\./.exec(textOf(outputs))?.[1];
+    const card = await this.system.until('a neighbour holds a card', said, CELL_MS);
+    return { card, end: () => this.system.json(`/api/kernels/${id}`, { method: 'DELETE' }) };
+  }
+
+  async stop(): Promise<void> {
+    assert.equal([...(await this.system.stop()), ...(await this.#end())], [], 'left behind');
+  }
+}

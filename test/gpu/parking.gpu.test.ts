@@ -1,0 +1,103 @@
+// time-limit: 900 s
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { whileFilled } from './card.ts';
+import {
+  COPIED_MB,
+  DRIVER,
+  IS_PRETEND,
+  type Notebook,
+  OneHost,
+  onPretend,
+  PID,
+} from './one-host.ts';
+
+/** These need driver 570. They follow one notebook, because each new process imports torch. */
+const test = suite('parking');
+let host: OneHost;
+let notebook: Notebook;
+let pid = '';
+
+/** Allocates through the driver alone, as a library that the helper does not know would. */
+const RAW = `
+import ctypes
+def allocate(call, *flags):
+    pointer = ctypes.c_uint64()
+    assert getattr(${DRIVER}, call)(ctypes.byref(pointer), ctypes.c_size_t(64), *flags) == 0
+    return pointer.value
+`;
+
+test.before(async () => {
+  host = await OneHost.up(['gpuParkMs=8000', 'collectAfterMs=1', 'gpuSyncMb=16']);
+  notebook = await host.notebook();
+});
+test.after(() => host.stop());
+
+test('an idle kernel is parked for a neighbour, and finds everything as it was', async () => {
+  pid = await notebook
+    .printed(`import torch, nbos
+${RAW}
+x = torch.arange(4.).cuda()
+raw = allocate('cuMemAlloc_v2')
+${DRIVER}.cuMemcpyHtoD_v2(ctypes.c_uint64(raw), b'kept', ctypes.c_size_t(4))
+pred = torch.nn.Parameter(x) * x
+begun = (n for n in range(3)); next(begun)
+big = torch.arange(2.).cuda(); nbos.exclude('big')
+${PID}`)
+    .then((text) => text.split('\n')[0]!);
+  const usedMb = await host.evict();
+  if (IS_PRETEND) assert.is(usedMb, 0);
+  assert.is(await notebook.printed('# nbos: gpus=0\nprint(next(begun))'), '1');
+  assert.is(
+    (await notebook.client.ask('shell', 'inspect_request', { code: 'x', cursor_pos: 1 })).content[
+      'found'
+    ],
+    false,
+  );
+  assert.match(await whileFilled(100, () => notebook.failure('x')), 'do not fit. They are kept');
+  const seen = await notebook.printed(`# nbos: gpus=0
+${PID}
+pred.sum().backward()
+content = ctypes.create_string_buffer(4)
+${DRIVER}.cuMemcpyDtoH_v2(content, ctypes.c_uint64(raw), ctypes.c_size_t(4))
+print(x.tolist(), big.tolist(), content.raw, next(begun))
+del content, pred, begun, big`);
+  assert.is(seen, `${pid}\n[0.0, 1.0, 2.0, 3.0] [0.0, 1.0] b'kept' 2`);
+});
+
+onPretend(test, 'only a cell that names a tensor copies it, once', async () => {
+  const copied = async (): Promise<number> => Number(await notebook.printed(`print(${COPIED_MB})`));
+  const before = await copied();
+  await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
+  assert.is((await copied()) - before, 32);
+  for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
+  assert.is((await copied()) - before, 32);
+  await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
+  assert.is((await copied()) - before, 64);
+});
+
+onPretend(test, 'a process with managed memory is not parked, but rebuilt', async () => {
+  await notebook.printed("allocate('cuMemAllocManaged', 1)");
+  assert.is(await host.evict(), 0);
+  const seen = await notebook.printed(`${PID}; print(model.weight[0, 0].item(), __, ___ is model)`);
+  assert.is.not(seen.split('\n')[0], pid);
+  assert.is(seen.split('\n')[1], '7.0 5 True');
+});
+
+onPretend(
+  test,
+  'a process that hangs while it is parked is replaced, and its user told',
+  async () => {
+    await notebook.printed(
+      `${DRIVER}.pretend_communicator(); begun = (n for n in range(3)); next(begun)`,
+    );
+    assert.is(await host.evict(), 0);
+    const seen = await notebook.printed('print(x.tolist())');
+    assert.match(
+      seen,
+      /^\[0.0, 1.0, 2.0, 3.0\]\n.*could not be parked: no answer.*Lost with it: begun/,
+    );
+  },
+);
+
+test.run();
