@@ -1,7 +1,6 @@
+import { CARD_OPTIONS } from '../../core/config/card-options.ts';
 import { BEAT, defaultsOf, OR_ZERO, optionsOf } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
-
-const AUTO = { min: -1 };
 
 const HOST = {
   hostBeatMs: [250, "interval of a host's heartbeats", BEAT],
@@ -22,17 +21,10 @@ const HOST = {
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', OR_ZERO],
   gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
   gpuForeignMb: [100, 'GPU memory that a foreign process may hold', OR_ZERO],
-  gpuContextMb: [500, 'GPU memory that a CUDA context takes on each device', OR_ZERO],
-  parkedMb: [-1, 'host memory for parked processes; 0: never park; -1: a quarter of it', AUTO],
   gpuCopyMb: [
     -1,
     "host memory per GPU for copies being saved, beyond which they go to disk; -1: an eighth of the host's for all",
-    AUTO,
-  ],
-  gpuMoves: [
-    0,
-    '1: restore a parked process on another GPU of its host (driver 580; cells then see all GPUs)',
-    { min: 0, max: 1 },
+    { min: -1 },
   ],
   gpuFreeMs: [10_000, 'how long a lease waits for the memory of an ended or parked process'],
   gpuLookMs: [3_000, 'interval of checks for GPU use without a lease'],
@@ -67,7 +59,15 @@ const HOST = {
   slowTurnMs: [100, 'event loop delay that an agent logs'],
 } as const;
 
+/** Options of the scheduler that agents follow too, with their defaults; 1 and 0 for on and off. */
+export const CARD_LIMITS = {
+  gpuContextMb: Number(CARD_OPTIONS.gpuContextMb.default),
+  parking: Number(CARD_OPTIONS.parking.default),
+  parkedMb: Number(CARD_OPTIONS.parkedMb.default),
+  parkedMoves: Number(CARD_OPTIONS.parkedMoves.default),
+};
+
 /** Limits of an agent, with their defaults. */
-export const AGENT_LIMITS = defaultsOf(HOST);
+export const AGENT_LIMITS = { ...defaultsOf(HOST), ...CARD_LIMITS };
 export type AgentLimits = typeof AGENT_LIMITS;
 export const AGENT_OPTIONS = optionsOf('host', HOST);

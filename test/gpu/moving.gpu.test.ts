@@ -10,8 +10,8 @@ function onTwoCards(name: string, body: () => Promise<void>): void {
   else skipAloud(test, name, 'it needs two cards');
 }
 
-onTwoCards('with gpuMoves (driver 580) a parked process continues on another card', async () => {
-  const host = await OneHost.up(['gpuMoves=1']);
+onTwoCards('with parkedMoves (driver 580) a parked process continues on another card', async () => {
+  const host = await OneHost.up(['parkedMoves=true']);
   try {
     const notebook = await host.notebook();
     const before = await notebook.printed(`import torch; x = torch.arange(3.).cuda(); ${PID}`);

@@ -17,7 +17,7 @@ let host: OneHost;
 let notebook: Notebook;
 
 test.before(async () => {
-  host = await OneHost.up(['parkedMb=0']);
+  host = await OneHost.up(['parking=false']);
   notebook = await host.notebook();
 });
 test.after(() => host.stop());

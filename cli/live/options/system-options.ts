@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import { type Config, OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
+import { AGENT_LIMITS, type AgentLimits, CARD_LIMITS } from '../../../live/agent/limits.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -180,9 +180,10 @@ export function describedOptions(given: Arguments): { config: PartialConfig; lim
   };
   const isLimit = ([name]: [string, unknown]): boolean => Object.hasOwn(LIVE_OPTIONS, name);
   const entries = Object.entries(all);
+  const ofAgents = entries.filter((each) => isLimit(each) || Object.hasOwn(CARD_LIMITS, each[0]));
   return {
     config: Object.fromEntries(entries.filter((each) => !isLimit(each))),
-    limits: Object.fromEntries(entries.filter(isLimit)) as GivenLimits,
+    limits: Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),
   };
 }
 

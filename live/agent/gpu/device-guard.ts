@@ -92,16 +92,16 @@ export class DeviceGuard {
     limits: Partial<AgentLimits> = {},
   ) {
     this.#limits = { ...AGENT_LIMITS, ...limits };
-    const { gpuContextMb: contextMb, parkedMb, gpuCopyMb, gpuMoves } = this.#limits;
+    const { gpuContextMb: contextMb, parking, parkedMb, parkedMoves, gpuCopyMb } = this.#limits;
     const hostMb = totalmem() / 2 ** 20;
     this.#copyMb = gpuCopyMb < 0 ? Math.floor(hostMb / 8 / Math.max(1, count)) : gpuCopyMb;
     // A process can move only to cards that it could open when CUDA started.
-    this.#moves = gpuMoves === 1 && access?.enforced === 'none';
-    if (gpuMoves === 1 && !this.#moves) log.warn('gpuMoves is off: leases are enforced here');
+    this.#moves = parkedMoves === 1 && access?.enforced === 'none';
+    if (parkedMoves === 1 && !this.#moves) log.warn('parkedMoves is off: leases are enforced here');
     this.gpus = new HostGpus(count, {
       memoryMb: access?.memoryMb ?? [],
       contextMb,
-      parkedMb: parkedMb < 0 ? hostMb / 4 : parkedMb || -1,
+      ...(parking === 1 && { parkedMb: parkedMb < 0 ? hostMb / 4 : parkedMb }),
       moves: this.#moves,
     });
     this.#freed = new FreedMemory(access, this.#limits);
