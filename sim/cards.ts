@@ -48,7 +48,7 @@ export class CardCosts {
       ms += config.restoreMs + this.#modelMb(session) / config.restoreGbPerS;
     if (start === 'restored' && isCurrent) return Math.round(ms);
     let ownMs = this.untilSavedMs(session, now);
-    if (start === 'rebuilt') ownMs += config.processEndMs + config.processStartMs;
+    if (start === 'rebuilt') ownMs += config.processEndMs + config.rebuildMs;
     const model = this.#traits.model(session, cell);
     const startedMs = start === 'kept' || start === 'restored' ? config.deviceStartMs : 0;
     const readMs = (1000 * this.#modelMb(session)) / config.stateLoadMbPerS;

@@ -47,7 +47,7 @@ function savedMs(state: State, session: Session, execution: Execution, keeper: B
       hasRoomFor(state, replica, execution) &&
       shutOut(state, replica, execution.need.gpuMillis) === undefined,
   );
-  if (!hasStandby) return Math.round(config.processStartMs + loadMs);
+  if (!hasStandby) return Math.round(config.rebuildMs + loadMs);
   return Math.max(0, Math.round(loadMs - config.restoreMs - usedMb / config.restoreGbPerS));
 }
 

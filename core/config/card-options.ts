@@ -86,7 +86,7 @@ export const CARD_OPTIONS = inGroup('cards', {
     source: 'guess',
     meaning: 'from ending an idle process until its cards are free',
   },
-  processStartMs: {
+  rebuildMs: {
     default: 3_000,
     fraction: true,
     unit: 'ms',
