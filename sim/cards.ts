@@ -44,8 +44,7 @@ export class CardCosts {
       ms = Math.max(ms, this.untilSavedMs(other, now) + config.processEndMs);
     const { start } = plan;
     if (start === 'kept' && isCurrent) return Math.round(ms);
-    if (start === 'restored')
-      ms += config.restoreMs + this.#modelMb(session) / config.restoreGbPerS;
+    if (start === 'restored') ms += config.unparkMs + this.#modelMb(session) / config.unparkGbPerS;
     if (start === 'restored' && isCurrent) return Math.round(ms);
     let ownMs = this.untilSavedMs(session, now);
     if (start === 'rebuilt') ownMs += config.processEndMs + config.rebuildMs;

@@ -48,7 +48,7 @@ function savedMs(state: State, session: Session, execution: Execution, keeper: B
       shutOut(state, replica, execution.need.gpuMillis) === undefined,
   );
   if (!hasStandby) return Math.round(config.rebuildMs + loadMs);
-  return Math.max(0, Math.round(loadMs - config.restoreMs - usedMb / config.restoreGbPerS));
+  return Math.max(0, Math.round(loadMs - config.unparkMs - usedMb / config.unparkGbPerS));
 }
 
 /** How long the cell may wait for the cards of the last executor; 0 when it should not. */

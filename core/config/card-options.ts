@@ -64,14 +64,14 @@ export const CARD_OPTIONS = inGroup('cards', {
     source: 'guess',
     meaning: 'parking its tensors (2.1 s in all for 2.75 GiB in a public report)',
   },
-  restoreMs: {
+  unparkMs: {
     default: 1_000,
     fraction: true,
     unit: 'ms',
     source: 'guess',
     meaning: 'restoring a parked process without tensors',
   },
-  restoreGbPerS: {
+  unparkGbPerS: {
     default: 3,
     fraction: true,
     min: 0.001,
