@@ -61,5 +61,6 @@ function described(given: Arguments): Subject {
     ports: port === undefined ? [] : [port],
     python: textOf(given, 'python') ?? '',
     env: process.env,
+    triesGpus: isSet(given, 'gpu'),
   };
 }

@@ -3,6 +3,7 @@ import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
+import { GPU_TRIALS } from './checks/gpu-trials.ts';
 import { GPUS } from './checks/gpus.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
@@ -31,6 +32,7 @@ export const CHECKS: readonly Check[] = [
   VOLUME,
   GPUS,
   IMAGE,
+  GPU_TRIALS,
   STORE,
   PORTS,
   KEYS,
@@ -54,7 +56,7 @@ export async function examine(
   for (const check of checks) {
     const isVain = [check.after ?? []].flat().some((name) => failed.has(name));
     if (!check.applies(subject) || isVain) continue;
-    for (const told of await lookedAt(check, subject, limitMs)) {
+    for (const told of await lookedAt(check, subject, check.limitMs ?? limitMs)) {
       const finding = { check: check.name, ...told };
       findings.push(finding);
       if (told.level === 'problem') failed.add(check.name);

@@ -22,6 +22,8 @@ export interface Check {
   name: string;
   /** a check, or several, that must have found no problem for this one to mean anything */
   after?: string | readonly string[];
+  /** for a check that may take longer than most, ms */
+  limitMs?: number;
   /** whether the command line asks for it */
   applies(subject: Subject): boolean;
   /** An NbosError that it throws is told as a problem. */

@@ -22,6 +22,8 @@ export interface Subject {
   ports: readonly number[];
   python: string;
   env: NodeJS.ProcessEnv;
+  /** leases, parking and moves are tried on idle cards */
+  triesGpus?: boolean;
   /** where NVIDIA's driver is asked, if not in the usual places */
   nvidia?: NvidiaPlaces;
 }

@@ -1,8 +1,8 @@
 import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { Engine } from '../../agent/container/engine.ts';
 import { missingBpftool } from '../../agent/gpu/bpftool.ts';
+import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
 
@@ -11,38 +11,6 @@ const OLDEST_API = '1.41';
 const OTHERS_MAY_WRITE = 0o002;
 
 const VERSION = z.object({ Version: z.string(), ApiVersion: z.string() });
-const INFO = z.object({
-  CgroupVersion: z.string().default('1'),
-  CgroupDriver: z.string().default(''),
-  Driver: z.string().default(''),
-  SecurityOptions: z.array(z.string()).nullish(),
-  MemoryLimit: z.boolean().default(true),
-  PidsLimit: z.boolean().default(true),
-  CpuCfsQuota: z.boolean().default(true),
-  Runtimes: z.record(z.string(), z.unknown()).nullish(),
-  CDISpecDirs: z.array(z.string()).nullish(),
-  DiscoveredDevices: z.array(z.object({ ID: z.string() })).nullish(),
-  SystemTime: z.string().default(''),
-});
-
-export type EngineInfo = z.infer<typeof INFO>;
-
-/** What the engine says of itself. @throws NbosError engine-absent, -denied, -failed */
-export async function infoOf(engine: Engine): Promise<EngineInfo> {
-  const answer = await engine.ask('what it is', (docker) => docker.info());
-  const parsed = INFO.safeParse(answer);
-  if (parsed.success) return parsed.data;
-  throw new NbosError(
-    'engine-failed',
-    `container engine ${engine.place}: it describes itself in an unknown way`,
-    'Name a Docker Engine.',
-  );
-}
-
-/** Whether it can filter system calls. */
-export function hasSeccomp({ SecurityOptions: options }: EngineInfo): boolean {
-  return (options ?? []).some((option) => option.includes('seccomp'));
-}
 
 const withEngine = ({ engine }: Subject): boolean => engine !== undefined;
 

@@ -1,8 +1,11 @@
+import { existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import { cdiDevices, cdiNames } from '../../agent/gpu/cdi.ts';
 import { findGpus, type Gpu } from '../../agent/gpu/discovery.ts';
+import { type EngineInfo, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
-import { type EngineInfo, infoOf } from './engine.ts';
 
+const HOOK = 'nvidia-container-runtime-hook';
 const TOOLKIT =
   'Install nvidia-container-toolkit, then: sudo nvidia-ctk runtime configure --runtime=docker ' +
   '&& sudo systemctl restart docker.';
@@ -12,7 +15,7 @@ export const GPUS: Check = {
   name: 'gpus',
   after: 'engine',
   applies: () => true,
-  async look({ engine, nvidia }) {
+  async look({ engine, nvidia, env }) {
     const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
     const told = leftOut.map((why) => warning(`${why}; it is left out`, cureOf(why)));
     if (gpus.length === 0 && told.length > 0) return told;
@@ -28,7 +31,9 @@ export const GPUS: Check = {
         ),
       );
     const reach =
-      engine === undefined ? ok(found) : await reachTold(found, gpus, await infoOf(engine));
+      engine === undefined
+        ? ok(found)
+        : await reachTold(found, gpus, await infoOf(engine), env['PATH'] ?? '');
     return [reach, ...told];
   },
 };
@@ -39,10 +44,18 @@ function cureOf(why: string): string {
 }
 
 /** As the agent decides it; see `creation` of HostGpuAccess. */
-async function reachTold(found: string, gpus: readonly Gpu[], info: EngineInfo): Promise<Told> {
+async function reachTold(
+  found: string,
+  gpus: readonly Gpu[],
+  info: EngineInfo,
+  path: string,
+): Promise<Told> {
   if (cdiNames(gpus, await cdiDevices(info))) return ok(`${found}, given to containers by CDI`);
   if ('nvidia' in (info.Runtimes ?? {}))
     return ok(`${found}, given to containers by runtime nvidia`);
+  // The engine needs no more than this program. Our PATH stands in for the engine's.
+  if (path.split(delimiter).some((folder) => existsSync(join(folder, HOOK))))
+    return ok(`${found}, given to containers by ${HOOK}`);
   const cdi = info.CDISpecDirs?.length
     ? `no CDI specification in ${info.CDISpecDirs.join(', ')} names them all`
     : 'its CDI is off';

@@ -1,8 +1,8 @@
 import { diagnoseExit } from '../../exit-diagnosis.ts';
 import { runProbe } from '../container-probe.ts';
+import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 import { lackIn, type Probed, probedIn, probeTold } from '../python-probe.ts';
-import { hasSeccomp, infoOf } from './engine.ts';
 
 /** What is in the image, as a kernel in a container would find it. */
 export const IMAGE: Check = {

@@ -1,6 +1,6 @@
+import { infoOf } from '../engine-info.ts';
 import { type Check, ok, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
-import { infoOf } from './engine.ts';
 import { skewTold } from './skew.ts';
 
 const ANSWER_MS = 10_000;

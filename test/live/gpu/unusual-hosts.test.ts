@@ -120,7 +120,10 @@ test('the doctor notices an engine that has a CDI specification but CDI switched
     const engine = await FakeEngine.start({
       'GET /info': { body: { ...HEALTHY.info, CDISpecDirs } },
     });
-    const [told] = await findingsOf(subjectWith({ ...withEngine(engine.address), nvidia }), 'gpus');
+    const [told] = await findingsOf(
+      subjectWith({ ...withEngine(engine.address), nvidia, env: {} }),
+      'gpus',
+    );
     await engine.stop();
     assert.match(`${told!.level} ${told!.found}`, said);
   }

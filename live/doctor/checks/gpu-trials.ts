@@ -1,0 +1,67 @@
+import { pino } from 'pino';
+import { findGpus } from '../../agent/gpu/discovery.ts';
+import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
+import { type Check, ok, problem } from '../finding.ts';
+import { starterOf } from '../gpu/starters.ts';
+import {
+  cardsInUse,
+  type Outcome,
+  type TrialHost,
+  tryLease,
+  tryMove,
+  tryParking,
+} from '../gpu/trials.ts';
+
+/** Tries on idle cards what agents do with them, and measures it for the simulator. */
+export const GPU_TRIALS: Check = {
+  name: 'gpu trials',
+  after: ['engine', 'python', 'gpus', 'image'],
+  // Each step has a limit of its own.
+  limitMs: 600_000,
+  applies: ({ triesGpus }) => triesGpus === true,
+  async look(subject) {
+    const { nvidia, docker } = subject;
+    const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
+    const { gpus } = inventory;
+    if (gpus.length === 0) return [problem('there is no card to try', 'Leave --gpu out.')];
+    const inUse = await cardsInUse(nvidia);
+    // The last card first: numbering that is wrong is still right for card 0.
+    const idle = [...gpus.keys()].filter((card) => !inUse.has(gpus[card]!.uuid)).reverse();
+    if (idle.length === 0)
+      return [problem('every card is in use', 'Drain this host, or end what runs on one card.')];
+    const setting = { contained: docker !== undefined, ...(nvidia && { nvidia }) };
+    const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), setting);
+    const host = { gpus, access, nvidia, start: await starterOf(subject, access) };
+    const outcomes = await tryAll(host, idle);
+    const options = outcomes.flatMap((outcome) => Object.entries(outcome.options));
+    const words = options.map(([name, value]) => `--set ${name}=${value}`).join(' ');
+    const told = outcomes.flatMap((outcome) => outcome.told);
+    return words === '' ? told : [...told, ok(`to simulate this host: ${words}`)];
+  },
+};
+
+async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome[]> {
+  const { gpus, access } = host;
+  const card = idle[0]!;
+  const lease = await tryLease(host, card).catch(({ message }: Error) => ({
+    told: [problem(`a process cannot use card ${card}: ${message}`, CANNOT_USE)],
+    options: {},
+  }));
+  if (lease.told.some(({ level }) => level === 'problem')) return [lease];
+  const parking = await tryParking(host, card);
+  if (parking.options['parking'] === false) return [lease, parking];
+  const other = idle.find((each) => each !== card && gpus[each]!.name === gpus[card]!.name);
+  if (access.enforced === 'none' && other !== undefined)
+    return [lease, parking, await tryMove(host, card, other)];
+  const why =
+    other === undefined
+      ? 'no second idle card is of the same model'
+      : 'enforced leases rule it out';
+  return [
+    lease,
+    parking,
+    { told: [ok(`a move between cards was not tried: ${why}`)], options: {} },
+  ];
+}
+
+const CANNOT_USE = 'Until that is mended, run this host without GPUs: --gpus-per-host 0.';

@@ -1,0 +1,107 @@
+import { once } from 'node:events';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { NbosError } from '../../../core/errors.ts';
+import { helperProgram } from '../../agent/kernel/injection.ts';
+import { within } from '../../within.ts';
+
+/** A driver that hangs in a checkpoint never answers. */
+const STEP_MS = 60_000;
+const SOCKET = 'trial.sock';
+/** The files of the helper's `gpu` package that the trial consists of. */
+const MODULES = ['driver', 'trial'];
+
+/** A Python process, made as a kernel's is. */
+export interface Started {
+  /** on the host */
+  readonly pid: number;
+  /** Resolves with its last words when it has ended. */
+  readonly ended: Promise<string>;
+  /** Resolves once it has ended and nothing of it is left. */
+  kill(): Promise<void>;
+}
+
+/** Starts Python with these arguments in `directory`, which it must be able to read. */
+export type Starter = (directory: string, words: readonly string[]) => Promise<Started>;
+
+/** The steps of helper/nbos_helper/gpu/trial.py. */
+interface Steps {
+  load(): { lacks: string };
+  start(devices: string): { uuids: string[]; uid: number; canPark: boolean };
+  open(): object;
+  fill(mb: number): { ms: number };
+  verify(): { ms: number };
+  park(): { ms: number };
+  restore(pairs?: string[][]): { ms: number };
+}
+
+export interface TrialProcess {
+  readonly pid: number;
+  /** Rejects with what the driver said, and when the process ends or does not answer. */
+  ask<Step extends keyof Steps>(
+    step: Step,
+    ...given: Parameters<Steps[Step]>
+  ): Promise<ReturnType<Steps[Step]>>;
+  kill(): Promise<void>;
+}
+
+/** Runs `work` with a trial process, and removes that process whatever happens. */
+export async function withTrialProcess<Result>(
+  start: Starter,
+  work: (process: TrialProcess) => Promise<Result>,
+): Promise<Result> {
+  const directory = await mkdtemp(join(tmpdir(), 'nbos-doctor-'));
+  const [server, socket] = [createServer(), join(directory, SOCKET)];
+  let started: Started | undefined;
+  try {
+    await writeModules(join(directory, 'nbos_gpu'));
+    await once(server.listen({ path: socket, writableAll: true }), 'listening');
+    const connected = once(server, 'connection') as Promise<[Socket]>;
+    started = await start(directory, ['-B', '-m', 'nbos_gpu.trial', socket]);
+    const [link] = await inTime('its start', connected, started);
+    return await work(processAt(link, started));
+  } finally {
+    await started?.kill();
+    server.close();
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function writeModules(folder: string): Promise<void> {
+  const modules = JSON.parse((await helperProgram()).archive) as Record<string, string>;
+  await mkdir(folder);
+  for (const name of MODULES)
+    await writeFile(join(folder, `${name}.py`), modules[`nbos_helper.gpu.${name}`]!);
+}
+
+function processAt(link: Socket, started: Started): TrialProcess {
+  const lines = createInterface({ input: link });
+  // A broken link means that the process has ended, which `inTime` tells.
+  lines.on('error', () => undefined);
+  return {
+    pid: started.pid,
+    kill: started.kill,
+    async ask(step, ...given) {
+      const answered = new Promise<string>((resolve) => lines.once('line', resolve));
+      link.write(`${JSON.stringify([step, ...given])}\n`);
+      const answer = JSON.parse(await inTime(`the step "${step}"`, answered, started));
+      if (typeof answer.error === 'string') throw new NbosError('gpu-unusable', answer.error);
+      return answer;
+    },
+  };
+}
+
+function inTime<Result>(what: string, work: Promise<Result>, { ended }: Started): Promise<Result> {
+  const died = ended.then((words) => {
+    throw new NbosError(
+      'gpu-unusable',
+      `the process ended in ${what}: ${words || 'it said nothing'}`,
+    );
+  });
+  const late = (): Error =>
+    new NbosError('gpu-unusable', `${what} took more than ${STEP_MS / 1000} s`);
+  return within<Result>(Promise.race([work, died]), STEP_MS, late);
+}

@@ -1,0 +1,176 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { GpuAccess } from '../../agent/gpu/access.ts';
+import type { Gpu } from '../../agent/gpu/discovery.ts';
+import { type NvidiaPlaces, nvidiaUsers } from '../../agent/gpu/nvidia.ts';
+import { ok, problem, type Told, warning } from '../finding.ts';
+import { type Starter, type TrialProcess, withTrialProcess } from './trial-process.ts';
+
+export interface TrialHost {
+  readonly gpus: readonly Gpu[];
+  readonly access: GpuAccess;
+  readonly start: Starter;
+  readonly nvidia: NvidiaPlaces | undefined;
+}
+
+/** What a trial has found, and the options of the simulator that it has measured. */
+export interface Outcome {
+  readonly told: readonly Told[];
+  readonly options: Readonly<Record<string, number | boolean>>;
+}
+
+/** The memory with which speeds are measured: a quarter of the card, within these bounds. */
+const [LEAST_MB, MOST_MB] = [16, 1_024];
+/** How long the driver may go on listing a process that has left its card. */
+const FREE_MS = 10_000;
+const POLL_MS = 20;
+const NO_PARKING =
+  'Start the gateway and the agents with --set parking=false: idle kernels then give way by restarting from their saved state.';
+
+/** Leases a card to a new process as an agent does, and copies memory to it and back. */
+export async function tryLease(host: TrialHost, card: number): Promise<Outcome> {
+  const { access, gpus } = host;
+  const [{ uuid }, mb, from] = [gpus[card]!, trialMb(gpus[card]!), performance.now()];
+  return withTrialProcess(host.start, async (process) => {
+    const { lacks } = await process.ask('load');
+    const { uuids, number } = await startOn(host, process, card);
+    const where = `card ${card} is number ${number} ${placeOf(access)}`;
+    if (uuids.join() !== uuid) {
+      const found = `${where}, but CUDA found ${uuids.join(', ')} there instead of ${uuid}`;
+      const cure = `Cells would run on the wrong card. Give each agent one card: --gpu-device ${uuid}`;
+      return { told: [problem(found, cure)], options: {} };
+    }
+    await process.ask('open');
+    const rebuildMs = Math.round(performance.now() - from);
+    const [up, down] = [await process.ask('fill', mb), await process.ask('verify')];
+    const told = [ok(`${where}, and CUDA finds it there`)];
+    if (access.enforced !== 'none') told.push(await afterLease(host, process, card));
+    const killedAt = performance.now();
+    await process.kill();
+    await untilFree(host, uuid);
+    const options = {
+      ...{ hostToDeviceGbPerS: gbPerS(mb, up.ms), deviceToHostGbPerS: gbPerS(mb, down.ms) },
+      ...{ rebuildMs, processEndMs: Math.round(performance.now() - killedAt) },
+    };
+    const imports = lacks === '' ? 'with PyTorch' : `without PyTorch (${lacks})`;
+    told.push(ok(`a new process is on the card after ${rebuildMs} ms, ${imports}`));
+    return { told, options };
+  });
+}
+
+/** State is copied off the card, and threads of the user go on, when the lease has ended. */
+async function afterLease(host: TrialHost, process: TrialProcess, card: number): Promise<Told> {
+  await host.access.end(userOf(process), [card]);
+  try {
+    await process.ask('fill', LEAST_MB);
+    await process.ask('verify');
+    return ok('after its lease a process can still use the memory that it has on the card');
+  } catch (error) {
+    return warning(
+      `after its lease a process cannot use the card: ${(error as Error).message}`,
+      'Threads that use the GPU between cells will fail.',
+    );
+  }
+}
+
+/** Parks a process twice, without and with memory, to tell the fixed time from the speed. */
+export async function tryParking(host: TrialHost, card: number): Promise<Outcome> {
+  const [{ uuid }, mb] = [host.gpus[card]!, trialMb(host.gpus[card]!)];
+  const trial = withTrialProcess(host.start, async (process) => {
+    const { canPark, uid } = await startOn(host, process, card);
+    if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 570 or later');
+    await process.ask('open');
+    const parkAndRestore = async (): Promise<{ parkMs: number; restoreMs: number }> => {
+      const { ms: parkMs } = await process.ask('park');
+      await untilFree(host, uuid);
+      return { parkMs, restoreMs: (await process.ask('restore')).ms };
+    };
+    const bare = await parkAndRestore();
+    await process.ask('fill', mb);
+    const full = await parkAndRestore();
+    await process.ask('verify');
+    const added = (time: keyof typeof bare): number =>
+      full[time] > bare[time] ? full[time] - bare[time] : full[time];
+    const times = `parked in ${Math.round(full.parkMs)} ms and restored in ${Math.round(full.restoreMs)} ms`;
+    const options = {
+      ...{
+        parking: true,
+        parkMs: Math.round(bare.parkMs),
+        parkGbPerS: gbPerS(mb, added('parkMs')),
+      },
+      ...{ unparkMs: Math.round(bare.restoreMs), unparkGbPerS: gbPerS(mb, added('restoreMs')) },
+    };
+    return { told: [ok(`a process of uid ${uid} with ${mb} MB was ${times}, unchanged`)], options };
+  });
+  return trial.catch(({ message }: Error) => ({
+    told: [warning(`parking does not work: ${message}`, NO_PARKING)],
+    options: { parking: false },
+  }));
+}
+
+/** As with `parkedMoves`: the process sees all cards, its own first, and two change places. */
+export async function tryMove(host: TrialHost, from: number, to: number): Promise<Outcome> {
+  const { gpus, access } = host;
+  const [source, target] = [gpus[from]!.uuid, gpus[to]!.uuid];
+  const swapped = (uuid: string): string =>
+    uuid === source ? target : uuid === target ? source : uuid;
+  const trial = withTrialProcess(host.start, async (process) => {
+    const own = access.numbers[from]!;
+    const others = access.numbers.filter((number) => number !== own);
+    const { uuids } = await process.ask('start', [own, ...others].join());
+    await process.ask('open');
+    await process.ask('fill', LEAST_MB);
+    await process.ask('park');
+    await process.ask(
+      'restore',
+      uuids.map((uuid) => [uuid, swapped(uuid)]),
+    );
+    await process.ask('verify');
+    await untilFree(host, source);
+    const found = `a parked process moved from card ${from} to card ${to}: you may use --set parkedMoves=true`;
+    return { told: [ok(found)], options: { parkedMoves: true } };
+  });
+  const cure = 'Leave parkedMoves off: a parked kernel then waits for its own card, or restarts.';
+  return trial.catch(({ message }: Error) => ({
+    told: [warning(`a parked process cannot move to another card: ${message}`, cure)],
+    options: { parkedMoves: false },
+  }));
+}
+
+/** The cards that some process uses, by UUID. */
+export async function cardsInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<string>> {
+  return new Set([...(await nvidiaUsers(nvidia)).values()].flat());
+}
+
+/** Behind a cgroup CUDA counts only the cards that it may open. */
+async function startOn({ access }: TrialHost, process: TrialProcess, card: number) {
+  await access.lease(userOf(process), [card]);
+  const number = access.enforced === 'none' ? access.numbers[card]! : 0;
+  return { number, ...(await process.ask('start', String(number))) };
+}
+
+async function untilFree({ nvidia }: TrialHost, uuid: string): Promise<void> {
+  const until = performance.now() + FREE_MS;
+  while ((await cardsInUse(nvidia)).has(uuid)) {
+    if (performance.now() > until)
+      throw new NbosError('gpu-unusable', `${uuid} was not free after ${FREE_MS} ms`);
+    await pause(POLL_MS);
+  }
+}
+
+function placeOf({ enforced, reason }: GpuAccess): string {
+  return enforced === 'none' ? `(leases are not enforced: ${reason})` : `behind ${enforced}`;
+}
+
+function userOf({ pid }: TrialProcess): { id: string; pid: number } {
+  return { id: 'doctor', pid };
+}
+
+function trialMb({ memoryMb }: Gpu): number {
+  return Math.max(LEAST_MB, Math.min(MOST_MB, Math.floor(memoryMb / 4 / LEAST_MB) * LEAST_MB));
+}
+
+/** As the simulator counts: MB for each ms. */
+function gbPerS(mb: number, ms: number): number {
+  return Number((mb / ms).toPrecision(3));
+}
