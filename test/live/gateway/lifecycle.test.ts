@@ -156,4 +156,42 @@ scenario(
   },
 );
 
+scenario(
+  'nor does it when the shutdown was under the gateway before',
+  {},
+  async ({ kit, agents, id, kernel }) => {
+    await kit.brain.kernels.annotate(id, { path: 'a.ipynb', name: 'a', type: '', id: 's' });
+    const late = annotationOf({ ...kernel.meta, name: 'b' });
+    await kit.brain.kernels.remove(id);
+    kit.brain.close();
+    kit.brain = brainOver(agents, { locate: locateNowhere });
+    agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    agents.apply(id, late);
+    const { log } = agents.groups.get(id)!;
+    await until(() => log.meta!.removedAt! > 0, 'the log has the shutdown again');
+  },
+);
+
+scenario(
+  'a move to a host that has kept a sleeping replica wakes it, and ends',
+  {},
+  async ({ kit: { brain }, agents, id, kernel }) => {
+    await brain.lifecycle.hibernate(kernel, false);
+    await until(() => kernel.isAsleep, 'it sleeps');
+    // As after an outage of this host, during which core gave its container up.
+    const [first] = kernel.members.values();
+    const host = agents.hosts.find((each) => !kernel.reachable((at) => at === each).length)!;
+    const rest = { isCold: true, wokenAt: 0 };
+    kernel.members.set(9, { ...first!, member: 9, host, container: -1, rest });
+    const group = agents.groups.get(id)!;
+    group.members.set(9, { host, process: 'resting' });
+    group.addresses.set(9, host);
+    const move = { session: kernel.session, replica: 0, host: brain.hosts.get(host)!.number };
+    brain.loop.post({ kind: 'move-requested', ...move });
+    await until(() => group.members.size === 3, 'one replica has left');
+    assert.ok(group.members.has(9));
+  },
+);
+
 test.run();
