@@ -20,6 +20,7 @@ export type Effect =
   | Abort
   | SetTimer
   | WriteCheckpoint
+  | Hibernate
   | Reply
   | Fact;
 
@@ -137,6 +138,14 @@ export interface SetTimer {
 /** The state of an idle kernel goes to the store before its containers stop. */
 export interface WriteCheckpoint {
   kind: 'write-checkpoint';
+  session: number;
+}
+/**
+ * The processes of an idle kernel are to end. If they can, `replica-recovering` follows for each,
+ * and `container-started` once a cell has brought it back.
+ */
+export interface Hibernate {
+  kind: 'hibernate';
   session: number;
 }
 /** An execution has ended, in whatever way. `execution` is the book's own record. */

@@ -122,6 +122,8 @@ export interface SessionOpened {
   gpuType: string;
   /** for a kernel whose state cannot be replicated: 1; else the configured number */
   replicas?: number;
+  /** a number that the sessions of one user share; only policies read it */
+  user?: number | undefined;
   /** its kernel is stored elsewhere, as after `kernel-stored` */
   isStored?: boolean;
 }
@@ -197,6 +199,7 @@ export interface SessionAdopted {
   replicas: readonly { container: number; host: number; state: 'ready' | 'recovering' }[];
   /** as of `session-opened`, which was of the scheduler before */
   replicaCount?: number;
+  user?: number | undefined;
   /** index of the last executor, -1 before the first cell */
   lastReplica: number;
   executed: number;

@@ -1,7 +1,8 @@
+import { armPolicyTimer, runPolicyTimer } from './asking/timer.ts';
 import { ZERO } from './books/resources.ts';
 import { newSession } from './books/session-book.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './books/snapshot.ts';
-import { type CoreOptions, newState, type State } from './books/state.ts';
+import { addSession, type CoreOptions, newState, type State } from './books/state.ts';
 import { noteKept } from './cards/keeping.ts';
 import { adoptExecution, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
@@ -30,7 +31,6 @@ import {
 import { beginRound, emptyForLong } from './kernels/scaling.ts';
 import { PLACEMENTS } from './policies/placements/index.ts';
 import type { Policy } from './policies/policy.ts';
-import { armPolicyTimer, runPolicyTimer } from './policies/timer.ts';
 import { advanceTotals } from './record/totals.ts';
 import { settle } from './settle.ts';
 
@@ -125,9 +125,8 @@ function openSession(state: State, event: SessionOpened): void {
     throw new NbosError('event-invalid', `session ${id} was opened twice`);
   }
   const session = newSession(id, need, gpuType, at, replicas ?? state.config.replicas);
-  state.sessions[id] = session;
-  state.totals.sessionsOpen++;
-  state.totals.demandedGpuMillis += need.gpuMillis;
+  session.user = event.user ?? -1;
+  addSession(state, session);
   if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
   openKernel(state, session);
   armReclamation(state, session);

@@ -40,10 +40,14 @@ export class SimCluster {
   private readonly lastCell: Int32Array;
   /** container of the last executor, per session; -1 before the first */
   private readonly lastExecutor: Int32Array;
+  /** container that was started for the session's next run; -1 for none */
+  private readonly startedFor: Int32Array;
   /** when a container was last left by a cell */
   private readonly leftAt = new Map<number, number>();
   /** when each data set is on each host, by host x data sets + data set */
   private readonly datasetReady = new Map<number, number>();
+  /** by host: when the states that are on their way to it have arrived */
+  private readonly linkFreeAt = new Map<number, number>();
   private readonly hasFaults: boolean;
   private readonly renews: boolean;
 
@@ -64,6 +68,7 @@ export class SimCluster {
     this.workDone = new Float64Array(trace.sessions.count);
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
     this.lastExecutor = new Int32Array(trace.sessions.count).fill(-1);
+    this.startedFor = new Int32Array(trace.sessions.count).fill(-1);
     this.renews = config.renewalMs.length > 0;
     this.hasFaults = config.containerFailureShare > 0 || config.yieldShare > 0;
   }
@@ -101,6 +106,11 @@ export class SimCluster {
       case 'suspend':
         this.suspend(effect.execution, effect.ticket, now);
         break;
+      case 'hibernate': {
+        const savedAt = now + this.cards.untilSavedMs(effect.session, now);
+        this.push(savedAt, KIND.hibernated, effect.session);
+        break;
+      }
       case 'abort':
         this.runs[effect.execution]!.ticket = 0;
         this.workDone[this.runs[effect.execution]!.session] = 0;
@@ -127,6 +137,7 @@ export class SimCluster {
     // Pool containers are told apart by their ordinal, the others by what they are for.
     const [a, b, c] = session === -1 ? [POOL, container, 0] : [session, cell, attempt];
     if (session !== -1) this.fetchDataset(session, Math.max(0, cell), host, now);
+    if (session !== -1) this.startedFor[session] = container;
     let ms = 0;
     if (start !== 'same' && session !== -1 && cell === -1)
       ms = this.latencies.openingStartMs(start, a, b, c);
@@ -166,10 +177,22 @@ export class SimCluster {
       const bytes = this.traits.stateBytes(session, this.lastCell[session]!);
       const savedAt = now + Math.max(migrationMs, this.cards.untilSavedMs(session, now));
       const starts = this.faults.storeServesAtMs(savedAt) - now - migrationMs;
-      stateReadMs = starts + this.latencies.stateReadMs(bytes, session, cell, attempt);
+      const readMs = this.latencies.stateReadMs(bytes, session, cell, attempt);
+      const linkMs = (this.linkFreeAt.get(effect.host) ?? 0) - now - migrationMs;
+      stateReadMs = Math.max(starts, linkMs) + readMs;
+      if (this.config.sharedLinks)
+        this.linkFreeAt.set(effect.host, now + migrationMs + Math.max(0, linkMs) + readMs);
     }
     this.joins.set(container, { migrationMs, stateReadMs });
     this.push(now + migrationMs + stateReadMs, KIND.replicaJoined, container);
+  }
+
+  /** A cell has come for a hibernated kernel: a replica's process starts, and loads its variables. */
+  wake(session: number, container: number, now: number): void {
+    const { rebuildMs, stateLoadMbPerS } = this.config;
+    const bytes = this.traits.stateBytes(session, this.lastCell[session]!);
+    const ms = Math.round(rebuildMs + bytes / 1000 / stateLoadMbPerS);
+    this.push(now + ms, KIND.containerStarted, container);
   }
 
   private execute(effect: Execute, now: number): void {
@@ -188,8 +211,10 @@ export class SimCluster {
     run.executedAt = now;
     run.voters = effect.voters;
     run.writeState = effect.writeState;
-    const changes = this.lastExecutor[session] !== effect.container;
-    const { voters } = effect;
+    const { voters, container } = effect;
+    const returns = effect.readState && this.startedFor[session] !== container;
+    const changes = this.lastExecutor[session] !== container && (voters > 1 || returns);
+    this.startedFor[session] = -1;
     run.electionMs = this.latencies.electionMs(voters, session, cell, attempt, changes);
     if (this.yields(effect)) {
       run.releaseAt = -1;
@@ -323,6 +348,7 @@ export class SimCluster {
 
   /** A host is gone, with the data sets on it. */
   forgetHost(host: number): void {
+    this.linkFreeAt.delete(host);
     const count = this.latencies.datasets.length;
     for (let dataset = 0; dataset < count; dataset++) {
       this.datasetReady.delete(host * count + dataset);

@@ -1,5 +1,5 @@
 import type { JobFacts } from '../core/books/execution-book.ts';
-import type { CoreOptions } from '../core/books/state.ts';
+import { type CoreOptions, seesCluster } from '../core/books/state.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect } from '../core/effects.ts';
 import { type Event, TIMER_KINDS } from '../core/events.ts';
@@ -49,6 +49,8 @@ export class Engine {
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
+  /** by session: the containers whose processes the policy has had ended */
+  private readonly hibernated = new Map<number, number[]>();
   /** random faults, and returns of devices, that are in the heap */
   private pendingFaults = 0;
 
@@ -65,7 +67,7 @@ export class Engine {
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
     this.core = Core.create(config, policy, { ...options, spreads: true });
-    this.readsJobs = Boolean(policy.order ?? policy.onTimer ?? policy.rate);
+    this.readsJobs = seesCluster(policy) || Boolean(policy.order ?? policy.rate);
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(config, trace, this.heap, latencies, this.faults);
@@ -167,6 +169,9 @@ export class Engine {
       case KIND.suspended:
         this.suspended(a, b, at);
         break;
+      case KIND.hibernated:
+        this.hibernate(a, at);
+        break;
       default:
         this.handleRare(kind, a, b, at);
     }
@@ -175,6 +180,10 @@ export class Engine {
   private cellArrives(session: number, cell: number, at: number): void {
     const { sessions, cells, shapes } = this.trace;
     const index = sessions.firstCell[session]! + cell;
+    if (this.hibernated.size > 0) {
+      for (const id of this.hibernated.get(session) ?? []) this.cluster.wake(session, id, at);
+      this.hibernated.delete(session);
+    }
     this.dispatch({
       kind: 'cell-submitted',
       at,
@@ -186,6 +195,14 @@ export class Engine {
       job: this.readsJobs ? this.jobFacts(session, index) : undefined,
     });
     this.workload.cellArrived(session, cell, at);
+  }
+
+  private hibernate(session: number, at: number): void {
+    const { active, replicas } = this.core.state.sessions[session]!;
+    const ended = replicas.filter(({ state }) => state === 'ready').map((each) => each.container);
+    if (active !== -1 || ended.length === 0) return;
+    this.hibernated.set(session, [...(this.hibernated.get(session) ?? []), ...ended]);
+    for (const container of ended) this.dispatch({ kind: 'replica-recovering', at, container });
   }
 
   private jobFacts(session: number, index: number): JobFacts {
@@ -243,6 +260,8 @@ export class Engine {
       session,
       need: shapes[sessions.shape[session]!]!,
       gpuType: this.gpuTypes[sessions.gpuType[session]!]!,
+      // A trace's user 0 has no name.
+      user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
     });
     this.workload.sessionOpened(session);
     if (this.randomFaults) this.armCrash(session, 0, at);

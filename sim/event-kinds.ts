@@ -17,12 +17,13 @@ export const KIND = {
   sessionOpen: 11, // a: session
   sessionClose: 12, // a: session
   cell: 13, // a: session, b: cell
-  fault: 14, // a: index in the fault plan
+  hibernated: 14, // a: session
+  fault: 15, // a: index in the fault plan
   // random faults, and what ends them, come last
-  hostLoss: 15, // a: host
-  deviceFault: 16, // a: host, b: how many it had before
-  deviceBack: 17, // a: host, b: device
-  crash: 18, // a: session, b: how many it had before
+  hostLoss: 16, // a: host
+  deviceFault: 17, // a: host, b: how many it had before
+  deviceBack: 18, // a: host, b: device
+  crash: 19, // a: session, b: how many it had before
 } as const;
 
 export const PRIORITY = {

@@ -65,6 +65,15 @@ export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): 
       `queueOrder=policy: the policy ${policy.name} has no function \`order\``,
       'Choose fifo or sjf, or a policy that has one.',
     );
+  // A policy without options of its own may be compared with one that has them.
+  const own = Object.keys(policy.options ?? config.policyOptions);
+  const unknown = Object.keys(config.policyOptions).find((name) => !own.includes(name));
+  if (unknown !== undefined)
+    throw new NbosError(
+      'config-unknown-key',
+      `policyOptions: the policy ${policy.name} has no option "${unknown}"`,
+      suggestion(unknown, own),
+    );
   if (config.replicas > 1 && !policy.replicated)
     throw new NbosError(
       'config-bad-value',
@@ -128,6 +137,21 @@ const POLICY = z.strictObject({
   migrates: yesNo,
   dynamicRequests: yesNo,
   billing: oneOf('committed', 'reserved'),
+  options: z
+    .record(
+      z.string(),
+      z.strictObject({
+        default: z.number('expected a number'),
+        meaning: z.string('expected a sentence'),
+      }),
+      'expected an object of { default, meaning }',
+    )
+    .optional(),
+  executor: pure.optional(),
+  target: pure.optional(),
+  hosts: pure.optional(),
+  onCell: pure.optional(),
+  whileIdle: yesNo.optional(),
   order: pure.optional(),
   everyMs: z.number('expected ms').int('expected whole ms').min(1, 'expected ms from 1').optional(),
   onTimer: pure.optional(),
@@ -183,14 +207,21 @@ function impossibleTrait(policy: Policy): string | undefined {
 }
 
 function contradiction(policy: Policy): string | undefined {
-  // Files written for 0.1.0 may have taken this name before it was built in.
-  const isTaken = Object.hasOwn(POLICIES, policy.name) && policy.name !== 'culling';
+  // Files written for 0.1.0 may have taken these names before they were built in.
+  const isTaken =
+    Object.hasOwn(POLICIES, policy.name) && !['culling', 'ahead'].includes(policy.name);
   if (isTaken && POLICIES[policy.name] !== policy)
     return `name: "${policy.name}" is a built-in policy; choose another name`;
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))
     return 'everyMs and onTimer: one is of no use without the other';
   if (policy.suspends === true && policy.onTimer === undefined)
     return 'suspends: only onTimer can suspend, and there is none';
+  if (policy.whileIdle === true && policy.onTimer === undefined)
+    return 'whileIdle: it says when onTimer is called, and there is none';
+  if ((policy.executor ?? policy.target) !== undefined && policy.container !== 'session')
+    return "executor and target: they choose among the replicas of kernels, so `container` must be 'session'";
+  if (policy.hosts !== undefined && policy.defaults.scaling !== 'predictive')
+    return "hosts: it is asked only with defaults.scaling 'predictive'";
   if (policy.defaults.queueOrder === 'policy' && policy.order === undefined)
     return "defaults.queueOrder: 'policy' needs the function `order`";
   return undefined;

@@ -11,17 +11,34 @@ const RETURNS: Readonly<
   order: ['a number', (value) => typeof value === 'number' && !Number.isNaN(value)],
   rate: ['a number above 0', (value) => Number.isFinite(value) && (value as number) > 0],
   state: ['an object', (value) => typeof value === 'object' && value !== null],
-  onTimer: ["a list of { kind: 'suspend', execution: ID }", isActions],
+  onTimer: [
+    "a list of { kind: 'suspend', execution }, { kind: 'move', session, from, to }, { kind: 'hibernate', session } or { kind: 'drain', host }",
+    (value) => Array.isArray(value) && value.every(isAction),
+  ],
+  executor: ["a host's id, or undefined", isChoice],
+  target: ["a host's id, or undefined", isChoice],
+  hosts: ['a whole number, or [least, most]', isHosts],
+  onCell: ['nothing', () => true],
 };
 
-function isActions(value: unknown): boolean {
-  return (
-    Array.isArray(value) &&
-    value.every(
-      (action: { kind?: unknown; execution?: unknown } | null) =>
-        action?.kind === 'suspend' && Number.isInteger(action.execution),
-    )
-  );
+const MEMBERS = new Map<unknown, readonly string[]>([
+  ['suspend', ['execution']],
+  ['move', ['session', 'from', 'to']],
+  ['hibernate', ['session']],
+  ['drain', ['host']],
+]);
+
+function isAction(action: Record<string, unknown> | null): boolean {
+  return MEMBERS.get(action?.['kind'])?.every((name) => Number.isInteger(action![name])) ?? false;
+}
+
+function isChoice(value: unknown): boolean {
+  return value === undefined || Number.isInteger(value);
+}
+
+function isHosts(value: unknown): boolean {
+  const range = Array.isArray(value) ? value : [value, value];
+  return range.length === 2 && range.every(Number.isInteger) && range[0] <= range[1];
 }
 
 /**

@@ -1,5 +1,6 @@
 import { NO_JOB_FACTS } from '../core/books/execution-book.ts';
 import { vector } from '../core/books/resources.ts';
+import { optionsOf } from '../core/books/state.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import type { ExecutionView, Policy } from '../core/policies/policy.ts';
@@ -191,7 +192,7 @@ function consistentOrder(policy: Policy): string {
       deadlineMs: id % 2 === 0 ? -1 : (10 - id) * MINUTE_MS,
     }),
   );
-  const state = policy.state?.() ?? {};
+  const state = policy.state?.(optionsOf(policy, {})) ?? {};
   for (const a of views)
     for (const b of views) {
       const forth = order(a, b, state);
@@ -206,7 +207,7 @@ function consistentOrder(policy: Policy): string {
 function positiveRate(policy: Policy): string {
   const { rate } = policy;
   if (rate === undefined) return '';
-  const state = policy.state?.() ?? {};
+  const state = policy.state?.(optionsOf(policy, {})) ?? {};
   for (const coRunners of [0, 1, 7])
     for (const gpuMillis of [0, 500, 1_000, 8_000, 32_000]) {
       const place = { hosts: Math.max(1, gpuMillis / 8_000), hostType: 'default', coRunners };

@@ -3,7 +3,7 @@ import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/co
 import { hash4 } from '../core/hash.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { PLACEMENTS } from '../core/policies/placements/index.ts';
-import type { Policy } from '../core/policies/policy.ts';
+import type { Policy, PolicyAction } from '../core/policies/policy.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import { NoteList } from '../traces/native/notes.ts';
@@ -48,7 +48,7 @@ export class Dice {
  */
 export function randomRun(seed: number): RandomRun {
   const dice = new Dice(seed);
-  const policy = POLICIES[dice.of(Object.keys(POLICIES))]!;
+  const policy = dice.of([...Object.values(POLICIES), RESTLESS]);
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
   const hostTypes = randomHostTypes(dice, replicas);
   const faulty = dice.chance(60);
@@ -137,6 +137,26 @@ export function randomGangRun(seed: number): RandomRun {
   }
   return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
 }
+
+/** Chooses and acts at random, within what the interface of policies allows. */
+const RESTLESS: Policy = {
+  ...POLICIES['notebookos']!,
+  name: 'restless',
+  executor: (hosts, _cell, { nowMs }) => new Dice(nowMs).of(hosts).id,
+  target: (hosts, _request, { nowMs }) => new Dice(nowMs).of(hosts).id,
+  everyMs: 5 * MINUTE_MS,
+  whileIdle: true,
+  onTimer: ({ nowMs, hosts, notebooks }) => {
+    if (hosts.length === 0 || notebooks.length === 0) return [];
+    const dice = new Dice(nowMs);
+    const { session, hosts: own } = dice.of(notebooks);
+    const host = dice.of(hosts).id;
+    const moves = own.map((from) => ({ kind: 'move', session, from, to: host }) as const);
+    return [
+      dice.of<PolicyAction>([...moves, { kind: 'hibernate', session }, { kind: 'drain', host }]),
+    ];
+  },
+};
 
 /** Takes the GPUs from a job that has run long when another waits; spreading slows a job down. */
 const SUSPENDING: Policy = {

@@ -31,14 +31,14 @@ function run(action: Action): (given: Arguments) => Promise<void> {
 const EXPERIMENT: OptionTable = {
   file: {
     type: 'string',
-    describe: 'experiment file (JSON), or paper, frontier, sensitivity, scale, faults',
+    describe: 'experiment file (JSON), or paper, frontier, models, sensitivity, scale, faults',
     demandOption: true,
   },
 };
 
 /** What the experiments that come with the program take. */
 const STUDY: OptionTable = {
-  trace: word('workload of paper, frontier, sensitivity or faults (default: a synthetic one)'),
+  trace: word('workload of a built-in experiment but scale (default: a synthetic one)'),
   seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
 };
 

@@ -112,6 +112,12 @@ async function explanationOf(given: Arguments): Promise<Explanation> {
 export function listPolicies(given: Arguments): Promise<void> {
   const policies = Object.values(POLICIES).map(({ name, summary }) => ({ name, summary }));
   const placements = Object.values(PLACEMENTS).map(({ name, summary }) => ({ name, summary }));
+  const own = Object.values(POLICIES).flatMap(({ name, options = {} }) =>
+    Object.entries(options).map(
+      ([key, option]) =>
+        `${name}: --set policyOptions.${key}=${option.default}, ${option.meaning}\n`,
+    ),
+  );
   const table = (kind: string, rows: typeof policies): string =>
     textTable(
       [kind, 'what it does'],
@@ -119,7 +125,7 @@ export function listPolicies(given: Arguments): Promise<void> {
     );
   printResult(
     given,
-    `${table('policy', policies)}\n${table('placement', placements)}\n` +
+    `${table('policy', policies)}\n${own.join('')}\n${table('placement', placements)}\n` +
       'A .ts or .js file of your own can stand wherever a policy is named: --policy ./mine.ts',
     { policies, placements },
   );

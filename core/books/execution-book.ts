@@ -60,6 +60,8 @@ export interface Execution extends Lease {
   gpuType: string;
   submittedAt: number;
   expectedMs: number;
+  /** from the kernel's last answer to this submission; below 0 when it waited for that answer */
+  idleMs: number;
   /** ms charged to each step so far */
   readonly steps: number[];
   /** step that time is charged to since `stepSince` */
@@ -130,6 +132,7 @@ function newExecution(slot: number): Execution {
     gpuType: '',
     submittedAt: 0,
     expectedMs: -1,
+    idleMs: 0,
     steps: STEPS.map(() => 0),
     step: STEP.queue,
     stepSince: 0,
@@ -200,6 +203,7 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.started = false;
   execution.servedMs = 0;
   execution.moves = false;
+  execution.idleMs = 0;
   execution.isOverLimit = false;
   execution.awaitedOwnCard = false;
   execution.yielded = 0;

@@ -88,6 +88,7 @@ function countAllocated(
   state.totals.allocatedGpuMillis += sign * gpuMillis;
   const isFirstOrLast = host.allocated.gpuMillis === (sign === 1 ? gpuMillis : 0);
   if (gpuMillis > 0 && isFirstOrLast) state.totals.usedHostGpuMillis += sign * host.spec.gpuMillis;
+  if (sign === 1 && isFirstOrLast && state.policy.hosts !== undefined) state.marks.load = true;
   if (state.policy.billing === 'reserved') bill(state, host, sign * gpuMillis);
   fact(state, sign === 1 ? 'allocate' : 'release', host.id, session, cell, gpuMillis, '');
 }

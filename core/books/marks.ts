@@ -21,6 +21,8 @@ export interface Marks {
   fleet: boolean;
   /** a scaling round is due */
   round: boolean;
+  /** an idle host has got work, so the policy may want another */
+  load: boolean;
 }
 
 interface Marked {
@@ -38,6 +40,7 @@ export function newMarks(): Marks {
     moves: false,
     fleet: false,
     round: false,
+    load: false,
   };
 }
 

@@ -36,6 +36,10 @@ export interface Session {
   state: 'open' | 'closing' | 'closed';
   need: Readonly<ResourceVector>;
   gpuType: string;
+  /** sessions of one user have the same number; -1 where it is not known */
+  user: number;
+  /** what its latest cell asked for; before the first, what the session did */
+  lastGpuMillis: number;
   openedAt: number;
   /** `idle`: no containers, by policy or reclaimed; `placed`: its replicas have or await hosts */
   kernel: 'idle' | 'placed';
@@ -91,6 +95,8 @@ export function newSession(
     state: 'open',
     need,
     gpuType,
+    user: -1,
+    lastGpuMillis: need.gpuMillis,
     openedAt: at,
     kernel: 'idle',
     replicas: [],

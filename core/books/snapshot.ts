@@ -6,7 +6,7 @@ import type { Execution } from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session-book.ts';
-import type { PoolEstimate, Scaling, State } from './state.ts';
+import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
 
 /** Version of the snapshot's form; a newer one is refused. 3: hosts have keepers. */
 export const SNAPSHOT_VERSION = 3;
@@ -98,6 +98,8 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const container of copy.containers) state.containers.set(container.id, container);
   state.nextContainer = copy.nextContainer;
   for (const session of copy.sessions) state.sessions.push(session ?? undefined);
+  for (const session of seesCluster(state.policy) ? copy.sessions : [])
+    if (session !== null && session.state !== 'closed') state.openSessions.push(session.id);
   state.executions.slots.push(...copy.executions.slots);
   state.executions.free.push(...copy.executions.free);
   state.executions.nextId = copy.executions.nextId;
@@ -125,9 +127,12 @@ export function restoreState(state: State, source: Snapshot): void {
   }
 }
 
-/** Totals that version 2 lacks keep the values of a new state. */
-function upgradeFrom2({ hosts, executions }: Snapshot): void {
+/** Members of totals, marks and scaling that version 2 lacks keep the values of a new state. */
+function upgradeFrom2({ hosts, sessions, executions }: Snapshot): void {
+  for (const session of sessions)
+    if (session !== null)
+      Object.assign(session, { user: -1, lastGpuMillis: session.need.gpuMillis });
   for (const host of hosts) Object.assign(host, { heldDevices: 0, keepers: [], turns: 0 });
   for (const execution of executions.slots)
-    Object.assign(execution, { awaitedOwnCard: false, isOverLimit: false });
+    Object.assign(execution, { awaitedOwnCard: false, isOverLimit: false, idleMs: 0 });
 }

@@ -2,7 +2,7 @@ import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts'
 import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
 import type { Placement } from '../policies/placements/placement.ts';
-import type { ExecutionView, Policy, PolicyState } from '../policies/policy.ts';
+import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import { newTotals, type Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
 import {
@@ -34,6 +34,8 @@ export interface Scaling {
   backOffUntil: number;
   /** an empty host had to stay when its time was over: it may go when more hosts are up */
   keptEmpty: boolean;
+  /** the fewest and the most hosts, as the policy has last said; null where it says nothing */
+  wanted: readonly [least: number, most: number] | null;
 }
 
 /** Arrivals and holding times, for pools sized by Little's law. Two half-windows. Plain data. */
@@ -52,6 +54,7 @@ export interface State {
   readonly config: Config;
   readonly policy: Policy;
   readonly policyState: PolicyState;
+  readonly policyOptions: PolicyOptions;
   readonly placement: Placement;
   readonly hostTypes: readonly HostType[];
   readonly bounds: HostBounds;
@@ -78,6 +81,8 @@ export interface State {
   readonly containers: Map<number, Container>;
   nextContainer: number;
   readonly sessions: (Session | undefined)[];
+  /** ids of those that are not closed, ascending; kept only for a policy that could read them */
+  readonly openSessions: number[];
   readonly executions: ExecutionBook;
   readonly totals: Totals;
   readonly scaling: Scaling;
@@ -111,7 +116,8 @@ export function newState(
   placement: Placement,
   options: CoreOptions,
 ): State {
-  const policyState = policy.state?.() ?? {};
+  const policyOptions = optionsOf(policy, config.policyOptions);
+  const policyState = policy.state?.(policyOptions) ?? {};
   const used = ordersUsed(policy, placement);
   const orders = Object.fromEntries(
     Object.keys(HOST_ORDERS).map((name) => [name, used.indexOf(name as HostOrder)]),
@@ -121,6 +127,7 @@ export function newState(
     config,
     policy,
     policyState,
+    policyOptions,
     placement,
     hostTypes,
     bounds: hostBoundsOf(config),
@@ -140,6 +147,7 @@ export function newState(
     containers: new Map(),
     nextContainer: 0,
     sessions: [],
+    openSessions: [],
     executions: newExecutionBook(),
     totals: newTotals(),
     scaling: {
@@ -150,6 +158,7 @@ export function newState(
       releasing: 0,
       backOffUntil: 0,
       keptEmpty: false,
+      wanted: null,
     },
     pool: {
       windowStart: 0,
@@ -212,6 +221,27 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     priority,
     deadlineMs,
   };
+}
+
+/** The policy's own options: their defaults, and the values that a user has given. */
+export function optionsOf({ options = {} }: Policy, given: PolicyOptions): PolicyOptions {
+  const entries = Object.entries(options);
+  return Object.fromEntries(entries.map(([name, option]) => [name, given[name] ?? option.default]));
+}
+
+/** Whether the policy has a function that is shown the cluster. */
+export function seesCluster({ onTimer, executor, target, hosts }: Policy): boolean {
+  return (onTimer ?? executor ?? target ?? hosts) !== undefined;
+}
+
+/** Enters a session that was opened or adopted. */
+export function addSession(state: State, session: Session): void {
+  const { totals, openSessions } = state;
+  state.sessions[session.id] = session;
+  totals.sessionsOpen++;
+  totals.demandedGpuMillis += session.need.gpuMillis;
+  if (!seesCluster(state.policy)) return;
+  openSessions.splice(openSessions.findLastIndex((id) => id < session.id) + 1, 0, session.id);
 }
 
 /** Records a fact, when facts are wanted. */

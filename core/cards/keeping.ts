@@ -28,6 +28,11 @@ export function cardsFor(gpuMillis: number): number {
   return Math.ceil(gpuMillis / 1000);
 }
 
+/** Its tensors and caches, without the contexts. */
+export function usedMbOf({ config }: State, { keptMb, cards }: BookedKeeper): number {
+  return Math.max(0, keptMb - cards.length * config.gpuContextMb);
+}
+
 /** Whether a cell of this size can run in the process, which cannot get more cards than it has. */
 export function suits(keeper: BookedKeeper | undefined, gpuMillis: number): keeper is BookedKeeper {
   return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= cardsFor(gpuMillis);
@@ -188,6 +193,7 @@ function setCards(keeper: BookedKeeper, cards: readonly number[]): void {
 }
 
 export function endProcess(keeper: BookedKeeper): void {
+  keeper.keptMb = 0;
   setCards(keeper, NOBODY);
   keeper.isKnown = false;
   keeper.isParked = false;

@@ -5,7 +5,7 @@ import { canAllocate } from '../books/ledger.ts';
 import { fitsIn } from '../books/resources.ts';
 import type { Replica, Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
-import { cardsFor, isMovable, suits, takenCards } from './keeping.ts';
+import { cardsFor, isMovable, suits, takenCards, usedMbOf } from './keeping.ts';
 
 /** A process is bound to its cards. Whether a cell can have them, and how long it waits for them. */
 
@@ -34,12 +34,42 @@ function held(host: Host, keeper: BookedKeeper): number {
   return host.heldDevices & keeper.devices;
 }
 
+function loadEstimateMs({ config }: State, usedMb: number): number {
+  const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
+  return config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
+}
+
+/** About how long a cell would take to start on this replica, for a policy that chooses one. */
+export function startEstimateMs(state: State, session: Session, index: number, gpuMillis: number) {
+  if (!state.keepsCards || gpuMillis === 0) return 0;
+  const { config } = state;
+  const replica = session.replicas[index]!;
+  const host = state.hosts[replica.host]!;
+  const own = keeperOf(host, replica.container);
+  const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
+  const last = lastHost && keeperOf(lastHost, session.lastContainer);
+  const isBound = own?.isKnown === true;
+  const isHome = isBound && suits(own, gpuMillis) && !shutOut(state, replica, gpuMillis);
+  let ms = isHome && own === last ? 0 : loadEstimateMs(state, last ? usedMbOf(state, last) : 0);
+  if (isBound && !isHome) ms += config.processEndMs + config.rebuildMs;
+  if (isHome && own.isParked) ms += config.unparkMs + usedMbOf(state, own) / config.unparkGbPerS;
+  let kept = 0;
+  let parkMs = 0;
+  for (const other of host.keepers) {
+    const wanted = other.devices & (isHome ? own.devices : host.freeDevices);
+    if (other === own || !other.isKnown || other.isParked || wanted === 0) continue;
+    kept |= wanted;
+    parkMs = Math.max(parkMs, config.parkMs + usedMbOf(state, other) / config.parkGbPerS);
+  }
+  const hasEmpty = !isHome && countBits(host.freeDevices & ~kept) >= cardsFor(gpuMillis);
+  return Math.round(ms + (hasEmpty ? 0 : parkMs));
+}
+
 /** About what it saves the cell to run in its own process: a rebuild, or loading into a standby. */
 function savedMs(state: State, session: Session, execution: Execution, keeper: BookedKeeper) {
   const { config } = state;
-  const usedMb = Math.max(0, keeper.keptMb - keeper.cards.length * config.gpuContextMb);
-  const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
-  const loadMs = config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
+  const usedMb = usedMbOf(state, keeper);
+  const loadMs = loadEstimateMs(state, usedMb);
   const hasStandby = session.replicas.some(
     (replica) =>
       replica.container !== keeper.container &&

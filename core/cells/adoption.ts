@@ -4,7 +4,7 @@ import { devicesAreFree, type Host } from '../books/host-book.ts';
 import { allocate, canAllocate, holdDevices } from '../books/ledger.ts';
 import { markHost, markKernel } from '../books/marks.ts';
 import { newSession, type Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
+import { addSession, type State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { ExecutionAdopted, SessionAdopted } from '../events.ts';
 import { placeContainer } from '../hosts/containers.ts';
@@ -28,9 +28,8 @@ export function adoptSession(state: State, event: SessionAdopted): void {
     requireThat(!state.containers.has(container), `container ${container} is adopted, but known`);
   }
   const session = newSession(id, need, gpuType, event.at, count);
-  state.sessions[id] = session;
-  state.totals.sessionsOpen++;
-  state.totals.demandedGpuMillis += need.gpuMillis;
+  session.user = event.user ?? -1;
+  addSession(state, session);
   session.kernel = 'placed';
   session.executed = event.executed;
   session.replicas = missingReplicas(count);

@@ -50,7 +50,9 @@ function turnToNext(state: State, session: Session): void {
   session.lastActiveAt = state.now;
   session.active = session.queue.shift() ?? -1;
   if (session.active !== -1) {
-    state.executions.slots[session.active]!.state = 'new';
+    const next = state.executions.slots[session.active]!;
+    next.state = 'new';
+    next.idleMs = next.submittedAt - state.now;
     markCell(state, session.active);
   } else if (session.state === 'closing') {
     closeSession(state, session);

@@ -1,4 +1,6 @@
+import { askExecutor } from '../asking/choices.ts';
 import type { Execution } from '../books/execution-book.ts';
+import { keeperOf } from '../books/keeper-book.ts';
 import { ZERO } from '../books/resources.ts';
 import { isBeingMoved, type Replica, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
@@ -37,6 +39,10 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
   const last = session.lastReplica;
   const lastCan = last !== -1 && canLead(state, session, last, execution);
   if (lastCan && session.pinned) return last;
+  if (state.policy.executor !== undefined && !execution.moves) {
+    const chosen = policyExecutor(state, session, execution);
+    if (chosen !== undefined) return chosen;
+  }
   if (lastCan && !execution.moves && !mustRebuild(state, session, last, execution)) return last;
   let best = -1;
   let bestRebuilds = false;
@@ -51,6 +57,14 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
     bestRebuilds = rebuilds;
   }
   return lastCan && (best === -1 || (bestRebuilds && !execution.moves)) ? last : best;
+}
+
+function policyExecutor(state: State, session: Session, execution: Execution): number | undefined {
+  const { replicas, lastReplica, lastContainer } = session;
+  const able = [...replicas.keys()].filter((index) => canLead(state, session, index, execution));
+  const host = able.includes(lastReplica) ? state.hosts[replicas[lastReplica]!.host] : undefined;
+  const isPinned = host !== undefined && keeperOf(host, lastContainer)?.canRestart === false;
+  return isPinned ? lastReplica : askExecutor(state, session, execution, able);
 }
 
 /** Whether the cell still waits for the pinned executor, which is there but cannot commit now. */

@@ -1,3 +1,4 @@
+import { tellOutcome } from '../asking/choices.ts';
 import { type Execution, STEP } from '../books/execution-book.ts';
 import { markCell } from '../books/marks.ts';
 import { fact, type State } from '../books/state.ts';
@@ -69,6 +70,7 @@ export function replied(state: State, event: ExecutionReplied): void {
   if (execution === null) return;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   execution.steps[STEP.reply]! += event.replyMs;
+  tellOutcome(state, execution);
   answer(state, execution, 'completed');
 }
 

@@ -1,3 +1,4 @@
+import { askTarget } from '../asking/choices.ts';
 import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { allocate, bind } from '../books/ledger.ts';
@@ -80,11 +81,12 @@ function migrate(
     claim: session.need.gpuMillis,
     mostClaimed: mostClaimed(state, session),
   };
-  const target = only === null ? state.index.bestFit(query, true) : accept(only) ? only : undefined;
-  if (target === undefined) {
+  const found = only === null ? state.index.bestFit(query, true) : accept(only) ? only : undefined;
+  if (found === undefined) {
     if (group !== null && !isBarred) group.unmovable = session.need;
     return state.index.mayFit(need) ? 'blocked-self' : 'blocked-class';
   }
+  const target = askTarget(state, session, 'cell', accept) ?? found;
   const replica = replicaToMove(state, session);
   allocate(state, execution, target, chooseCards(state, target, -1, need.gpuMillis));
   enterStep(execution, STEP.container_start, state.now);

@@ -28,6 +28,8 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;
+  execution.idleMs = event.at - session.lastActiveAt;
+  session.lastGpuMillis = execution.need.gpuMillis;
   session.lastActiveAt = event.at;
   noteArrival(state);
   if (session.active === -1) {

@@ -26,7 +26,11 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
 }
 
 /** Options under which this version behaves as those did that lacked them. */
-export const BEFORE_THESE_OPTIONS: PartialConfig = { gpuMemory: 'reloaded', idleBufferHosts: 0 };
+export const BEFORE_THESE_OPTIONS: PartialConfig = {
+  gpuMemory: 'reloaded',
+  idleBufferHosts: 0,
+  sharedLinks: false,
+};
 
 /** The complete configuration of a recorded run, which an earlier version may have written. */
 export function recordedConfig(stored: PartialConfig): Config {

@@ -59,7 +59,7 @@ export interface NameOption extends Described {
 
 /** Structured values; `sim` and `core` document their members beside the type. */
 export interface StructureOption<T> extends Described {
-  readonly type: 'quantiles' | 'sizes' | 'host-types' | 'faults';
+  readonly type: 'quantiles' | 'sizes' | 'numbers' | 'host-types' | 'faults';
   readonly default: T;
 }
 

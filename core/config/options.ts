@@ -111,6 +111,12 @@ export const OPTIONS = {
       source: 'code',
       meaning: 'which host a container goes to; `nbos policy list` names the placements',
     },
+    policyOptions: {
+      default: {} as Readonly<Record<string, number>>,
+      type: 'numbers',
+      source: 'code',
+      meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
+    },
     seed: {
       default: 1,
       max: 2_147_483_647,
@@ -433,7 +439,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'commit by which another replica than the last becomes executor, and takes in its state; when empty: raftCommitMs',
+        'commit by which another replica than the last becomes executor, and takes in its state; when empty: raftCommitMs. In a pool: the start in a container that the session had left for another',
     },
     soloStartMs: {
       default: [] as Quantiles,
@@ -544,6 +550,11 @@ export const OPTIONS = {
       unit: 'MB/s',
       source: 'code',
       meaning: 'large objects, written',
+    },
+    sharedLinks: {
+      default: true,
+      source: 'code',
+      meaning: 'replicas that move to one host read their state one after the other',
     },
     storeVariationPct: {
       default: 5,

@@ -18,6 +18,24 @@ export function requestDrain(state: State, { host: id, on }: DrainRequested): vo
   else if (host.state === 'up') startDrain(state, host);
 }
 
+/** The policy wants a host out, which the fewest hosts and pinned kernels may forbid. */
+export function drainForPolicy(state: State, host: Host): void {
+  const isPinned = host.containers.some((id) => {
+    const session = state.sessions[state.containers.get(id)!.session];
+    return session?.pinned === true && session.lastContainer === id;
+  });
+  if (host.state !== 'up' || state.up.length <= state.bounds.min || isPinned) return;
+  if (host.keepers.every(({ canRestart }) => canRestart)) startDrain(state, host);
+}
+
+/** Moves what can go off the hosts that the policy drains. One that cannot be emptied stays. */
+export function goOnDraining(state: State): void {
+  for (const id of [...state.draining]) {
+    const host = state.hosts[id]!;
+    if (!host.drainOrdered) moveWhatCan(state, host);
+  }
+}
+
 /** Releases the hosts that are empty, and goes on emptying those that an operator wants out. */
 export function emptyHosts(state: State): void {
   if (state.draining.length === 0) return;
@@ -30,11 +48,13 @@ export function emptyHosts(state: State): void {
 
 function moveWhatCan(state: State, host: Host): void {
   for (const container of [...host.containers]) {
+    if (host.state !== 'draining') return;
     const placed = placeOf(state, container);
     if (placed === undefined || whyStuck(state, placed.session, placed.replica) !== '') continue;
     const { session, replica } = placed;
     const target = drainTarget(state, host, session);
     if (target !== undefined) startMove(state, session, replica, target, null);
+    else if (!host.drainOrdered) cancelDrain(state, host);
     else if (state.pending.length === 0 && mayProvision(state))
       askForHosts(state, 1, session.need, session.gpuType);
   }

@@ -141,6 +141,7 @@ export function stopKernel(state: State, session: Session): void {
 export function closeSession(state: State, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
+  removeFrom(state.openSessions, session.id);
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;
   if (state.totals.sessionsOpen > 0) return;

@@ -1,3 +1,4 @@
+import { askTarget } from '../asking/choices.ts';
 import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { subscribe, unsubscribe } from '../books/ledger.ts';
@@ -131,16 +132,17 @@ export function moveFailed(state: State, session: Session, migration: Migration)
 
 /** Where a replica may go when nothing waits for it: the least subscribed host that takes it. */
 export function drainTarget(state: State, from: Host, session: Session): Host | undefined {
-  return state.index.find(state.orders['least-subscribed'], {
-    need: null,
-    accept: (host) => host.id !== from.id && admitsReplica(state, host, session),
-    claim: session.need.gpuMillis,
-    mostClaimed: mostClaimed(state, session),
-  });
+  const accept = (host: Host) => host.id !== from.id && admitsReplica(state, host, session);
+  const claim = session.need.gpuMillis;
+  const query = { need: null, accept, claim, mostClaimed: mostClaimed(state, session) };
+  return (
+    askTarget(state, session, 'drain', accept) ??
+    state.index.find(state.orders['least-subscribed'], query)
+  );
 }
 
-/** An operator moves one replica; without a legal target nothing happens. */
-export function requestMove(state: State, event: MoveRequested): void {
+/** An operator or the policy moves one replica; without a legal target nothing happens. */
+export function requestMove(state: State, event: Omit<MoveRequested, 'kind' | 'at'>): void {
   const session = state.sessions[event.session];
   if (session === undefined || whyNotMoved(state, session, event.replica, event.host) !== '') {
     return;

@@ -1,3 +1,4 @@
+import { askTarget } from '../asking/choices.ts';
 import type { Host } from '../books/host-book.ts';
 import { takeMarks } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
@@ -161,10 +162,14 @@ function tryPlace(state: State, session: Session): boolean {
 }
 
 function hostFor(state: State, session: Session, replica: number): Host | undefined {
+  const accept = (candidate: Host) => admitsReplica(state, candidate, session);
+  // Hosts that have failed the kernel come last, whatever the policy would choose.
+  const chosen = session.avoided.length === 0 && askTarget(state, session, 'kernel', accept);
+  if (chosen) return chosen;
   return chooseHost(state, session, {
     query: {
       need: state.reserves ? session.need : null,
-      accept: (candidate) => admitsReplica(state, candidate, session),
+      accept,
       claim: session.need.gpuMillis,
       mostClaimed: state.reserves ? Number.POSITIVE_INFINITY : mostClaimed(state, session),
     },

@@ -1,3 +1,4 @@
+import { askHosts } from '../asking/choices.ts';
 import type { Host } from '../books/host-book.ts';
 import { markClaims, markFleet, markRound } from '../books/marks.ts';
 import { ZERO } from '../books/resources.ts';
@@ -35,12 +36,14 @@ function target(state: State): number {
   const { min, max } = state.bounds;
   if (state.config.scaling === 'none') return 0;
   if (state.config.scaling === 'on-demand') return min;
-  return Math.min(max, Math.max(min, hostsFor(state, state.config.scaleOutFactor)));
+  const wanted = state.scaling.wanted?.[0] ?? hostsFor(state, state.config.scaleOutFactor);
+  return Math.min(max, Math.max(min, wanted));
 }
 
 /** Hosts above which some are released: ceil(l x load / g) + buffer, at least the minimum. */
 function upperLimit(state: State): number {
-  return Math.max(state.bounds.min, hostsFor(state, state.config.scaleInFactor));
+  const most = state.scaling.wanted?.[1] ?? hostsFor(state, state.config.scaleInFactor);
+  return Math.max(state.bounds.min, most);
 }
 
 function active(state: State): number {
@@ -66,14 +69,17 @@ export function beginRound(state: State): void {
 /** Asks for hosts or gives some back when a round is due, and sets the timer of the next one. */
 export function scale(state: State): void {
   const { marks, scaling, config } = state;
-  if (marks.round) {
+  if (marks.round || marks.load) {
+    const isRound = marks.round;
     marks.round = false;
+    marks.load = false;
+    if (config.scaling === 'predictive') scaling.wanted = askHosts(state) ?? null;
     for (let more = target(state) - active(state); more > 0; more--) {
       if (provision(state, ZERO, '') === undefined) break;
       // Waiting work may count on it.
       markFleet(state);
     }
-    if (config.scaling === 'predictive' && !isGangWaiting(state)) scaleIn(state);
+    if (isRound && config.scaling === 'predictive' && !isGangWaiting(state)) scaleIn(state);
   }
   const inTheWay = hostInGangsWay(state);
   if (inTheWay !== undefined) releaseHost(state, inTheWay);
@@ -106,6 +112,8 @@ function scaleIn(state: State): void {
   if (excess <= 0) scaling.excessSince = -1;
   else if (scaling.excessSince === -1) scaling.excessSince = now;
   if (excess <= 0 || now - scaling.excessSince < config.scaleInHoldMs) return;
+  // Kernels that wait would ask for the hosts again at once, which might never be up together.
+  if (config.replicas > 1 && state.placementQueue.length > 0) return;
   let left = Math.min(config.scaleInMax, excess);
   for (const host of emptiest(state)) {
     if (left === 0) return;

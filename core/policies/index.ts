@@ -1,3 +1,4 @@
+import { ahead } from './ahead.ts';
 import { batchFcfs } from './batch-fcfs.ts';
 import { culling } from './culling.ts';
 import { gandiva } from './gandiva.ts';
@@ -14,4 +15,5 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [lcp.name]: lcp,
   [gandiva.name]: gandiva,
   [culling.name]: culling,
+  [ahead.name]: ahead,
 };

@@ -1,5 +1,16 @@
-import type { JobFacts } from '../books/execution-book.ts';
 import type { PartialConfig } from '../config/options.ts';
+import type {
+  CellOutcome,
+  ClusterView,
+  ExecutionView,
+  ExecutorView,
+  HostView,
+  PolicyOptions,
+  RateView,
+  TargetRequest,
+} from './views.ts';
+
+export type * from './views.ts';
 
 /**
  * The shapes of policy that exist, each with the values that its traits may have. `Policy` is made
@@ -78,7 +89,7 @@ type Traits = {
 }[Shape];
 
 /**
- * A scheduling policy: a literal of traits, defaults of its own for the options, and up to five
+ * A scheduling policy: a literal of traits, defaults of its own for the options, and
  * optional functions. Everything in it is pure: the same arguments give the same answer.
  */
 export type Policy = Traits & PolicyParts;
@@ -94,14 +105,45 @@ export interface PolicyParts {
    */
   readonly defaults: PartialConfig;
 
+  /** Numbers of its own, which users change with `--set policyOptions.NAME=VALUE`. */
+  readonly options?: Readonly<
+    Record<string, { readonly default: number; readonly meaning: string }>
+  >;
+
+  /** Id of the host whose replica runs the cell; undefined leaves the choice to the scheduler. */
+  readonly executor?: (
+    candidates: readonly ExecutorView[],
+    cell: ExecutionView,
+    view: ClusterView,
+    state: PolicyState,
+  ) => number | undefined;
+  /** Id of the host that a replica is placed on or moved to, or undefined likewise. */
+  readonly target?: (
+    hosts: readonly HostView[],
+    request: TargetRequest,
+    view: ClusterView,
+    state: PolicyState,
+  ) => number | undefined;
+  /**
+   * With `scaling` 'predictive': the number of hosts, or the fewest and the most. Asked at every
+   * scaling round, and when an idle host has got work.
+   */
+  readonly hosts?: (
+    view: ClusterView,
+    state: PolicyState,
+  ) => number | readonly [least: number, most: number];
+  /** Is told of each completed cell. */
+  readonly onCell?: (cell: CellOutcome, state: PolicyState, options: PolicyOptions) => void;
   /** Order of waiting executions (with `queueOrder` 'policy'); ties fall to (submission, id). */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
   /** Period of `onTimer`, ms. */
   readonly everyMs?: number;
   /** Called every `everyMs` while work runs or waits; returns what to do. */
   readonly onTimer?: (view: ClusterView, state: PolicyState) => readonly PolicyAction[];
+  /** Whether `onTimer` is also called while notebooks are open and all idle. */
+  readonly whileIdle?: boolean;
   /** Plain data that the policy owns: inside snapshots, handed to every function, mutable there. */
-  readonly state?: () => PolicyState;
+  readonly state?: (options: PolicyOptions) => PolicyState;
   /** Work done per unit of wall time, multiplied with the host type's speed; default 1. */
   readonly rate?: (run: RateView, state: PolicyState) => number;
   /** Whether `onTimer` may suspend executions; the live system refuses such a policy. */
@@ -111,43 +153,12 @@ export interface PolicyParts {
 /** Plain JSON data. */
 export type PolicyState = Record<string, unknown>;
 
-export type PolicyAction = { readonly kind: 'suspend'; readonly execution: number };
-
-/** What a policy sees of an execution that waits or runs. */
-export interface ExecutionView extends JobFacts {
-  /** unique, grows with submission order */
-  readonly id: number;
-  readonly session: number;
-  readonly cell: number;
-  readonly submittedAtMs: number;
-  /** run time that the client expects; -1 when it is not known (always so in the live system) */
-  readonly expectedMs: number;
-  readonly gpuMillis: number;
-  /** run time received so far, ms of wall time on its devices */
-  readonly servedMs: number;
-  /** host it runs on, -1 while it waits */
-  readonly host: number;
-}
-
-export interface ClusterView {
-  readonly nowMs: number;
-  /** in submission order */
-  readonly running: readonly ExecutionView[];
-  /** in queue order */
-  readonly waiting: readonly ExecutionView[];
-  /** GPUs of all hosts that are up, thousandths */
-  readonly gpuMillis: number;
-  readonly idleGpuMillis: number;
-}
-
-export interface RateView extends JobFacts {
-  readonly session: number;
-  readonly cell: number;
-  readonly gpuMillis: number;
-  /** hosts that it runs on: more than 1 for a job that is spread */
-  readonly hosts: number;
-  /** of a job that is spread: the type of its first host */
-  readonly hostType: string;
-  /** other executions that run on the same host; of a job that is spread, on its fullest one */
-  readonly coRunners: number;
-}
+/** Moves, hibernations and drains that the rules forbid at that moment are left undone. */
+export type PolicyAction =
+  | { readonly kind: 'suspend'; readonly execution: number }
+  /** the notebook's replica on host `from` moves to host `to` */
+  | { readonly kind: 'move'; readonly session: number; readonly from: number; readonly to: number }
+  /** the processes of an idle kernel end; its variables come back with its next cell */
+  | { readonly kind: 'hibernate'; readonly session: number }
+  /** the host gets no new work, its replicas move, and it is released */
+  | { readonly kind: 'drain'; readonly host: number };

@@ -293,6 +293,7 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     ),
     number('buffer_gpu_hours', 'GPUs of all other idle hosts x time'),
     integer('knows_future', '1 if the policy is told how long cells will run, else 0'),
+    number('delay_p999_ms', 'interactivity delay, 99.9th percentile'),
     integer('parkings', "idle processes parked to free cards for another kernel's cell"),
     integer(
       'restarts',

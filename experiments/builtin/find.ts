@@ -5,6 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { readExperiment } from '../matrix/matrix.ts';
 import { faultStudy } from './faults.ts';
 import { frontierStudy } from './frontier.ts';
+import { modelStudy } from './models.ts';
 import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
 import { sensitivityStudy } from './sensitivity.ts';
@@ -17,6 +18,7 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   sensitivity: sensitivityStudy,
   scale: scaleStudy,
   faults: faultStudy,
+  models: modelStudy,
   frontier: frontierStudy,
 };
 

@@ -32,7 +32,7 @@ const BUFFERS = [0, 1, 2, 3, 5].map((bufferHosts) => ({ bufferHosts }));
 const HEADROOMS = [1, 1.2].map((factor) => ({ scaleOutFactor: factor, scaleInFactor: factor }));
 
 /** The options by which each policy trades GPU-hours for delay. Its defaults are run as well. */
-const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
+export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
   reservation: [],
   culling: product(
     [10, 30, 120].map((minutes) => ({ reclaimAfterMs: minutes * MINUTE_MS })),
@@ -44,6 +44,7 @@ const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
     BUFFERS.map(({ bufferHosts }) => ({ loadBufferHosts: bufferHosts })),
   ),
   notebookos: product(HEADROOMS, BUFFERS),
+  ahead: [2_000, 30_000, 60_000].map((targetDelayMs) => ({ policyOptions: { targetDelayMs } })),
 };
 
 /** GPU-hours against delay, over the main options of each policy. */

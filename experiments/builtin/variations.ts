@@ -41,6 +41,7 @@ function variationsOf(name: OptionName, option: Option): Variation[] {
       ];
     case 'choice':
     case 'name':
+    case 'numbers':
     case 'host-types':
     case 'faults':
       return [];

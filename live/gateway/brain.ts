@@ -115,6 +115,7 @@ export class Brain {
     const loop = new CoreLoop({
       core: Core.create(config, options.policy),
       clock: options.clock,
+      userOf: (session) => table.userNumberOf(session),
       log,
       perform: (event, effects) => this.#perform(event, effects, log),
       onBroken: options.onBroken,

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { seesCluster } from '../../core/books/state.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event, TimerKind } from '../../core/events.ts';
@@ -13,6 +14,8 @@ export interface CoreLoopOptions {
   /** ms on a clock that may jump; the loop makes it monotone */
   clock: () => number;
   log: Logger;
+  /** a number that the sessions of one user share */
+  userOf?: (session: number) => number | undefined;
   /** is told of every event that core has taken, and has its effects performed */
   perform: (event: Event, effects: readonly Effect[]) => void;
   /**
@@ -39,14 +42,17 @@ export class CoreLoop {
   readonly #log: Logger;
   readonly #perform: CoreLoopOptions['perform'];
   readonly #onBroken: CoreLoopOptions['onBroken'];
+  readonly #userOf: CoreLoopOptions['userOf'];
   readonly #inbox: Occurrence[] = [];
   readonly #timers = new Set<NodeJS.Timeout>();
   #running = false;
   #closed = false;
   #at = 0;
 
-  constructor({ core, clock, log, perform, onBroken }: CoreLoopOptions) {
+  constructor({ core, clock, log, perform, onBroken, userOf }: CoreLoopOptions) {
     this.core = core;
+    // Journals say who owns what only where the policy could decide by it.
+    this.#userOf = seesCluster(core.state.policy) ? userOf : undefined;
     this.#perform = perform;
     this.#onBroken = onBroken;
     this.#clock = clock;
@@ -91,6 +97,8 @@ export class CoreLoop {
   }
 
   #step(event: Event): void {
+    if (this.#userOf && (event.kind === 'session-opened' || event.kind === 'session-adopted'))
+      event.user = this.#userOf(event.session);
     let effects: readonly Effect[];
     try {
       effects = this.core.step(event);

@@ -60,6 +60,11 @@ export class Driver {
           if (kernel) lifecycle.step(kernel, { kind: 'join', container: effect.container });
           break;
         }
+        case 'hibernate': {
+          const kernel = table.bySession(effect.session);
+          if (kernel) lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
+          break;
+        }
         case 'set-timer':
           loop.setTimer(effect.timer, effect.key, effect.at);
           break;

@@ -98,7 +98,8 @@ export class Latencies {
 
   /**
    * The commit that makes a replica the executor; for one replica 0 unless it was measured.
-   * @param changes whether another replica, or none, was it before
+   * @param changes whether another replica, or none, was it before; without replicas, whether the
+   *   cell returns to a pool container that its session had left
    */
   electionMs(
     replicas: number,
@@ -108,7 +109,7 @@ export class Latencies {
     changes = false,
   ): number {
     const { soloStartMs, executorChangeMs } = this.#measured;
-    let table: QuantileTable | undefined = soloStartMs;
+    let table = changes ? (executorChangeMs ?? soloStartMs) : soloStartMs;
     if (replicas > 1) table = changes ? (executorChangeMs ?? this.#commit) : this.#commit;
     if (table === undefined) return 0;
     return Math.round(table.at(uniform(this.#seed, STREAMS.election, session, cell, attempt)));

@@ -59,6 +59,7 @@ export class CellStatistics {
     }
     const late = delay.findIndex((ms) => ms > NOTICED_DELAY_MS);
     measures['over_5s_share'] = share(late === -1 ? 0 : delay.length - late, delay.length);
+    measures['delay_p999_ms'] = quantile(delay, 99.9);
     measures['delay_mean_ms'] = meanOf(delay);
     measures['tct_mean_ms'] = meanOf(tct);
     measures['slowdown_p50'] = quantile(slowdown, 50);

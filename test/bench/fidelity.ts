@@ -15,8 +15,14 @@ import { readReport } from '../../traces/files/run-folder.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
 import { missingEngines } from '../live/container/engines.ts';
-import { busyTrace, GPUS_PER_HOST, type LiveRun, withLiveRun } from '../live/replay/live-run.ts';
+import {
+  busyTrace,
+  type LiveRun,
+  GPUS_PER_HOST as TESTED,
+  withLiveRun,
+} from '../live/replay/live-run.ts';
 
+const GPUS_PER_HOST: typeof TESTED = { ...TESTED, ahead: TESTED['notebookos']! };
 const USERS = 10;
 const ENGINES = 4;
 /** of the live value: GPU-hours, shares, medians, money */

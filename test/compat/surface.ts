@@ -59,7 +59,11 @@ async function library({ root }: Build): Promise<string[]> {
     entries.push(name);
     if (types === undefined || code === undefined) continue;
     entries.push(...Object.keys(await load(code)).map((each) => `${name} exports ${each}`));
-    const declared = declaredIn(readFileSync(join(root, types), 'utf8'));
+    const text = readFileSync(join(root, types), 'utf8');
+    const others = [...text.matchAll(/^export type \* from '(.*)\.ts'/gm)].map(([, path]) =>
+      readFileSync(join(root, types, '..', `${path}.d.ts`), 'utf8'),
+    );
+    const declared = [text, ...others].flatMap(declaredIn);
     entries.push(...declared.map((each) => `${name} declares ${each}`));
   }
   const { compare, simulate, synthesize } = await load(exports['.'].default);

@@ -69,4 +69,13 @@ test('a host that a cell behind the head of a strict queue asked for does not co
   assert.is(engine.replies, 3);
 });
 
+test('hosts that a kernel waits for are not released before the last of them is up', () => {
+  const few = { minHosts: 1, bufferHosts: 0, scaleInHoldMs: 0, scaleIntervalMs: 1_000 };
+  const config = configFor(notebookos, few, { replicas: 5, hostStartSdMs: 5_000 });
+  const trace = notebooks(900, [[1, 1, 1]]);
+  const engine = new Engine(trace, notebookos, config, { before() {}, after() {} });
+  engine.advance(1_000, 100_000);
+  assert.equal([engine.replies, engine.core.state.totals.scaleOuts], [1, 5]);
+});
+
 test.run();

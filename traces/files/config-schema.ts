@@ -39,6 +39,8 @@ export function formOf(option: Option): string {
       return 'a list of [percent, ms] from 0 to 100 %, both rising';
     case 'sizes':
       return 'an object of sizes in MB by name';
+    case 'numbers':
+      return 'an object of numbers by name';
     case 'host-types':
       return `a list of {${MEMBERS['host-types']!.join(', ')}}`;
     case 'faults':
@@ -69,6 +71,8 @@ export function schemaOf(option: Option): z.ZodType {
       return isEmpty(option.default) ? QUANTILES_OR_NONE : QUANTILES;
     case 'sizes':
       return z.record(z.string(), bounded(0, MANY), `expected ${form}`);
+    case 'numbers':
+      return z.record(z.string(), z.number('expected a number'), `expected ${form}`);
     case 'host-types':
       return z.array(HOST_TYPE, `expected ${form}`).refine(namesDiffer, 'two types of one name');
     case 'faults':

@@ -142,9 +142,11 @@ export function parseSettings(
   for (const word of words) {
     const equals = word.indexOf('=');
     if (equals <= 0) throw new NbosError('usage', `--set: expected key=value, found "${word}"`);
-    const key = word.slice(0, equals);
+    const member = /^policyOptions\.([^=]+)=/.exec(word)?.[1];
+    const key = member === undefined ? word.slice(0, equals) : 'policyOptions';
     const option = optionNamed(key, '--set', table);
-    const given = settingValue(option, word.slice(equals + 1));
+    const value = settingValue(option, word.slice(equals + 1));
+    const given = member === undefined ? value : { ...(config[key] as object), [member]: value };
     config[key] = parseValue(key, option, given, '--set');
   }
   return config as PartialConfig;

@@ -9,6 +9,7 @@ export class KernelTable {
   /** the kernel that each of core's containers was given to last */
   readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
+  readonly #userNumbers = new Map<string, number>();
   /** ids of kernels that were shut down, the latest ones */
   readonly #removed = new Set<string>();
   readonly #onRemoved: (id: string) => void;
@@ -52,6 +53,14 @@ export class KernelTable {
 
   bySession(session: number): LiveKernel | undefined {
     return this.#bySession.get(session);
+  }
+
+  /** What the scheduler's policy knows the session's user by. */
+  userNumberOf(session: number): number | undefined {
+    const user = this.#bySession.get(session)?.meta.userId;
+    if (user === undefined) return undefined;
+    if (!this.#userNumbers.has(user)) this.#userNumbers.set(user, this.#userNumbers.size);
+    return this.#userNumbers.get(user);
   }
 
   /**

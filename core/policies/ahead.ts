@@ -1,0 +1,238 @@
+// As notebookos, but prepares while users think: it keeps as many hosts idle as they are likely to
+// need before a new one could be up, moves standbys to where the next cell will fit, and packs
+// cells onto hosts that stay busy anyway.
+// It learns from the past alone, and uses nothing that a user's policy file could not.
+import { notebookos } from './notebookos.ts';
+import type {
+  ClusterView,
+  ExecutorView,
+  HostView,
+  NotebookView,
+  Policy,
+  PolicyAction,
+  PolicyState,
+} from './policy.ts';
+
+const HOUR_MS = 3_600_000;
+const EVERY_MS = 15_000;
+/** Classes of idle time, each twice as wide as the one before; first cells have their own. */
+const CLASSES = 10;
+/** The first class is wider than the minute to which published traces are rounded. */
+const CLASS_MS = 150_000;
+/** A cell that follows the last so soon finds the GPUs that the last has left. */
+const AT_ONCE_MS = 2_000;
+/** From a host being up until it serves without delay: its pool must start. */
+const WARM_UP_MS = 30_000;
+/** An idle host is asked for while it saves so many late cells an hour, and kept for far fewer. */
+const PRICE = 3;
+const KEPT_PRICE_SHARE = 1 / 16;
+/** The share of late cells that the price is steered to, the step, and its bound as a logarithm. */
+const LATE_SHARE = 0.007;
+const GAIN = 0.3;
+const MOST_LOG_PRICE = 4;
+/** Standbys move ahead for notebooks that are expected to send at least a cell in this time. */
+const SOON_MS = HOUR_MS;
+/** Of what hosts may subscribe; the rest is room for moves. */
+const SUBSCRIBED_SHARE = 0.85;
+/** A rank that is worse than that of any host in use. */
+const LAST = 1_000;
+
+interface Learnt extends PolicyState {
+  /** by class of idle time: cells that came, and time that notebooks spent there */
+  cells: number[];
+  idleMs: number[];
+  /** logarithm of the factor by which late cells have changed the price of an idle host */
+  logPrice: number;
+}
+
+function classOf(idleMs: number, isFirst: boolean): number {
+  const doublings = 31 - Math.clz32(1 + Math.floor(idleMs / CLASS_MS));
+  return Math.min(CLASSES - 1, doublings) + (isFirst ? CLASSES : 0);
+}
+
+/** Cells per ms that notebooks have sent which had been idle as long as this one. */
+function rateOf({ cells, idleMs }: Learnt, notebook: NotebookView, nowMs: number): number {
+  if (notebook.state === 'busy') return 0;
+  const at = classOf(nowMs - notebook.idleSinceMs, notebook.cells === 0);
+  return cells[at]! / idleMs[at]!;
+}
+
+function isIdle(host: HostView): boolean {
+  return host.idleGpuMillis === host.gpuMillis;
+}
+
+/** Hosts in use before idle ones; of those the fullest, and those whose cells have run long. */
+function packingRank(host: HostView, nowMs: number): number {
+  if (isIdle(host)) return LAST;
+  const minutes = host.busySinceMs === -1 ? 0 : (nowMs - host.busySinceMs) / 60_000;
+  return host.idleGpuMillis / 1000 - Math.log2(1 + minutes);
+}
+
+function best<H extends HostView>(hosts: readonly H[], rank: (host: H) => number): H | undefined {
+  let found: H | undefined;
+  for (const host of hosts) if (found === undefined || rank(host) < rank(found)) found = host;
+  return found;
+}
+
+/** P(N > k) for a Poisson number N with this mean. */
+function above(mean: number, k: number): number {
+  let term = Math.exp(-mean);
+  let sum = term;
+  for (let n = 1; n <= k; n++) sum += term *= mean / n;
+  return Math.max(0, 1 - sum);
+}
+
+/** Idle hosts that idle notebooks are expected to ask for within `leadMs`. */
+function expectedHosts(view: ClusterView, learnt: Learnt, leadMs: number): number {
+  const whole = view.hosts[0]?.gpuMillis ?? 1;
+  let [large, half, small] = [0, 0, 0];
+  for (const notebook of view.notebooks) {
+    const cells = rateOf(learnt, notebook, view.nowMs) * leadMs;
+    const chance = cells / (1 + cells / 2);
+    if (notebook.gpuMillis * 2 > whole) large += chance;
+    else if (notebook.gpuMillis * 4 > whole) half += chance;
+    else small += (chance * notebook.gpuMillis) / 1000;
+  }
+  let [halves, gpus] = [0, 0];
+  for (const host of view.hosts) {
+    if (host.state !== 'up' || isIdle(host)) continue;
+    gpus += host.idleGpuMillis / 1000;
+    if (host.idleGpuMillis * 2 >= whole) halves++;
+  }
+  let hosts = large + (gpus < 20 ? above(small, gpus) : 0);
+  for (let k = halves; k < halves + 8 + 2 * half; k += 2) hosts += above(half, k);
+  return hosts;
+}
+
+/** One more idle host for as long as it saves more late cells in an hour than its price. */
+function sparesFor(expected: number, leadMs: number, price: number): number {
+  // As many hosts come free as are taken. This is Chernoff's bound for the difference to reach k.
+  const chance = (k: number): number => {
+    const x = k / (2 * expected);
+    return Math.exp(2 * expected * (Math.sqrt(1 + x * x) - 1) - k * Math.asinh(x));
+  };
+  let spares = 0;
+  while (((expected * HOUR_MS) / leadMs) * chance(spares) > price) spares++;
+  return spares;
+}
+
+/** From asking for a host until it serves without delay, by the host that came last. */
+function leadMsOf({ hosts }: ClusterView): number {
+  const latest = best(hosts, ({ upAtMs }) => -upAtMs);
+  const bootMs =
+    latest === undefined || latest.upAtMs === -1 ? 0 : latest.upAtMs - latest.requestedAtMs;
+  return bootMs + WARM_UP_MS;
+}
+
+/** While a user thinks, a standby goes to where the next cell would fit. */
+function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
+  const { nowMs, config } = view;
+  const actions: PolicyAction[] = [];
+  const up = view.hosts.filter(({ state }) => state === 'up');
+  // One prewarmed container of each host is left to cells that cannot wait.
+  const left = new Map(up.map(({ id, prewarmed }) => [id, prewarmed]));
+  for (const notebook of view.notebooks) {
+    const { session, gpuMillis, hosts, executor } = notebook;
+    if (notebook.state !== 'idle' || notebook.isMoving || hosts.length < 2) continue;
+    // A move takes the network for as long as its model needs, and must end before the next cell.
+    const untilCellMs = 1 / rateOf(learnt, notebook, nowMs);
+    const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
+    if (untilCellMs > SOON_MS || untilCellMs < 10 * moveMs) continue;
+    const own = up.filter(({ id }) => hosts.includes(id));
+    const fitting = own.filter((host) => host.idleGpuMillis >= gpuMillis);
+    if (fitting.some((host) => !isIdle(host))) continue;
+    const added = gpuMillis / config.replicas;
+    const open = up.filter(
+      (host) =>
+        host.idleGpuMillis >= gpuMillis &&
+        (fitting.length === 0 || !isIdle(host)) &&
+        !hosts.includes(host.id) &&
+        left.get(host.id)! > 1 &&
+        host.subscriptionRatio + added / host.gpuMillis <= config.maxSubscriptionRatio,
+    );
+    const to = best(open, (host) => packingRank(host, nowMs));
+    const standbys = own.filter(({ id }) => id !== executor);
+    const from = best(standbys, (host) =>
+      fitting.includes(host) ? LAST : -host.subscriptionRatio,
+    );
+    if (to === undefined || from === undefined) continue;
+    left.set(to.id, left.get(to.id)! - 1);
+    actions.push({ kind: 'move', session, from: from.id, to: to.id });
+  }
+  return actions;
+}
+
+export const ahead = {
+  ...notebookos,
+  name: 'ahead',
+  summary: 'as notebookos, with packed cells, idle hosts by forecast, and standbys moved ahead',
+  defaults: {
+    ...notebookos.defaults,
+    prewarmPerHost: 4,
+    minHosts: 3,
+    bufferHosts: 2,
+    scaleIntervalMs: EVERY_MS,
+    scaleInHoldMs: 30_000,
+    // A limit that follows demanded / busy GPUs is one that no well-filled cluster can stay under.
+    subscriptionSamples: 0,
+  },
+  options: {
+    targetDelayMs: { default: 5_000, meaning: 'the delay that 99 % of the cells shall stay under' },
+  },
+
+  state: (): Learnt => {
+    const classes = Array.from({ length: 2 * CLASSES }, (_, at) => at % CLASSES);
+    // To begin with: the longer a notebook has been idle, the longer it will be.
+    const idleMs = classes.map((at) => 2 * CLASS_MS * 3 ** at);
+    return { cells: classes.map(() => 1), idleMs, logPrice: 0 };
+  },
+
+  onCell: ({ delayMs, ownDelayMs, idleMs, isFirst }, state, { targetDelayMs }) => {
+    const learnt = state as Learnt;
+    if (idleMs > AT_ONCE_MS) learnt.cells[classOf(idleMs, isFirst)]!++;
+    // A late cell makes idle hosts cheaper, and each one in time makes them dearer.
+    const isLate = delayMs - ownDelayMs > targetDelayMs!;
+    const moved = learnt.logPrice + GAIN * (LATE_SHARE - Number(isLate));
+    // Bounded, since hosts do not cure every delay.
+    learnt.logPrice = Math.max(-MOST_LOG_PRICE, Math.min(MOST_LOG_PRICE, moved));
+  },
+
+  executor: (candidates, _cell, { nowMs, options }) => {
+    // Packing may cost a cell half of the target, and then counts as two GPUs less on the host.
+    const rank = (host: ExecutorView): number => {
+      const spent = host.startMs / Math.max(1, options['targetDelayMs']! / 2);
+      return spent > 1 ? 2 * LAST + spent : packingRank(host, nowMs) + 2 * spent;
+    };
+    return best(candidates, rank)?.id;
+  },
+
+  target: (hosts, { notebook, purpose }, { nowMs }) => {
+    // Standbys go to hosts in use, so that idle ones stay easy to release.
+    if (purpose === 'drain' || (purpose === 'kernel' && notebook.hosts.length > 0))
+      return best(hosts, (host) => host.subscriptionRatio + (isIdle(host) ? 3 : 0))?.id;
+    const fitting = hosts.filter((host) => host.idleGpuMillis >= notebook.gpuMillis);
+    const rank = (host: HostView) => packingRank(host, nowMs) + (host.prewarmed > 0 ? 0 : 2 * LAST);
+    return best(fitting, rank)?.id;
+  },
+
+  hosts: (view, state) => {
+    const learnt = state as Learnt;
+    const leadMs = leadMsOf(view);
+    const expected = expectedHosts(view, learnt, leadMs);
+    const price = PRICE * Math.exp(learnt.logPrice);
+    const used = view.hosts.filter((host) => host.state !== 'draining' && !isIdle(host)).length;
+    const subscribed = view.hosts.reduce((sum, host) => sum + host.subscriptionRatio, 0);
+    const forStandbys = subscribed / (SUBSCRIBED_SHARE * view.config.maxSubscriptionRatio);
+    const kept = used + sparesFor(expected, leadMs, price * KEPT_PRICE_SHARE);
+    return [used + sparesFor(expected, leadMs, price), Math.max(kept, Math.ceil(forStandbys))];
+  },
+
+  everyMs: EVERY_MS,
+  whileIdle: true,
+  onTimer: (view, state) => {
+    const learnt = state as Learnt;
+    for (const { state: at, idleSinceMs, cells } of view.notebooks)
+      if (at !== 'busy') learnt.idleMs[classOf(view.nowMs - idleSinceMs, cells === 0)]! += EVERY_MS;
+    return moves(view, learnt);
+  },
+} satisfies Policy;

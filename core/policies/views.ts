@@ -1,0 +1,128 @@
+import type { JobFacts } from '../books/execution-book.ts';
+import type { Config } from '../config/options.ts';
+import type { Reason } from '../record/reasons.ts';
+
+/**
+ * What the functions of a policy see. Views are copies, so changing one changes nothing. GPUs are
+ * in thousandths, moments in ms on the scheduler's clock; -1 means never.
+ */
+
+export interface ClusterView {
+  readonly nowMs: number;
+  /** in submission order */
+  readonly running: readonly ExecutionView[];
+  /** in queue order */
+  readonly waiting: readonly ExecutionView[];
+  /** GPUs of all hosts that are up */
+  readonly gpuMillis: number;
+  readonly idleGpuMillis: number;
+  /** those that are up, then those that start, then those that are being drained */
+  readonly hosts: readonly HostView[];
+  /** the open ones, by session */
+  readonly notebooks: readonly NotebookView[];
+  readonly config: Config;
+  readonly options: PolicyOptions;
+}
+
+/** The values of the policy's own options. */
+export type PolicyOptions = Readonly<Record<string, number>>;
+
+export interface HostView {
+  readonly id: number;
+  readonly state: 'starting' | 'up' | 'draining';
+  readonly gpuType: string;
+  readonly gpuMillis: number;
+  /** of a host that starts: what no waiting cell counts on */
+  readonly idleGpuMillis: number;
+  /** the largest over GPUs, cores and memory */
+  readonly subscriptionRatio: number;
+  readonly replicas: number;
+  /** started containers that a replica or a cell can take */
+  readonly prewarmed: number;
+  /** start of the oldest cell that runs there */
+  readonly busySinceMs: number;
+  readonly requestedAtMs: number;
+  readonly upAtMs: number;
+}
+
+export interface NotebookView {
+  readonly session: number;
+  /** notebooks of one user have the same number; -1 where users are not known */
+  readonly user: number;
+  /** `idle`: no cell runs or waits; `hibernated`: and its kernel has no process */
+  readonly state: 'busy' | 'idle' | 'hibernated';
+  /** when it was opened, or its last cell was answered */
+  readonly idleSinceMs: number;
+  /** cells that it has run */
+  readonly cells: number;
+  /** what its latest cell asked for; before the first, what the session did */
+  readonly gpuMillis: number;
+  /** GPU memory that its executor's process uses, without contexts; 0 until that is known */
+  readonly modelMb: number;
+  /** its executor holds what cannot be carried elsewhere */
+  readonly isPinned: boolean;
+  /** one of its replicas is on its way to another host */
+  readonly isMoving: boolean;
+  /** hosts of its replicas */
+  readonly hosts: readonly number[];
+  /** host of the replica that ran its last cell, or -1 */
+  readonly executor: number;
+}
+
+/** What a policy sees of an execution that waits or runs. */
+export interface ExecutionView extends JobFacts {
+  /** unique, grows with submission order */
+  readonly id: number;
+  readonly session: number;
+  readonly cell: number;
+  readonly submittedAtMs: number;
+  /** run time that the client expects; -1 when it is not known (always so in the live system) */
+  readonly expectedMs: number;
+  readonly gpuMillis: number;
+  /** run time received so far, ms of wall time on its devices */
+  readonly servedMs: number;
+  /** host it runs on, -1 while it waits */
+  readonly host: number;
+}
+
+/** The host of a replica that could run a cell now. */
+export interface ExecutorView extends HostView {
+  /** this replica ran the kernel's last cell */
+  readonly isLast: boolean;
+  /** estimate of the time to free cards there and to have the model on them */
+  readonly startMs: number;
+}
+
+/** A replica that needs a host. */
+export interface TargetRequest {
+  readonly notebook: NotebookView;
+  /** its kernel lacks it; a waiting `cell` is to run there; or its host is being drained */
+  readonly purpose: 'kernel' | 'cell' | 'drain';
+}
+
+/** A cell that has been answered. */
+export interface CellOutcome {
+  readonly session: number;
+  readonly cell: number;
+  readonly gpuMillis: number;
+  /** from its submission until its code started */
+  readonly delayMs: number;
+  /** the part of the delay in which it waited for an earlier cell of its own notebook */
+  readonly ownDelayMs: number;
+  readonly reason: Reason;
+  /** how long the notebook had been idle when the cell came */
+  readonly idleMs: number;
+  readonly isFirst: boolean;
+}
+
+export interface RateView extends JobFacts {
+  readonly session: number;
+  readonly cell: number;
+  readonly gpuMillis: number;
+  /** hosts that it runs on: more than 1 for a job that is spread */
+  readonly hosts: number;
+  /** of a job that is spread: the type of its first host */
+  readonly hostType: string;
+  /** other executions that run on the same host; of a job that is spread, on its fullest one */
+  readonly coRunners: number;
+}

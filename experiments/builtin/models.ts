@@ -1,0 +1,90 @@
+import { measureNamed, shownValue } from '../../sim/record/measures.ts';
+import { textTable } from '../../traces/files/text-table.ts';
+import type { Matrix, OptionSet } from '../matrix/matrix.ts';
+import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
+import type { Findings } from '../report/findings.ts';
+import { workRemarksOf } from '../report/overview.ts';
+import type { ResultRow } from '../run/result.ts';
+import type { Study } from './study.ts';
+import {
+  CLUSTER,
+  commandOf,
+  excerpt,
+  policies,
+  type StudyOptions,
+  seedsUpTo,
+} from './workloads.ts';
+
+const SIZES_GB = [0.5, 5, 30] as const;
+const SEEDS = 5;
+
+/** Every notebook has a model of this size, and no other large state. */
+function sized(gb: number): OptionSet {
+  const mb = 1000 * gb;
+  const config = { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0 };
+  return { label: `${gb} GB`, config };
+}
+
+/** What the policies save, and what users wait, by the size of their models. */
+export function modelStudy(options: StudyOptions = {}): Study {
+  const matrix: Matrix = {
+    name: 'models',
+    traces: [excerpt(options)],
+    policies: [
+      ...policies('reservation', 'culling', 'notebookos'),
+      { label: 'notebookos, no parking', policy: 'notebookos', config: { parking: false } },
+      ...policies('ahead', 'lcp'),
+    ],
+    clusters: [CLUSTER],
+    options: SIZES_GB.map(sized),
+    seeds: seedsUpTo(options.seeds ?? SEEDS),
+    resample: true,
+    cells: 'none',
+  };
+  const command = commandOf('models', options);
+  return { name: 'models', title: 'By the size of models', matrices: [matrix], command, conclude };
+}
+
+const SHOWN = {
+  saved_share: 'saved',
+  delay_p50_ms: 'delay p50',
+  delay_p95_ms: 'p95',
+  delay_p99_ms: 'p99',
+  waited_hours: 'hours waited',
+  parkings: 'parkings',
+  rebuilt_cells: 'rebuilt',
+  own_card_waits: 'waited for own card',
+};
+
+async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
+  const partner = partnerFinder(rows);
+  const names = Object.keys(SHOWN);
+  const means = groupsOf(rows)
+    .map((group) => ({
+      words: [group.options, group.policy],
+      values: names.map((name) => measureGroup(group, measureNamed(name), partner).value.mean),
+    }))
+    .sort((a, b) => Number.parseFloat(a.words[0]!) - Number.parseFloat(b.words[0]!));
+  const shown = means.map(({ words, values }) => [
+    ...words,
+    ...values.map((value, at) => shownValue(value, names[at]!)),
+  ]);
+  const heads = ['model', 'policy', ...Object.values(SHOWN)];
+  const table = {
+    name: 'models',
+    title: 'Means over the workloads; GPU-hours are saved against reservation',
+    columns: ['model', 'policy', ...names],
+    rows: means.map(({ words, values }) => [...words, ...values]),
+  };
+  return {
+    tables: [table],
+    figures: [],
+    lines: textTable(heads, shown, { right: names.map((_, at) => at + 2) })
+      .trimEnd()
+      .split('\n'),
+    remarks: [
+      'The times to park, restore and restart a process are guesses; nbos doctor --gpu measures those of a host. Under culling, users lose their variables, and the time to make them again is not counted.',
+      ...workRemarksOf(comparisonsOf(rows)),
+    ],
+  };
+}

@@ -1,0 +1,103 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { POLICIES } from '../../core/policies/index.ts';
+import { SETTINGS } from '../../experiments/builtin/frontier.ts';
+import { buildTrace } from '../../experiments/matrix/trace-source.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { simulate } from '../../sim/simulate.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { PROJECT_ROOT } from '../skip.ts';
+import type { BenchResult } from './bench.ts';
+
+/** `ahead` was tuned on the demo's seeds 11 to 18, and on one synthetic workload of 96 hours. */
+const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];
+const COLUMNS = {
+  hours: 'paid_gpu_hours',
+  bound: 'oracle_host_gpu_hours',
+  p95: 'delay_p95_ms',
+  p99: 'delay_p99_ms',
+  p999: 'delay_p999_ms',
+  cells: 'cells',
+  moves: 'drain_migrations',
+} as const;
+type Means = Record<keyof typeof COLUMNS, number>;
+
+async function meansOf(traces: readonly Trace[], name: string, options: PartialConfig) {
+  const policy = POLICIES[name]!;
+  const means: Record<string, number> = {};
+  for (const [at, trace] of traces.entries()) {
+    const config = configFor(policy, options, { seed: SEEDS[at]! });
+    const { summary } = await simulate({ trace, policy, config });
+    for (const [key, column] of Object.entries(COLUMNS))
+      means[key] = (means[key] ?? 0) + Number(summary[column]) / traces.length;
+  }
+  return means as Means;
+}
+
+/** A rival may also have the options that `ahead` sets, so that those are not what wins. */
+function alsoAsAhead(options: PartialConfig): PartialConfig[] {
+  const { prewarmPerHost, minHosts, scaleIntervalMs, scaleInHoldMs, subscriptionSamples } =
+    configFor(POLICIES['ahead']!);
+  const shared = { prewarmPerHost, minHosts, scaleIntervalMs, scaleInHoldMs, subscriptionSamples };
+  return [options, { ...shared, ...options }];
+}
+
+function ratio(name: string, value: number, target: number, note = ''): BenchResult {
+  return { name, value, unit: 'times', target, less: true, note };
+}
+
+function delays(workload: string, ahead: Means, usual: Means): BenchResult[] {
+  const note = (key: keyof Means) =>
+    `${Math.round(ahead[key])} ms against ${Math.round(usual[key])}`;
+  return [
+    ratio(`${workload}: p99 / that of notebookos`, ahead.p99 / usual.p99, 1, note('p99')),
+    ratio(`${workload}: p99.9 / that of notebookos`, ahead.p999 / usual.p999, 1.2, note('p999')),
+    {
+      name: `${workload}: replicas moved that no cell waited for`,
+      value: ahead.moves / ahead.cells,
+      peer: usual.moves / usual.cells,
+      unit: 'a cell',
+      less: true,
+    },
+  ];
+}
+
+/** The goals of `ahead`, on workloads that it was not tuned on. */
+export async function run(): Promise<BenchResult[]> {
+  const demos = await Promise.all(SEEDS.map((seed) => buildTrace({ demo: {} }, seed, true)));
+  const ahead = await meansOf(demos, 'ahead', { hosts: 30 });
+  const usual = await meansOf(demos, 'notebookos', { hosts: 30 });
+  let rival = { name: 'none is as quick', hours: Number.NaN };
+  for (const [name, settings] of Object.entries(SETTINGS))
+    for (const options of name === 'ahead' ? [] : [{}, ...settings].flatMap(alsoAsAhead)) {
+      const { hours, p95, p99 } = await meansOf(demos, name, { ...options, hosts: 30 });
+      if (p95 > ahead.p95 || p99 > ahead.p99 || hours >= rival.hours) continue;
+      rival = { name: `${name} ${JSON.stringify(options)}`, hours };
+    }
+  return [
+    ratio('demo: GPU-hours / those of notebookos', ahead.hours / usual.hours, 0.85),
+    ratio('demo: … / the cheapest rival as quick', ahead.hours / rival.hours, 0.93, rival.name),
+    ...delays('demo', ahead, usual),
+    ...(await month()),
+  ];
+}
+
+async function month(): Promise<BenchResult[]> {
+  const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
+  const path = join(folder, 'tiresias.csv.gz');
+  if (!existsSync(path)) {
+    console.error('left out: tiresias.csv.gz; NBOS_TRACES names the folder that has it');
+    return [];
+  }
+  const traces = [await buildTrace({ path }, 1, false)];
+  const ahead = await meansOf(traces, 'ahead', { hosts: 240 });
+  const usual = await meansOf(traces, 'notebookos', { hosts: 240 });
+  const multiple = ({ hours, bound }: Means): number => hours / bound;
+  const exactly = `${multiple(ahead).toFixed(3)}; notebookos ${multiple(usual).toFixed(3)}`;
+  return [
+    ratio('tiresias: GPU-hours / lower bound', multiple(ahead), 1.1, exactly),
+    { name: 'tiresias: p99', value: ahead.p99, unit: 'ms', target: 5_000, less: true },
+    ...delays('tiresias', ahead, usual),
+  ];
+}

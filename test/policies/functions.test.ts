@@ -1,0 +1,136 @@
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { State } from '../../core/books/state.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { ahead } from '../../core/policies/ahead.ts';
+import { notebookos } from '../../core/policies/notebookos.ts';
+import type { ClusterView, Policy } from '../../core/policies/policy.ts';
+import { IDEAL } from '../../sim/chance/ideal.ts';
+import { Engine } from '../../sim/engine.ts';
+import { checkPolicy, configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { guardPolicy } from '../../sim/policy-guard.ts';
+import { simulate } from '../../sim/simulate.ts';
+import { parseSettings } from '../../traces/files/config.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { synthesizeDemo } from '../../traces/synthesize/index.ts';
+import { Client, create, startKit, stopKit, until } from '../live/gateway/brain-kit.ts';
+import { notebooks } from '../sim/run-cells.ts';
+import { PROJECT_ROOT } from '../skip.ts';
+
+const FILE = join(PROJECT_ROOT, 'test', 'policies', 'thrifty.policy.ts');
+const ONE_CELL = notebooks(900, [[10, 1, 1]]);
+
+function engineOf(trace: Trace, policy: Policy, options: PartialConfig = {}): Engine {
+  const config = configFor(policy, IDEAL, options);
+  return new Engine(trace, policy, config, { before() {}, after() {} }, { check: true });
+}
+
+function stateAt(engine: Engine, seconds: number): State {
+  engine.advance(100_000, 1000 * seconds);
+  return engine.core.state;
+}
+
+/** The host and state of each replica of the first kernel, the executor's marked. */
+function replicasIn({ sessions }: State): string {
+  const { replicas, lastReplica } = sessions[0]!;
+  const words = replicas.map(
+    ({ host, state }, at) => `${host}${at === lastReplica ? '*' : ''} ${state}`,
+  );
+  return words.sort().join(', ');
+}
+
+const ASLEEP = '0 recovering, 2 recovering, 3* recovering';
+const OPTIONS = parseSettings(['policyOptions.idleMs=100']);
+
+test('one policy file places, runs, moves and hibernates in the simulator', async () => {
+  const { policy } = await resolvePolicy(FILE);
+  const trace = notebooks(30, [
+    [10, 1, 1],
+    [20, 1, 1],
+  ]);
+  const engine = engineOf(trace, policy, { ...OPTIONS, hosts: 4, fixed: true });
+  assert.is(replicasIn(stateAt(engine, 9)), '1 ready, 2 ready, 3 ready');
+  assert.is(replicasIn(stateAt(engine, 19)), ASLEEP);
+  const { policyState, config } = stateAt(engine, 29);
+  assert.equal(policyState['delays'], [0, config.rebuildMs]);
+});
+
+test('… and does the same in a gateway', async () => {
+  const { policy } = await resolvePolicy(FILE);
+  const kit = startKit({ policy, hosts: 4, config: OPTIONS });
+  try {
+    const { state } = kit.brain.loop.core;
+    await until(() => state.up.length === 4, 'all hosts are up');
+    const client = new Client('s').attach(kit.brain, await create(kit));
+    await until(() => replicasIn(state) === '1 ready, 2 ready, 3 ready', 'it is placed');
+    await client.reply(client.run('print 1'));
+    await until(() => replicasIn(state) === ASLEEP, 'it has moved and hibernates');
+    assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
+    await until(() => (state.policyState['delays'] as number[]).length === 2, 'it was told');
+    assert.equal(state.policyState['users'], [0]);
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test('a policy sets the number of hosts, within the bounds, and drains one', () => {
+  const hostsAt = (seconds: number, parts: Partial<Policy>): number[] => {
+    const policy = { ...notebookos, ...parts } as Policy;
+    const options = { hosts: 9, minHosts: 3, bufferHosts: 2, scaleInHoldMs: 0 };
+    return stateAt(engineOf(ONE_CELL, policy, options), seconds).up;
+  };
+  assert.is(hostsAt(100, { hosts: () => 7 }).length, 7);
+  assert.is(hostsAt(100, { hosts: () => 70 }).length, 9);
+  assert.is(hostsAt(100, { hosts: () => 0 }).length, 3);
+  assert.is(hostsAt(100, { hosts: () => [0, 4] }).length, 4);
+  const onTimer = ({ hosts }: ClusterView) => [{ kind: 'drain', host: hosts[0]!.id } as const];
+  const drains = { hosts: () => [0, 9] as const, everyMs: 20_000, whileIdle: true, onTimer };
+  assert.equal(hostsAt(100, drains), [2, 3, 4]);
+});
+
+test('a timer of an earlier release can copy its view, and rests while nothing runs', () => {
+  const copies: ClusterView[] = [];
+  const onTimer = (view: ClusterView) => {
+    copies.push({ ...view });
+    return [];
+  };
+  stateAt(engineOf(ONE_CELL, { ...notebookos, everyMs: 600, onTimer }), 900);
+  assert.equal(
+    copies.map(({ running }) => running.length),
+    [1, 1, 0],
+  );
+});
+
+test('what a policy does wrong is told as its own fault', () => {
+  const fails = (parts: object, words: RegExp): void => {
+    const value = { ...notebookos, name: 'wrong', ...parts };
+    const run = () => stateAt(engineOf(ONE_CELL, guardPolicy(checkPolicy(value, 'f'), 'f')), 900);
+    assert.throws(run, words);
+  };
+  const acts = (action: object) => ({ everyMs: 500, onTimer: () => [action] });
+  fails({ executor: () => 99 }, /executor\(\) of policy wrong chose host 99/);
+  fails({ target: () => 'h1' }, /target\(\) returned "h1"/);
+  fails({ hosts: () => [3, 2] }, /hosts\(\) returned \[3,2\]/);
+  fails(acts({ kind: 'move', session: 0, to: 1 }), /onTimer\(\) returned/);
+  fails(acts({ kind: 'move', session: 0, from: 6, to: 1 }), /moves a replica from host 6/);
+  fails(acts({ kind: 'hibernate', session: 5 }), /session 5, which is not open/);
+  fails(acts({ kind: 'drain', host: 77 }), /host 77, which is not there/);
+  fails({ whileIdle: true }, /whileIdle/);
+  const misspelt = { policyOptions: { targetDelay: 1 } };
+  assert.throws(() => configFor(ahead, misspelt), /has no option "targetDelay"/);
+});
+
+test('ahead needs fewer GPU-hours than notebookos, and more for a shorter target', async () => {
+  const trace = synthesizeDemo({ seed: 1, capacityGpus: 240 });
+  const hours = async (policy: Policy, options: PartialConfig = {}): Promise<number> => {
+    const { summary } = await simulate({ trace, policy, config: configFor(policy, options) });
+    assert.is(summary['knows_future'], 0);
+    return Number(summary['paid_gpu_hours']);
+  };
+  const usual = await hours(ahead);
+  assert.ok(usual < 0.9 * (await hours(notebookos)));
+  assert.ok(usual < (await hours(ahead, { policyOptions: { targetDelayMs: 500 } })));
+});
+
+test.run();
