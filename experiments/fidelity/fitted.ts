@@ -24,6 +24,7 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
     ...table('stateWriteMs', samples.stateWrite),
     ...starts(samples),
     ...hostStarts(samples.hostStart),
+    ...cardTimes(samples),
     deviceStartMs: Number.isNaN(deviceStartMs) ? 0 : deviceStartMs,
     modelSizesMb: {},
     datasetSizesMb: {},
@@ -73,4 +74,22 @@ function hostStarts(samples: readonly number[]): PartialConfig {
   const middle = mean(samples);
   const sd = Math.sqrt(mean(samples.map((each) => (each - middle) ** 2)));
   return { hostStartMeanMs: middle, hostStartSdMs: sd };
+}
+
+/** Medians. The simulated models have no size, so these times are all that a process takes. */
+function cardTimes(samples: StepSamples): PartialConfig {
+  const median = (list: readonly number[]): number | undefined =>
+    list.length === 0 ? undefined : quantileSorted(sortedCopy(Float64Array.from(list)), 0.5);
+  const both = median(samples.parkAndRestore);
+  const restored = median(samples.restore);
+  const parked = median(samples.park) ?? (both && Math.max(0, both - (restored ?? both / 2)));
+  // Most restores follow a parking, so the sum of the two must be right.
+  const parkMs = both === undefined ? parked : Math.min(parked!, both);
+  const times = {
+    parkMs,
+    unparkMs: both === undefined ? restored : both - parkMs!,
+    processEndMs: median(samples.processEnd),
+    rebuildMs: median(samples.rebuild),
+  };
+  return Object.fromEntries(Object.entries(times).filter(([, ms]) => ms !== undefined));
 }

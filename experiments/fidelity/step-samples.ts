@@ -1,3 +1,4 @@
+import type { CardWork } from '../../core/cards/kept.ts';
 import type { Effect, Execute, JoinReplica, StartContainer } from '../../core/effects.ts';
 import type {
   Event,
@@ -23,6 +24,13 @@ export interface StepSamples {
   readonly stateCommit: number[];
   readonly soloCommit: number[];
   readonly deviceLoad: number[];
+  /** a cell's wait for neighbours to be parked, or ended, where its own process needed nothing */
+  readonly park: number[];
+  readonly processEnd: number[];
+  /** for its own process, alone and after a neighbour was parked */
+  readonly restore: number[];
+  readonly parkAndRestore: number[];
+  readonly rebuild: number[];
   /** of a kernel that opens: its user waits for it before the first cell */
   readonly openingStart: number[];
   /**
@@ -44,6 +52,13 @@ export interface StepSamples {
   readonly stateWrite: number[];
 }
 
+function cardStep(cards: CardWork | undefined): keyof StepSamples {
+  if (cards === undefined) return 'deviceLoad';
+  if (cards.process === 'rebuilt') return 'rebuild';
+  if (cards.process === 'restored') return cards.parkings > 0 ? 'parkAndRestore' : 'restore';
+  return cards.parkings > 0 ? 'park' : 'processEnd';
+}
+
 export function noSamples(): StepSamples {
   return {
     requestHop: [],
@@ -54,6 +69,11 @@ export function noSamples(): StepSamples {
     stateCommit: [],
     soloCommit: [],
     deviceLoad: [],
+    park: [],
+    processEnd: [],
+    restore: [],
+    parkAndRestore: [],
+    rebuild: [],
     openingStart: [],
     coldStart: [],
     poolStart: [],
@@ -220,7 +240,7 @@ class Collector {
     const { effect, changes } = run;
     const { session, voters, container } = effect;
     this.#add('replyHop', session, event.replyMs);
-    if (effect.gpuMillis > 0) this.#add('deviceLoad', session, released.deviceLoadMs);
+    if (effect.gpuMillis > 0) this.#add(cardStep(released.cards), session, released.deviceLoadMs);
     let { stateReadMs, electionMs } = released;
     const join = this.#joins.get(container);
     if (join?.effect.readState && join.effect.cell === effect.cell) {
@@ -235,6 +255,9 @@ class Collector {
     const start = this.#latest.get(container);
     const isFor = start?.effect.session === session && start.effect.cell === effect.cell;
     if (voters <= 1 && isFor && start !== undefined) start.untilCellMs = electionMs;
+    // A pool container that the session has left for another has lost its process.
+    else if (voters <= 1 && changes && effect.readState)
+      this.#add('executorChange', session, electionMs);
     else if (voters <= 1) this.#add('soloStart', session, electionMs);
     else this.#add(changes ? 'executorChange' : 'election', session, electionMs);
     const commitMs = released.stateCommitMs + event.stateCommitMs;

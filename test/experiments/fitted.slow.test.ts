@@ -279,4 +279,24 @@ test('only the sessions that are asked for are looked at', async () => {
   assert.is(some.requestHop.length, 300);
 });
 
+test('a cell that returns to a pool container which its session had left starts slowly', async () => {
+  const journal = recordedJournal(busyTrace(10, 40), 'lcp', {
+    gpusPerHost: 4,
+    soloStartMs: [[50, 5]],
+    executorChangeMs: [[50, 700]],
+    stateReadMs: [[50, 1]],
+    stateWriteMs: [[50, 1]],
+  });
+  const { soloStart, executorChange } = await samplesOf(journal);
+  assert.equal([new Set(soloStart), new Set(executorChange)], [new Set([5]), new Set([700])]);
+});
+
+test('the times to park and restore come back', async () => {
+  const times = { parkMs: 300, unparkMs: 120 };
+  const options = { ...times, gpuMemory: 'kept', replicas: 1, hosts: 1 } as const;
+  const journal = recordedJournal(busyTrace(10, 10), 'notebookos', options);
+  const { parkMs, unparkMs } = fittedLatencies(await samplesOf(journal));
+  assert.equal({ parkMs, unparkMs }, times);
+});
+
 test.run();
