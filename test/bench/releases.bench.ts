@@ -1,0 +1,38 @@
+import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { PROJECT_ROOT } from '../skip.ts';
+import { type BenchResult, median } from './bench.ts';
+
+const PAIRS = 3;
+
+/** The engine's CPU time for a cell under `notebookos`, against the build in NBOS_OTHER_BUILD. */
+export async function run(): Promise<BenchResult[] | string> {
+  const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
+  const trace = join(folder, 'tiresias.csv.gz');
+  const other = process.env['NBOS_OTHER_BUILD'] ?? join(PROJECT_ROOT, '.cache', 'release');
+  if (!existsSync(trace))
+    return 'tiresias.csv.gz is not here; NBOS_TRACES names the folder that has it';
+  if (!existsSync(join(other, 'dist')))
+    return `${other} is not built; run .ci/release, or name a built checkout in NBOS_OTHER_BUILD`;
+  const child = fileURLToPath(new URL('./cpu-child.js', import.meta.url));
+  const time = (root: string, options: object): number => {
+    const words = [child, root, trace, JSON.stringify({ hosts: 80, ...options })];
+    return Number(execFileSync(process.execPath, words, { encoding: 'utf8' }));
+  };
+  const rounds = Array.from({ length: PAIRS }, () => ({
+    theirs: time(other, {}),
+    kept: time(PROJECT_ROOT, {}),
+    reloaded: time(PROJECT_ROOT, { gpuMemory: 'reloaded', idleBufferHosts: 0 }),
+  }));
+  const note = `the other build: ${median(rounds.map(({ theirs }) => theirs)).toFixed(1)} µs`;
+  return (['kept', 'reloaded'] as const).map((model) => ({
+    name: `CPU time for a cell / that of the other build, gpuMemory=${model}`,
+    value: median(rounds.map((round) => round[model] / round.theirs)),
+    unit: 'times',
+    target: 1,
+    less: true,
+    note,
+  }));
+}
