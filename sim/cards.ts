@@ -18,8 +18,8 @@ export class CardCosts {
   /** by session: its last run with GPUs; cell -1 before the first */
   readonly #cell: Int32Array;
   readonly #container: Int32Array;
-  /** by session: when its state is saved; infinite while saving is put off */
-  readonly #savedAt: Float64Array;
+  /** by session: when the writing of its state began; infinite while saving is put off */
+  readonly #writingAt: Float64Array;
   /** by session: time that saving may take, earned by the cells since the last save */
   readonly #creditMs: Float64Array;
 
@@ -29,7 +29,7 @@ export class CardCosts {
     this.#traits = traits;
     this.#cell = new Int32Array(sessions).fill(-1);
     this.#container = new Int32Array(sessions).fill(-1);
-    this.#savedAt = new Float64Array(sessions);
+    this.#writingAt = new Float64Array(sessions).fill(Number.NEGATIVE_INFINITY);
     this.#creditMs = new Float64Array(sessions);
   }
 
@@ -57,7 +57,7 @@ export class CardCosts {
 
   /** What is unsaved is copied off the card first, and written while the process is parked. */
   #parkMs(session: number, now: number): number {
-    const isUnsaved = this.#savedAt[session] === Number.POSITIVE_INFINITY;
+    const isUnsaved = this.#writingAt[session] === Number.POSITIVE_INFINITY;
     if (isUnsaved) this.untilSavedMs(session, now);
     const copyMs = isUnsaved ? this.#copyMs(session) : 0;
     return copyMs + this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
@@ -65,11 +65,11 @@ export class CardCosts {
 
   /** Another process needs the session's state: starts a save that was put off. */
   untilSavedMs(session: number, now: number): number {
-    if (this.#savedAt[session] === Number.POSITIVE_INFINITY) {
-      this.#savedAt[session] = now + this.#copyMs(session) + this.#writeMs(session);
+    if (this.#writingAt[session] === Number.POSITIVE_INFINITY) {
+      this.#writingAt[session] = now + this.#copyMs(session);
       this.#creditMs[session] = 0;
     }
-    return Math.max(0, this.#savedAt[session]! - now);
+    return Math.max(0, this.#writingAt[session]! + this.#writeMs(session) - now);
   }
 
   /** The copy off the card with which the run's lease ends; 0 when saving is put off. */
@@ -91,7 +91,7 @@ export class CardCosts {
     const saves = this.#savesAfter(session, cell, workMs, this.#copyMs(session));
     const { saveShare } = this.#config;
     this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
-    this.#savedAt[session] = saves ? now + this.#writeMs(session) : Number.POSITIVE_INFINITY;
+    this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
     return {
       usedMb: this.#modelMb(session),
       canPark: this.#config.parking && this.#latencies.canPark(session),

@@ -128,7 +128,9 @@ export function restoreState(state: State, source: Snapshot): void {
 }
 
 /** Members of totals, marks and scaling that version 2 lacks keep the values of a new state. */
-function upgradeFrom2({ hosts, sessions, executions }: Snapshot): void {
+function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
+  const used = hosts.filter(({ allocated }) => allocated.gpuMillis > 0);
+  totals.usedHostGpuMillis = used.reduce((sum, { spec }) => sum + spec.gpuMillis, 0);
   for (const session of sessions)
     if (session !== null)
       Object.assign(session, { user: -1, lastGpuMillis: session.need.gpuMillis });

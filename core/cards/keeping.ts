@@ -282,6 +282,7 @@ export function unpinLastExecutor(state: State, { replicas, lastReplica }: Sessi
  * has beyond the lease of its running cell.
  */
 export function holdCards(state: State, host: Host): void {
+  if (host.heldDevices === 0 && !mayHold(host)) return;
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
   let misbooked = 0;
@@ -311,6 +312,14 @@ export function holdCards(state: State, host: Host): void {
   // A cell that was booked onto a stuck card has got another one from the agent.
   if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
   holdDevices(state, host, held);
+}
+
+function mayHold({ keepers, freeDevices }: Host): boolean {
+  for (let at = 0; at < keepers.length; at++) {
+    const { isStuck, canRestart, isBusy, devices } = keepers[at]!;
+    if (isStuck || !canRestart || (isBusy && (devices & freeDevices) !== 0)) return true;
+  }
+  return false;
 }
 
 /** GPUs of the host that stuck processes of other sessions hold, for who knows how long. */

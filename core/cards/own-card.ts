@@ -21,6 +21,25 @@ export function hasRoomFor(state: State, replica: Replica, { need, id }: Executi
   return fitsIn(rest, host.idle) && host.state === 'up' && !host.isSuspect;
 }
 
+/**
+ * The last executor's process, if the cell can simply have all its cards again. Most cells can, so
+ * this spares them the choice of an executor and of cards, which would come to the same.
+ */
+export function homeOf(state: State, session: Session, execution: Execution) {
+  const { lastReplica, replicas, migrations } = session;
+  if (!state.keepsCards || lastReplica === -1 || state.policy.executor !== undefined) return;
+  const replica = replicas[lastReplica]!;
+  if (replica.state !== 'ready' || migrations.length > 0) return;
+  if (execution.moves || execution.yielded !== 0) return;
+  const host = state.hosts[replica.host]!;
+  const keeper = keeperOf(host, replica.container);
+  const { need, id } = execution;
+  if (keeper === undefined || need.gpuMillis === 0) return;
+  const isFree = (host.freeDevices & keeper.devices) === keeper.devices;
+  const fits = isFree && keeper.cards.length * 1000 === need.gpuMillis;
+  return fits && canAllocate(state, host, need, id) ? keeper : undefined;
+}
+
 /** The replica's process, if others have cards that it needs for this cell. */
 export function shutOut(state: State, replica: Replica, gpuMillis: number) {
   const host = state.hosts[replica.host]!;

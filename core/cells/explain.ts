@@ -1,5 +1,6 @@
 import type { Execution } from '../books/execution-book.ts';
 import { fact, type State } from '../books/state.ts';
+import { shutOut } from '../cards/own-card.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 
@@ -16,10 +17,13 @@ export function explainRefusals(state: State, execution: Execution): void {
   const could = isGang ? 'could serve a part of it' : 'could serve it';
   for (const host of state.hosts) {
     if (host.state === 'gone') continue;
-    const holds = session.replicas.some((replica) => replica.host === host.id);
+    const replica = session.replicas.find((each) => each.host === host.id);
+    const holds = replica !== undefined;
     const asMigration = keepsKernels && !holds;
     if (asMigration && !state.policy.migrates) continue;
-    const refusal = refusalOf(state, host, session, asked, asMigration);
+    const isShutOut = holds && shutOut(state, replica, asked.need.gpuMillis) !== undefined;
+    const refusal =
+      refusalOf(state, host, session, asked, asMigration) ?? (isShutOut ? 'own-cards' : null);
     const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
     fact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }

@@ -7,7 +7,7 @@ import { isUsable, type Session } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
 import type { Served, WaitClass } from '../books/wait-queue.ts';
 import { chooseCards } from '../cards/keeping.ts';
-import { awaitsOwnCard } from '../cards/own-card.ts';
+import { awaitsOwnCard, homeOf } from '../cards/own-card.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
@@ -38,6 +38,19 @@ export function serve(
     execution.host = replica.host;
     bind(state, execution, replica.host);
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
+    return 'served';
+  }
+  const home = homeOf(state, session, execution);
+  if (home !== undefined) {
+    const replica = session.replicas[session.lastReplica]!;
+    allocate(state, execution, state.hosts[replica.host]!, home.devices);
+    beginRun(
+      state,
+      session,
+      execution,
+      session.lastReplica,
+      state.containers.get(replica.container)!,
+    );
     return 'served';
   }
   if (awaitsOwnCard(state, session, execution)) return 'blocked-self';

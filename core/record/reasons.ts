@@ -42,6 +42,7 @@ export const REFUSALS = {
   reserved: 'it is kept for a cell that has waited too long',
   avoided: 'this kernel failed to start there a moment ago',
   'replica-starting': 'its replica there has not started yet',
+  'own-cards': "a neighbour has the GPUs that the kernel's process there is bound to",
   yielded: 'its replica there could not take this cell',
 } as const;
 

@@ -1,3 +1,4 @@
+import { awaitsOwnCard } from '../../../core/cards/own-card.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
@@ -104,6 +105,8 @@ export class WaitNotices {
     if (kernel.hasSlept && kernel.front() === undefined)
       return 'NotebookOS: the kernel had slept, and is waking up.';
     if (execution?.state === 'gpu-wait') {
+      if (awaitsOwnCard(state, session!, execution))
+        return `${WAITING}another notebook's cell runs on the GPUs of this kernel's process.`;
       let position = 1;
       for (const other of state.queue.inOrder()) {
         if (other === execution) break;
