@@ -49,13 +49,13 @@ export class AgentBooks implements Observer {
     const kernel = `${run.container}`;
     const name = `session ${run.session} cell ${run.cell}`;
     const booked = devicesIn(run.devices);
-    // An agent does not know of cards that are set aside for a replica on its way.
+    // An agent does not know of cards that are set aside for a replica on its way, and may use them.
     const awaited = this.#state!.executions.slots.filter(
       ({ state, host }) => state === 'container-wait' && host === run.host,
     );
     gpus.avoid(
-      [],
       awaited.flatMap(({ devices }) => devicesIn(devices)),
+      [],
     );
     let taken = gpus.take(kernel, run.cell, booked);
     for (; typeof taken === 'string'; taken = gpus.take(kernel, run.cell, booked)) {
