@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from '../skip.ts';
 
 const DRIVER = join(PROJECT_ROOT, 'test/gpu/driver');
@@ -52,4 +53,16 @@ export async function onPretendMachine(
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
+}
+
+/** Runs the `*.gpu.test.ts` files with one of these words in their names, all for none. */
+export async function passOnPretendMachine(
+  names: readonly string[],
+  shape: MachineShape = {},
+  env: Record<string, string> = {},
+): Promise<void> {
+  const words = [join(PROJECT_ROOT, 'dist/test/run.js'), '--gpu', ...names];
+  const { status, output } = await onPretendMachine(words, shape, env);
+  assert.is(status, 0, output);
+  assert.not.match(output, 'skipped');
 }

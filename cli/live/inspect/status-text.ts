@@ -5,6 +5,7 @@ import type {
   ReplicaStatus,
   SystemStatus,
 } from '../../../live/admin-types.ts';
+import { lagOf } from '../../../live/log/delta.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
 const SHORT_ID = 8;
@@ -116,9 +117,13 @@ function keptText({ state, cards, keptMb }: NonNullable<ReplicaStatus['kept']>):
   return `${state} ${state === 'parked' ? 'from' : 'on'} ${cards.join(',')}, ${shortNumber(keptMb)} MB`;
 }
 
-function unreplicatedRows({ id, state, unreplicated, pinned }: KernelStatus): string[][] {
+function unreplicatedRows(status: KernelStatus): string[][] {
+  const { id, state, unreplicated } = status;
+  const lag = lagOf(status);
+  const pinned = status.pinned.slice(lag === '' ? 0 : 1);
   const kernel = id.slice(0, SHORT_ID);
   const rows = unreplicated.map(({ name, reason }) => [kernel, name, reason]);
+  if (lag !== '') rows.push([kernel, '(lags)', `not saved yet: ${lag}`]);
   if (pinned.length > 0) {
     const shown = pinned.slice(0, MOST_NAMES).join('; ');
     const more = pinned.length > MOST_NAMES ? `; ${pinned.length - MOST_NAMES} more` : '';

@@ -294,7 +294,8 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
   if (refusal) cell.ending ??= { reason: 'rejected', message: refusal };
   if (need === undefined || cell.ending !== undefined) return reschedule(line, cell);
   Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
-  return [release(line, cell), { kind: 'schedule' }];
+  // In this order: cells behind it let it pass only once core has it again.
+  return [{ kind: 'schedule' }, release(line, cell)];
 }
 
 /** Nothing of the cell ran: core finds another place, also for one that it had given up. */

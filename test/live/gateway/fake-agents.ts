@@ -385,7 +385,19 @@ export class FakeAgents implements Agents {
       this.#abort(kernel, start, 'executor-died');
       return;
     }
-    const parent = Buffer.from(group.log.open.get(start.cell)!.submit.header);
+    const { header, content } = group.log.open.get(start.cell)!.submit;
+    const gpus = Number(/reaches (\d+) cards/.exec(content)?.[1] ?? 0);
+    if (gpus > start.devices.length) {
+      const { cell, attempt, epoch, executor: member } = start;
+      const yields = (): void => {
+        this.apply(kernel, { v: 1, type: 'yield', cell, attempt, epoch, gpus }, group);
+        const { host } = group.members.get(member)!;
+        this.#tellGateway(host, { t: 'yielded', kernel, cell, attempt, member, gpus });
+      };
+      this.#say(yields);
+      return;
+    }
+    const parent = Buffer.from(header);
     const say = (type: string, content: object): void => {
       const message = messageOf({ header: newHeader(type, `${start.executor}`), parent, content });
       this.output(kernel, start, message, group);

@@ -68,6 +68,20 @@ test('GPUs of all kernels count together, and kernels without any go on', async 
   assert.match(String(evalue), /^ann may have 2 GPUs, and this cell takes 3/);
 });
 
+test('a cell that reaches variables on cards is given those, within the quota', async () => {
+  start({ gpusPerUser: 1 });
+  const id = await create(kit, { KERNEL_GPUS: '0' });
+  const client = new Client('s').attach(kit.brain, id);
+  const [one, two] = [1, 2].map((cards) => client.run(`print reaches ${cards} cards`));
+  assert.is((await client.reply(one!))['status'], 'ok');
+  const { evalue } = await client.reply(two!);
+  assert.match(
+    String(evalue),
+    /uses variables on a GPU.*ann may have 1 GPUs, and this cell takes 2/,
+  );
+  await until(() => kit.brain.loop.core.state.totals.allocatedGpuMillis === 0, 'nothing is held');
+});
+
 test('too many variables keep new kernels away', async () => {
   start({ userStateMb: 5 });
   const id = await create(kit);

@@ -5,6 +5,7 @@ import sys
 import time
 import types
 
+from ..gpu.backlog import BACKLOG
 from ..process.ambient import adapter
 from ..kernel import HELPER, on_main_thread
 from ..process.libraries import Changes
@@ -112,13 +113,16 @@ def user_status():
 
     `unreplicated` maps the names that cannot be saved to the reason, `pinned` lists why the
     kernel stays on its host, `state_bytes` is the size of what is saved, `excluded` the names
-    that `nbos.exclude` keeps out. As of the end of the last cell.
+    that `nbos.exclude` keeps out. `unsaved_cells` has the numbers of the cells whose large state on
+    a GPU is not saved yet. As of the end of the last cell.
     """
+    first, last = BACKLOG.cells or (1, 0)
     return {
         'unreplicated': {each['name']: each['reason'] for each in HELPER.unreplicated},
         'pinned': list(HELPER.pinned),
         'state_bytes': HELPER.state_bytes,
         'excluded': sorted(HELPER.excluded),
+        'unsaved_cells': list(range(first, last + 1)),
     }
 
 

@@ -1,0 +1,15 @@
+// time-limit: 1200 s
+import { test } from 'uvu';
+import { missingEngines } from '../live/container/engines.ts';
+import { missingDevices } from '../live/gpu/device-container.ts';
+import { testWithPart } from '../skip.ts';
+import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
+
+testWithPart(
+  test,
+  missingMachine || missingEngines || missingDevices,
+  'the tests of real cards pass in containers with enforced leases',
+  () => passOnPretendMachine(['gpu/parking', 'gpu/rebuilding'], {}, { NBOS_TEST_CONTAINERS: '1' }),
+);
+
+test.run();
