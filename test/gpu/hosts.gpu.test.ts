@@ -28,7 +28,7 @@ test.before(async () => {
   const address = `127.0.0.1:${await freePort()}`;
   await system.start([
     ...['gateway', '--listen', address, '--port', '0', '--workspace', workspace],
-    ...['--replicas', '3', '--gpus-per-host', String(cards.length)],
+    ...['--enable-faults', '--replicas', '3', '--gpus-per-host', String(cards.length)],
   ]);
   const python = await pythonWithTorch();
   for (const host of HOSTS) {

@@ -77,7 +77,7 @@ onPretend(test, 'only a cell that names a tensor copies it, once', async () => {
 });
 
 onPretend(test, 'a process with managed memory is not parked, but rebuilt', async () => {
-  await notebook.printed("allocate('cuMemAllocManaged', 1)");
+  await notebook.printed("allocate('cuMemAllocManaged', 1);");
   assert.is(await host.evict(), 0);
   const seen = await notebook.printed(`${PID}; print(model.weight[0, 0].item(), __, ___ is model)`);
   assert.is.not(seen.split('\n')[0], pid);
