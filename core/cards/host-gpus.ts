@@ -136,8 +136,12 @@ export class HostGpus {
     const own = keeper.cards.slice(0, booked.length);
     const needed = keeper.isParked ? keeper.cards : own;
     if (own.length === booked.length && needed.every((id) => allowed.includes(id))) return own;
-    // The scheduler has seen the end of a neighbour's cell that is still on its way here.
-    const isLate = (id: number): boolean => this.#leasing(id).length > 0 && booked.includes(id);
+    // The end of a neighbour's cell is still on its way here, or that cell has no GPU and is short.
+    const isLate = (id: number): boolean =>
+      booked.includes(id) &&
+      [...this.#leasing(id), ...this.#residents(id)].some(
+        (other) => other !== kernel && this.#isLeasing(other),
+      );
     if (own.length === booked.length && own.every((id) => allowed.includes(id) || isLate(id)))
       if (!asked.shared && own.some(isLate)) return 'busy';
     if (this.#memory.moves && keeper.isParked && keeper.cards.length === booked.length)

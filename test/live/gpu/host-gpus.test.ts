@@ -85,7 +85,7 @@ test('a device that is kept without a lease is asked back before another kernel 
   assert.equal(gpus.release('k1', 1), []);
   assert.equal(gpus.take('k1', 2, [1], WHOLE), [0], 'its own it may have again');
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
-  assert.ok(gpus.wayOut('k1'));
+  assert.not(gpus.wayOut('k1'), 'no process gives way during its cell');
   gpus.release('k1', 2);
   assert.is(gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
   assert.ok(gpus.wayOut('k1'));

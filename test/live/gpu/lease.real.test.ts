@@ -88,7 +88,7 @@ testWithPart(
       assert.is(claimOf(one), undefined, 'what nobody else needs may be kept');
 
       assert.is(two.of.take(1, [0, 1], WHOLE), 'busy');
-      assert.equal(claimOf(one), { letsGo: true, exit: '' });
+      assert.is(one.of.wayOut(), 'restart');
       one.of.unbind();
       assert.equal(two.of.take(1, [0, 1], WHOLE), [0, 1]);
       await two.of.open!(two.container.pid, [0, 1]);
