@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert';
+import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
@@ -38,6 +39,15 @@ async function allReady(kernel: string): Promise<void> {
     'three ready replicas',
   );
 }
+
+test('status: a stuck process holds its cards', async () => {
+  const kernel = await create(kit);
+  await allReady(kernel);
+  const kept = { cards: [1], keptMb: 900, canPark: false, canRestart: false };
+  kit.agents.kept.set(`h1 ${kernel}`, { state: 'stuck', ...kept });
+  await until(() => admin.status(BOSS).hosts[0]!.gpusCommitted === 1, 'its card is in use');
+  assert.match(statusText(admin.status(BOSS)), /holds 1 GPU\n.*stuck on 1, 900 MB/s);
+});
 
 test('status: hosts, replicas, executor, queue; users see their own kernels', async () => {
   const kernel = await create(kit);
