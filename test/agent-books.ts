@@ -49,7 +49,7 @@ export class AgentBooks implements Observer {
     const kernel = `${run.container}`;
     const name = `session ${run.session} cell ${run.cell}`;
     const booked = devicesIn(run.devices);
-    // An agent does not know of cards that are set aside for a replica on its way, and may use them.
+    // A real agent does not know of cards that are set aside for a move, and may use them.
     const awaited = this.#state!.executions.slots.filter(
       ({ state, host }) => state === 'container-wait' && host === run.host,
     );
