@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import type { Study } from '../builtin/study.ts';
 import { presentFigure } from '../figures/deprecated.ts';
-import type { Names } from '../figures/index.ts';
+import type { Names } from '../figures/drawing/looks.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../run/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';

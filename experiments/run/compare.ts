@@ -7,7 +7,7 @@ import type { ReportName } from '../../core/record/columns.ts';
 import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import type { Names } from '../figures/index.ts';
+import type { Names } from '../figures/drawing/looks.ts';
 import { MOST_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';

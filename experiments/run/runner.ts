@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Study } from '../builtin/study.ts';
-import type { Names } from '../figures/index.ts';
+import type { Names } from '../figures/drawing/looks.ts';
 import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
 import { writeAssembled } from '../report/assemble.ts';
 import { comparePolicies } from '../report/conclude.ts';
