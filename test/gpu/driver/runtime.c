@@ -69,11 +69,13 @@ cudaError_t cudaRuntimeGetVersion(int *version) {
 // Not the driver's own answer, so that the same PyTorch runs on an older pretend driver.
 cudaError_t cudaDriverGetVersion(int *version) { return cudaRuntimeGetVersion(version); }
 
+static CUresult unsupported(void) { return CUDA_ERROR_NOT_SUPPORTED; }
+
 cudaError_t cudaGetDriverEntryPointByVersion(const char *name, void **function, unsigned version,
                                              unsigned long long flags,
                                              enum cudaDriverEntryPointQueryResult *status) {
-  *function = dlsym(dlopen("libcuda.so.1", RTLD_NOW), name);
-  if (status) *status = *function ? cudaDriverEntryPointSuccess : cudaDriverEntryPointSymbolNotFound;
+  *function = dlsym(dlopen("libcuda.so.1", RTLD_NOW), name) ?: unsupported;
+  if (status) *status = cudaDriverEntryPointSuccess;
   return cudaSuccess;
 }
 
