@@ -266,14 +266,13 @@ export function forgetKeeper(state: State, host: Host, container: number): void 
   markHost(state, host.id);
 }
 
-/** Another replica has run a cell, so what pinned the last executor is no longer the kernel's. */
-export function unpinLastExecutor(state: State, { replicas, lastReplica }: Session): void {
+/** Another replica runs a cell, so the agent restarts the last executor: its cards are outdated. */
+export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
   const replica = replicas[lastReplica];
   const host = state.hosts[replica?.host ?? -1];
   const keeper = host && keeperOf(host, replica!.container);
-  if (keeper === undefined || keeper.canRestart) return;
-  keeper.canRestart = true;
-  keeper.isStuck = false;
+  if (keeper?.isKnown !== true) return;
+  endProcess(keeper);
   markHost(state, host!.id);
 }
 

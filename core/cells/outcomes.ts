@@ -2,7 +2,7 @@ import { tellOutcome } from '../asking/choices.ts';
 import { type Execution, STEP } from '../books/execution-book.ts';
 import { markCell } from '../books/marks.ts';
 import { fact, type State } from '../books/state.ts';
-import { noteProcess, unpinLastExecutor } from '../cards/keeping.ts';
+import { noteProcess, restartLastExecutor } from '../cards/keeping.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -47,7 +47,7 @@ export function released(state: State, event: ExecutionReleased): void {
   const host = endRun(state, session, execution);
   countCardWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
-  if (execution.replica !== session.lastReplica) unpinLastExecutor(state, session);
+  if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
   session.lastContainer = execution.container;
