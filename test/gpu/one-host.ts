@@ -108,7 +108,7 @@ import os, time
 print('holds', os.environ['CUDA_VISIBLE_DEVICES'] + '.', flush=True)
 time.sleep(3600)`;
     const { outputs } = client.execute(code, { limitMs: CELL_MS });
-    const said = async () => /holds (\d+)\./.exec(textOf(outputs))?.[1];
+    const said = async () => /holds (\d+)[,.]/.exec(textOf(outputs))?.[1];
     const card = await this.system.until('a neighbour holds a card', said, CELL_MS);
     return { card, end: () => this.system.json(`/api/kernels/${id}`, { method: 'DELETE' }) };
   }
