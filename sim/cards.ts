@@ -20,6 +20,8 @@ export class CardCosts {
   readonly #container: Int32Array;
   /** by session: when the writing of its state began; infinite while saving is put off */
   readonly #writingAt: Float64Array;
+  /** by session: when a save that was put off starts by itself, unless a cell comes first */
+  readonly #idleAt: Float64Array;
   /** by session: time that saving may take, earned by the cells since the last save */
   readonly #creditMs: Float64Array;
 
@@ -30,6 +32,7 @@ export class CardCosts {
     this.#cell = new Int32Array(sessions).fill(-1);
     this.#container = new Int32Array(sessions).fill(-1);
     this.#writingAt = new Float64Array(sessions).fill(Number.NEGATIVE_INFINITY);
+    this.#idleAt = new Float64Array(sessions);
     this.#creditMs = new Float64Array(sessions);
   }
 
@@ -59,14 +62,14 @@ export class CardCosts {
   #parkMs(session: number, now: number): number {
     const isUnsaved = this.#writingAt[session] === Number.POSITIVE_INFINITY;
     if (isUnsaved) this.untilSavedMs(session, now);
-    const copyMs = isUnsaved ? this.#copyMs(session) : 0;
+    const copyMs = isUnsaved && now < this.#idleAt[session]! ? this.#copyMs(session) : 0;
     return copyMs + this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
   }
 
   /** Another process needs the session's state: starts a save that was put off. */
   untilSavedMs(session: number, now: number): number {
     if (this.#writingAt[session] === Number.POSITIVE_INFINITY) {
-      this.#writingAt[session] = now + this.#copyMs(session);
+      this.#writingAt[session] = Math.min(now, this.#idleAt[session]!) + this.#copyMs(session);
       this.#creditMs[session] = 0;
     }
     return Math.max(0, this.#writingAt[session]! + this.#writeMs(session) - now);
@@ -89,7 +92,8 @@ export class CardCosts {
     this.#cell[session] = cell;
     this.#container[session] = container;
     const saves = this.#savesAfter(session, cell, workMs, this.#copyMs(session));
-    const { saveShare } = this.#config;
+    const { saveShare, saveIdleMs } = this.#config;
+    this.#idleAt[session] = now + saveIdleMs;
     this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
     this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
     return {

@@ -116,6 +116,12 @@ export const CARD_OPTIONS = inGroup('cards', {
     meaning:
       'saving larger state takes at most this share of the time that cells run; it is always saved before a move',
   },
+  saveIdleMs: {
+    default: 60_000,
+    unit: 'ms',
+    source: 'code',
+    meaning: 'idle time after which state whose saving was put off is saved',
+  },
   pinnedShare: {
     default: 0,
     fraction: true,

@@ -65,6 +65,8 @@ export const CARD_LIMITS = {
   parking: Number(CARD_OPTIONS.parking.default),
   parkedMb: Number(CARD_OPTIONS.parkedMb.default),
   parkedMoves: Number(CARD_OPTIONS.parkedMoves.default),
+  saveShare: Number(CARD_OPTIONS.saveShare.default),
+  saveIdleMs: Number(CARD_OPTIONS.saveIdleMs.default),
 };
 
 /** Limits of an agent, with their defaults. */

@@ -47,7 +47,7 @@ onTwoCards('a large state lags, is saved before a move, and a crash names its ce
     await step(1);
     await step(2);
     await lags('cells 2 to 3');
-    assert.match((await system.nbos(['kernels'])).stdout, 'not saved yet: cells 2 to 3');
+    assert.match((await system.nbos(['status'])).stdout, 'not saved yet: cells 2 to 3');
 
     const first = await replica();
     assert.is((await system.nbos(['hosts', 'drain', first.host], 300_000)).status, 0);

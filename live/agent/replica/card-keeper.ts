@@ -51,9 +51,10 @@ export class CardKeeper {
 
   /** How long a cell must run to pay for saving a large state. */
   get saveAfterMs(): number {
-    const { gpuSaveFreeMs, gpuSavePercent } = this.#of.limits;
+    const { gpuSaveFreeMs, saveShare } = this.#of.limits;
     if (this.#saveMs <= gpuSaveFreeMs) return 0;
-    return Math.max(0, (this.#saveMs * 100) / gpuSavePercent - this.#ranMs);
+    const earnedAfterMs = Math.min(this.#saveMs / saveShare, Number.MAX_SAFE_INTEGER);
+    return Math.max(0, earnedAfterMs - this.#ranMs);
   }
 
   /** Undefined unless the process is being saved, parked or restarted. */
@@ -83,7 +84,7 @@ export class CardKeeper {
     this.describe(blockedMs);
     if (blockedMs !== undefined || this.#work !== undefined || process.state !== 'ready') return;
     const { state, unsaved } = process.cuda;
-    const isDue = now() >= Math.max(this.#idleSince + limits.gpuSaveIdleMs, this.#failedUntil);
+    const isDue = now() >= Math.max(this.#idleSince + limits.saveIdleMs, this.#failedUntil);
     if (state === 'broken') this.replace('a CUDA error between cells made it unusable');
     else if (devices.wayOut() !== undefined) this.#begin(this.#giveWay());
     else if (unsaved === 'cells' && isDue) this.#begin(this.flush());

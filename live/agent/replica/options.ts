@@ -2,6 +2,7 @@ import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
+import { CARD_LIMITS } from '../limits.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
 
 const KERNEL = {
@@ -43,18 +44,16 @@ const KERNEL = {
     'most GPU state that is saved before its cell replies; more is saved after the lease',
     OR_ZERO,
   ],
-  gpuSavePercent: [10, 'most time for saving large GPU state, against the time that cells run'],
   gpuSaveFreeMs: [
     5_000,
     'GPU state that is saved within this time is saved after every cell',
     OR_ZERO,
   ],
-  gpuSaveIdleMs: [60_000, 'idle time after which GPU state that lags is saved'],
   // A process that ends says itself whether its cell had begun, and user code may lie.
   maxYields: [2, 'yields after which a cell counts as started'],
 } as const;
 
-const DEFAULTS = { ...defaultsOf(KERNEL), ...INBOX_LIMITS };
+const DEFAULTS = { ...defaultsOf(KERNEL), ...INBOX_LIMITS, ...CARD_LIMITS };
 export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
 export const REPLICA_OPTIONS = optionsOf('kernel', KERNEL);
