@@ -1,8 +1,10 @@
 import type { Execution } from '../books/execution-book.ts';
+import type { Replica } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
 import { shutOut } from '../cards/own-card.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
+import type { Refusal } from '../record/reasons.ts';
 
 /** Records why each host cannot serve the execution that is being explained, and no other. */
 export function explainRefusals(state: State, execution: Execution): void {
@@ -21,10 +23,18 @@ export function explainRefusals(state: State, execution: Execution): void {
     const holds = replica !== undefined;
     const asMigration = keepsKernels && !holds;
     if (asMigration && !state.policy.migrates) continue;
-    const isShutOut = holds && shutOut(state, replica, asked.need.gpuMillis) !== undefined;
     const refusal =
-      refusalOf(state, host, session, asked, asMigration) ?? (isShutOut ? 'own-cards' : null);
+      refusalOf(state, host, session, asked, asMigration) ?? refusalOfCards(state, replica, asked);
     const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
     fact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }
+}
+
+function refusalOfCards(
+  state: State,
+  replica: Replica | undefined,
+  { need }: Execution,
+): Refusal | null {
+  if (replica === undefined || shutOut(state, replica, need.gpuMillis) === undefined) return null;
+  return 'own-cards';
 }

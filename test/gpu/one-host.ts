@@ -16,7 +16,13 @@ export const CARDS = (await nvidiaGpus()).slice(0, 2);
 export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
-export const LAGGING = ['gpuSyncMb=1', 'gpuSaveFreeMs=0', 'saveShare=0.001', 'saveIdleMs=1h', 'gpuCopyMb=2'];
+export const LAGGING = [
+  'gpuSyncMb=1',
+  'gpuSaveFreeMs=0',
+  'saveShare=0.001',
+  'saveIdleMs=1h',
+  'gpuCopyMb=2',
+];
 
 /** Python expressions: the UUID of `cuda:0`, and the MB that the pretend driver has copied off. */
 export const CARD = "'GPU-%s' % torch.cuda.get_device_properties(0).uuid";

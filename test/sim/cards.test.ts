@@ -79,12 +79,14 @@ test('saving large state takes a tenth of the time that cells run, and precedes 
   const large = { stateMedianMb: 6_000, stateSigma: 0, storeWriteMbPerS: 1_000, parking: false };
   const options = { ...large, storeVariationPct: 0, gpusPerHost: 1 };
   const cells = [100, 200, 300, 400].map((submitS): Cell => [submitS, 25, 1]);
-  const answers = [...run(notebooks(900, cells, at(500)), options).values()];
+  const answers = [...run(notebooks(900, cells, at(450)), options).values()];
   assert.equal(
     answers.slice(0, 4).map(({ steps }) => steps['device_unload']),
     [0, 0, 500, 0],
   );
   assert.is(answers[4]!.delayMs, 6_500 + 500 + 1_000);
+  const later = [...run(notebooks(900, cells, at(500)), options).values()];
+  assert.is(later[4]!.delayMs, 500 + 1_000, 'it was saved after an idle minute');
 });
 
 test.run();
