@@ -1,21 +1,39 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { withoutFailed } from '../../live/agent/gpu/switched-off.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { missingMachine, onPretendMachine } from './pretend-machine.ts';
 
 const DOCTOR = [join(PROJECT_ROOT, 'dist/cli/main.js'), 'doctor', '--gpu'];
 const SAID = [
-  [550, /needs driver 570.*\n.*--set parking=false.*\n.*--set parking=false$/m],
+  [550, /needs driver 570.*\n.*with parking=false.*\n.*--set parking=false$/m, { parking: 0 }],
   [
     570,
     /cannot move to another card: .*error 801\n.*parkedMoves off.*\n.*parking=true.*parkedMoves=false$/m,
+    { parkedMoves: 0 },
   ],
 ] as const;
 
-for (const [driver, said] of SAID)
-  testWithPart(test, missingMachine, `the doctor says what driver ${driver} lacks`, async () => {
-    assert.match((await onPretendMachine(DOCTOR, { driver, cardMb: 640 })).output, said);
-  });
+for (const [driver, said, off] of SAID)
+  testWithPart(
+    test,
+    missingMachine,
+    `the doctor switches off what driver ${driver} lacks`,
+    async () => {
+      const data = mkdtempSync(join(tmpdir(), 'nbos-trial-'));
+      const { output } = await onPretendMachine([...DOCTOR, '--data', data], {
+        driver,
+        cardMb: 640,
+      });
+      const limits = await withoutFailed({}, data, pino({ level: 'silent' }));
+      rmSync(data, { recursive: true });
+      assert.match(output, said);
+      assert.equal(limits, off);
+    },
+  );
 
 test.run();

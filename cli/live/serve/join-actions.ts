@@ -9,6 +9,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { startAgent } from '../../../live/agent/agent.ts';
 import type { Agent, Reach } from '../../../live/agent/agent-options.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
+import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import { consistentLimits } from '../../../live/options.ts';
@@ -87,7 +88,7 @@ export async function joinSystem(given: Arguments): Promise<void> {
   process.exit(0);
 }
 
-function startJoined(
+async function startJoined(
   given: Arguments,
   { id, data, keys, gateways, reach, workspace, log }: Joining,
   { gpus, runtimes }: { gpus: HostGpus; runtimes: RuntimeFactory },
@@ -110,7 +111,7 @@ function startJoined(
     },
     onRefused: (why) => wait.refused(why),
     ...gpus,
-    limits,
+    limits: await withoutFailed(limits, data, log),
     openReplica: replicaOpener(limits),
     store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
     storeUrl: store === 'none' ? store : sharedUrl(store),

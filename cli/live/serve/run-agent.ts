@@ -3,6 +3,7 @@ import type { Logger } from 'pino';
 import { startAgent } from '../../../live/agent/agent.ts';
 import type { Agent } from '../../../live/agent/agent-options.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
+import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import { ProcessFactory } from '../../../live/agent/kernel/processes.ts';
 import { findPython } from '../../../live/agent/kernel/python.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
@@ -54,7 +55,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     ...gpus,
     workspace: cluster.workspace,
     runtimes: place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess)),
-    limits: cluster.limits,
+    limits: await withoutFailed(cluster.limits, data, log),
     openReplica: replicaOpener(cluster.limits),
     store: await kernelStoreOf(data, cluster),
     log,

@@ -146,7 +146,8 @@ export class DeviceGuard {
         return ids.length === 0 ? work() : this.#visit(kernel, pid, ids, work);
       },
       bind: (ids) => gpus.bind(kernel, ids),
-      describe: (facts) => gpus.describe(kernel, facts),
+      describe: (facts) =>
+        gpus.describe(kernel, this.#limits.parking === 1 ? facts : { ...facts, canPark: false }),
       kept: () => gpus.keptBy(kernel),
       leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
       hasDeadCard: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,

@@ -1,6 +1,7 @@
 import { pino } from 'pino';
 import { findGpus } from '../../agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
+import { recordTrial } from '../../agent/gpu/switched-off.ts';
 import { type Check, ok, problem } from '../finding.ts';
 import { starterOf } from '../gpu/starters.ts';
 import {
@@ -33,6 +34,8 @@ export const GPU_TRIALS: Check = {
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), setting);
     const host = { gpus, access, nvidia, start: await starterOf(subject, access) };
     const outcomes = await tryAll(host, idle);
+    for (const { options, told } of outcomes)
+      await recordTrial(subject.data, options, told[0]?.found ?? '');
     const options = outcomes.flatMap((outcome) => Object.entries(outcome.options));
     const words = options.map(([name, value]) => `--set ${name}=${value}`).join(' ');
     const told = outcomes.flatMap((outcome) => outcome.told);

@@ -25,7 +25,7 @@ const [LEAST_MB, MOST_MB] = [16, 1_024];
 const FREE_MS = 10_000;
 const POLL_MS = 20;
 const NO_PARKING =
-  'Start the gateway and the agents with --set parking=false: idle kernels then give way by restarting from their saved state.';
+  'Agents with this --data now start with parking=false: idle kernels give way by restarting.';
 
 /** Leases a card to a new process as an agent does, and copies memory to it and back. */
 export async function tryLease(host: TrialHost, card: number): Promise<Outcome> {
@@ -130,7 +130,7 @@ export async function tryMove(host: TrialHost, from: number, to: number): Promis
     const found = `a parked process moved from card ${from} to card ${to}: you may use --set parkedMoves=true`;
     return { told: [ok(found)], options: { parkedMoves: true } };
   });
-  const cure = 'Leave parkedMoves off: a parked kernel then waits for its own card, or restarts.';
+  const cure = 'Agents with this --data keep parkedMoves off: a parked kernel waits, or restarts.';
   return trial.catch(({ message }: Error) => ({
     told: [warning(`a parked process cannot move to another card: ${message}`, cure)],
     options: { parkedMoves: false },

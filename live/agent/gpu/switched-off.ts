@@ -1,0 +1,42 @@
+import { mkdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import { writeWhole } from '../../write-whole.ts';
+
+/** Options that `nbos doctor --gpu` tries. A file `OPTION.off` says why one does not work here. */
+const TRIED = ['parking', 'parkedMoves'] as const;
+
+/** Records the options among `tried` for the agents of this data directory. */
+export async function recordTrial(
+  data: string,
+  tried: Readonly<Record<string, unknown>>,
+  why: string,
+): Promise<void> {
+  for (const option of TRIED) {
+    const file = join(data, `${option}.off`);
+    if (tried[option] === true) await rm(file, { force: true });
+    if (tried[option] !== false) continue;
+    await mkdir(data, { recursive: true, mode: 0o700 });
+    await writeWhole(file, `${why}\n`);
+  }
+}
+
+/** The limits of an agent, with the options off that have failed their trial on this host. */
+export async function withoutFailed<Limits extends object>(
+  limits: Limits | undefined,
+  data: string,
+  log: Logger,
+): Promise<Limits> {
+  const off: Record<string, number> = {};
+  for (const option of TRIED) {
+    const file = join(data, `${option}.off`);
+    const why = await readFile(file, 'utf8').catch(() => undefined);
+    if (why === undefined) continue;
+    off[option] = 0;
+    log.warn(
+      { file, why: why.trim() },
+      `${option} is off until \`nbos doctor --gpu\` finds it working`,
+    );
+  }
+  return { ...limits, ...off } as Limits;
+}
