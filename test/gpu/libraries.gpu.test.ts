@@ -29,20 +29,29 @@ class Array:
         return Array, (self.get(),)
 `;
 
+/** What the helper does after a record was lost, as on a full disk. */
+const LOSE_RECORD =
+  "__import__('nbos').save.__globals__['write_record'].__globals__['forget_captured']()";
+
 test('arrays of an unknown library wait for a lease, and outlive a neighbour', async () => {
   const host = await OneHost.up();
   try {
     const notebook = await host.notebook();
     await notebook.printed(LIBRARY);
     await notebook.printed("import cardlib; a = cardlib.Array(b'abc'); plain = 1");
+    await notebook.printed("class Box: pass\nbox = Box(); box.a = cardlib.Array(b'd'); del Box");
     await host.evict();
     assert.equal([...(await nvidiaUsers()).keys()], []);
     assert.is(await notebook.printed('print(a.get())'), "b'abc'");
 
     assert.is((await host.system.nbos(['sleep', notebook.id])).status, 0);
-    assert.is(await notebook.printed('# nbos: gpus=0\nplain += 1; print(plain)'), '2');
+    assert.is(
+      await notebook.printed('# nbos: gpus=0\nimport gc; gc.collect(); plain += 1; print(plain)'),
+      '2',
+    );
     assert.equal([...(await nvidiaUsers()).keys()], []);
-    assert.is(await notebook.printed('print(a.get(), plain)'), "b'abc' 2");
+    await notebook.printed(`# nbos: gpus=0\n${LOSE_RECORD}`);
+    assert.is(await notebook.printed('print(a.get(), plain, box.a.get())'), "b'abc' 2 b'd'");
   } finally {
     await host.stop();
   }

@@ -27,6 +27,8 @@ export class CardLease {
   readonly #submit: SubmitEntry;
   #devices: readonly number[] | undefined;
   #isOver = false;
+  /** it uses the cards of its process without a lease */
+  #borrows = false;
   #preparing: Promise<unknown> | undefined;
 
   constructor(of: LeaseOf, start: StartEntry, submit: SubmitEntry) {
@@ -91,8 +93,8 @@ export class CardLease {
     if (gpus <= booked) return undefined;
     // Such requests come from extensions, not from the user, and never get GPUs.
     if (silent !== true && store_history !== false) return { type: 'yield', gpus };
-    if (devices.kept()?.state !== 'parked') return undefined;
-    return rejected('it uses variables on a GPU, which is lent to another notebook');
+    this.#borrows = true;
+    return undefined;
   }
 
   async #book(): Promise<NoLease | undefined> {
@@ -147,6 +149,8 @@ export class CardLease {
   async #prepare(ids: readonly number[]): Promise<NoLease | undefined> {
     const { devices, process, keeper } = this.#of;
     if (!(await this.#open(ids))) return YIELD;
+    if (this.#borrows && devices.kept()?.state === 'parked')
+      return rejected('it uses variables on a GPU, which is lent to another notebook');
     if (ids.length === 0) return undefined;
     const { generation } = process;
     const shown = devices.shown(ids);

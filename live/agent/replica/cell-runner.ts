@@ -142,23 +142,21 @@ export class CellRunner {
       process.prioritize();
       try {
         await process.inStep();
+      } catch (error) {
+        const message = `No process could be started: ${(error as Error).message}.`;
+        return { type: 'abort', reason: 'executor-died', message };
+      }
+      try {
         const refusal = await this.#lease.take();
         if (refusal !== undefined) return refusal;
       } catch (error) {
-        if (error instanceof ProcessEnded && process.state !== 'ready' && tries++ < MOST_TRIES)
-          continue;
-        if (process.state === 'ready') return this.#notPrepared(error);
-        const message = `No process could be started: ${(error as Error).message}.`;
-        return { type: 'abort', reason: 'executor-died', message };
+        this.#warn(error, 'a process was not brought onto its GPUs');
+        if (error instanceof ProcessEnded && tries++ < MOST_TRIES) continue;
+        return YIELD;
       }
       const outcome = await this.#execute(from, fails);
       if (outcome !== undefined) return outcome;
     }
-    return YIELD;
-  }
-
-  #notPrepared(error: unknown): Outcome {
-    this.#warn(error, 'a process was not brought onto its GPUs');
     return YIELD;
   }
 

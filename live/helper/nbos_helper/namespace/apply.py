@@ -189,6 +189,7 @@ def apply_state(user_ns, update, registry, read_blob):
             mark_missing(user_ns, registry, unit, messages[unit['id']])
     for unit in update.get('lost') or ():
         mark_missing(user_ns, registry, unit, unit['message'])
+    registry.hold_classes()
     bound = {key for record in registry.units.values() for kind, key in record.roots if kind == 'n'}
     remove_names(user_ns, registry, [name for name in registry.bound if name not in bound])
     return {'failed': failed, 'recovered': recovered, 'waiting': list(load.put_off)}
@@ -219,6 +220,7 @@ def mark_waiting(user_ns: dict, registry: Any, unit: dict, cards: int, refers: t
     names = sorted(name for name in unit['names'] if name not in registry.places)
     record = UnitRecord(unit['id'], unit['version'], tuple(('n', name) for name in names))
     record.cards, record.is_waiting = cards, True
+    record.nbytes = sum(blob['bytes'] for blob in (unit['skeleton'], *unit['buffers']))
     record.classes, record.globals = map(frozenset, refers)
     for name in names:
         placeholder = Placeholder('the value of ' + name, WAITS_FOR_GPU)

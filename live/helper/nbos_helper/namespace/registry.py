@@ -133,6 +133,8 @@ class Registry:
         self.idle_workers = set()
         # name -> what the last capture had to say of a value that travels
         self.remarks = {}
+        # classes of the objects in units that wait for cards: nothing else may hold them
+        self.held_classes = []
         # type variables of __main__ by a stable key; small, so held
         self.once = {}
         self.clock = 0
@@ -176,6 +178,34 @@ class Registry:
             del self.class_refs[key]
         if dead:
             self.class_ids = {k: v for k, v in self.class_ids.items() if v in self.class_refs}
+
+    def needed_by_waiting(self) -> dict:
+        """The records of the units that wait for cards, and of their classes, by id."""
+        found = {}
+        records = [record for record in self.units.values() if record.is_waiting]
+        while records:
+            record = records.pop()
+            if record is not None and record.id not in found:
+                found[record.id] = record
+                records += [self.units.get(self.unit_of.get(('c', key))) for key in record.classes]
+        return found
+
+    def hold_classes(self) -> None:
+        records = self.needed_by_waiting().values()
+        self.held_classes = [self.class_of(key) for record in records for key in record.classes]
+
+    def forget(self) -> list:
+        """Forgets the units that the next capture can make anew; their ids."""
+        kept, before = self.needed_by_waiting(), dict(vars(self))
+        self.clear()
+        for record in kept.values():
+            self.units[record.id] = record
+            self.unit_of.update(dict.fromkeys(record.roots, record.id))
+            record.digest = record.witness = None
+        if kept:
+            for name in ('bound', 'class_refs', 'class_ids', 'held_classes', 'waiting_classes'):
+                setattr(self, name, before[name])
+        return [unit_id for unit_id in before['units'] if unit_id not in kept]
 
     def clear(self):
         excluded, hidden, clock = self.excluded, self.hidden, self.clock

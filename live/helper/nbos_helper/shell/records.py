@@ -93,7 +93,7 @@ def delta_inside_cell(reached):
     if CARDS.error:
         raise PutOff('CUDA error: ' + CARDS.error)
     wanted = None if CARDS.lease else BACKLOG.reached
-    return capture_delta(reached, Copies(wanted), goes_on=True)
+    return with_unsent(capture_delta(reached, Copies(wanted), goes_on=True))
 
 
 def delta_after_cell(reached):
@@ -102,7 +102,7 @@ def delta_after_cell(reached):
     if not CARDS.error:
         try:
             copies = BACKLOG.for_cell(HELPER.cell)
-            return capture_delta(reached, copies)
+            return with_unsent(capture_delta(reached, copies))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
     pinned = [] if CARDS.error else BACKLOG.lag() + HELPER.pinned
@@ -122,7 +122,7 @@ def make_record(take_delta):
     started = time.perf_counter()
     record = {'v': RECORD_FORMAT, 'delta': None}
     try:
-        record['delta'] = with_unsent(take_delta())
+        record['delta'] = take_delta()
     except PutOff as error:
         record['error'] = str(error) or 'the values on the GPU cannot be read'
     except Exception as error:
@@ -140,7 +140,7 @@ def put_record(name, record, text):
         path = os.path.join(HELPER.directory, 'spool', name + '.json')
         write_whole(path, text.encode())
     except OSError:
-        if record['delta'] is not None:
+        if HELPER.unsent is None:
             HELPER.unsent = record['delta']
         raise
 
@@ -160,8 +160,7 @@ def with_unsent(delta):
 
 def forget_captured():
     """A capture broke off: what it took is not known, so the next one sends all there is."""
-    HELPER.dropped = list(dict.fromkeys([*HELPER.dropped, *REGISTRY.units]))
-    REGISTRY.clear()
+    HELPER.dropped = list(dict.fromkeys([*HELPER.dropped, *REGISTRY.forget()]))
     AMBIENT.values.clear()
     HistoryRecord.length = 1
     forget_set_up()
@@ -217,6 +216,8 @@ def forget_users_names():
 
 def apply_update(update):
     """A StateUpdate of agent/kernel/runtime.ts; gives an ApplyResult."""
+    if is_only_for_cards(update):
+        return apply_waiting(update)
     LOADED_PACKAGES.look()
     if LOADED_PACKAGES.outdated:
         return {'failed': [], 'outdated': sorted(LOADED_PACKAGES.outdated)}
@@ -248,6 +249,24 @@ def apply_update(update):
     LOADED_PACKAGES.look()
     return {'failed': failed, 'recovered': result['recovered'], 'waiting': result['waiting'],
             'outdated': sorted(LOADED_PACKAGES.outdated)}
+
+
+def is_only_for_cards(update: dict) -> bool:
+    records = [REGISTRY.units.get(unit['id']) for unit in update['units']]
+    is_alone = update.get('devices') and not (update['reset'] or update['dropped'])
+    return bool(is_alone and records) and all(each and each.is_waiting for each in records)
+
+
+def apply_waiting(update: dict) -> dict:
+    """Cells without a GPU may have run in this process, so nothing else of it is renewed."""
+    with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, contexts_aside():
+        aliases = LastOutputs.take()
+        result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
+        while REGISTRY.to_attach:
+            attach(*REGISTRY.to_attach.popitem())
+        LastOutputs.give(aliases)
+    put_streams()
+    return result
 
 
 def apply_failed(update, result):
