@@ -13,8 +13,8 @@ import { PATIENT, System } from '../live/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const NOTEBOOKS = 20;
-const CELLS_EACH = 15;
-const ROUNDS = 5;
+const CELLS_EACH = 8;
+const ROUNDS = 3;
 /** Each cell of a replay keeps 64 MB on its card. It needs no PyTorch, so 20 kernels start soon. */
 const STARTUP = `
 def _keep(info, kept=[]):
@@ -29,15 +29,15 @@ get_ipython().events.register('pre_run_cell', _keep)
 del _keep
 `;
 
-/** Cells of 0.2 to 0.8 s, 1 to 15 s apart: mostly one or two of the cards are busy. */
+/** Cells of 0.2 to 0.8 s, 1 to 25 s apart, so that two cores keep up with the restarts. */
 function randomOrder(): Trace {
   const builder = new TraceBuilder();
   const random = seedrandom('cards');
   const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
   for (let user = 0; user < NOTEBOOKS; user++) {
-    let at = 40_000;
+    let at = 22_000;
     const cells = Array.from({ length: CELLS_EACH }, () => {
-      const submitMs = Math.round(at + 1_000 + 14_000 * random());
+      const submitMs = Math.round(at + 1_000 + 24_000 * random());
       const durationMs = Math.round(200 + 600 * random());
       at = submitMs + durationMs;
       return { submitMs, durationMs, shape };
@@ -56,10 +56,12 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
   const files = mkdtempSync(join(tmpdir(), 'nbos-replay-'));
   mkdirSync(join(files, 'profile_default/startup'), { recursive: true });
   writeFileSync(join(files, 'profile_default/startup/keep.py'), STARTUP);
+  mkdirSync(join(files, 'work'));
   writeNativeTrace(randomOrder(), join(files, 'trace'));
   process.env['IPYTHONDIR'] = files;
   const system = await System.up([
     ...['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia', ...PATIENT],
+    ...['--workspace', join(files, 'work')],
     ...['--python', await pythonWithTorch(), ...settings.flatMap((each) => ['--set', each])],
   ]);
   const succeeds = async (...words: string[]): Promise<string> => {

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
@@ -72,15 +75,19 @@ export class OneHost {
 
   static async up(options: readonly string[] = [], hosts = 1): Promise<OneHost> {
     const engines = IS_CONTAINED ? await startEngines(1) : undefined;
+    const workspace = engines?.folder ?? mkdtempSync(join(tmpdir(), 'nbos-gpu-work-'));
     const place = engines
-      ? ['--docker', engines.all[0]!.engine, '--workspace', engines.folder]
+      ? ['--docker', engines.all[0]!.engine]
       : ['--python', await pythonWithTorch()];
     // Tests fill the cards with a program of their own.
     const settings = ['gpuForeignMb=1000000', ...options].flatMap((option) => ['--set', option]);
-    const end = async () => (await engines?.stop()) ?? [];
+    const end = async () => {
+      if (engines === undefined) rmSync(workspace, { recursive: true, force: true });
+      return (await engines?.stop()) ?? [];
+    };
     const system = await System.up([
       ...['--hosts', String(hosts), '--replicas', '1', ...PATIENT, ...settings, ...place],
-      ...['--gpu-device', ...CARDS.map(({ uuid }) => uuid)],
+      ...['--workspace', workspace, '--gpu-device', ...CARDS.map(({ uuid }) => uuid)],
     ]).catch(async (error) => {
       await end();
       throw error;
