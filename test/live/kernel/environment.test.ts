@@ -56,6 +56,8 @@ test('kernels inherit what is on the list, and nothing else', () => {
     PYTHONUNBUFFERED: '1',
     PYDEVD_DISABLE_FILE_VALIDATION: '1',
     PYTORCH_NVML_BASED_CUDA_CHECK: '1',
+    XLA_PYTHON_CLIENT_PREALLOCATE: 'false',
+    TF_FORCE_GPU_ALLOW_GROWTH: 'true',
     PYTHONUSERBASE: '/w/.nbos/python',
     PYTHONPATH: '/u',
   });
