@@ -31,8 +31,10 @@ test("results name the trace's own jobs and users, and its own times can be had 
       const at = new Date(originMs + cells.numbers('submit_ms')[row]!).toISOString().slice(0, 16);
       return `${job} ${cells.texts('user_id')[row]} ${at}`;
     });
-    // The rest of a1, which began before the window, is submitted at its start.
-    const jobs = ['a1 ann 2024-05-01T09:02', 'a2 ben 2024-05-01T09:03', 'a3 ann 2024-05-01T09:40'];
+    // The rest of a1, which began before the window, is submitted at its start. A user's session
+    // opens two minutes before its first job, and the trace with it.
+    const rest = `a1 ann 2024-05-01T${sessions === 'jobs' ? '09:02' : '09:00'}`;
+    const jobs = [rest, 'a2 ben 2024-05-01T09:03', 'a3 ann 2024-05-01T09:40'];
     assert.equal(found.sort(), jobs, sessions);
   }
 });

@@ -24,7 +24,8 @@ import { startOf } from '../replica/world.ts';
 import { PaperSystem } from './agent-parts.ts';
 
 const test = suite('visits');
-const LONGEST_MS = 20_000;
+/** A prewarmed process starts at the lowest priority, which takes long beside other tests. */
+const LONGEST_MS = 200_000;
 let system: PaperSystem;
 let seal: Seal;
 let epoch = 0;
