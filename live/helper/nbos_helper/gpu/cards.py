@@ -130,6 +130,8 @@ def within_lease(text: str) -> str:
     if names[0] in ('', '-1'):
         return text
     lease = list(map(str, CARDS.lease))
+    if not lease:
+        return ''
     if all(name.isdigit() and int(name) < len(lease) for name in names):
         return ','.join(lease[int(name)] for name in names)
     if not set(names) <= set(lease):
