@@ -36,7 +36,7 @@ for (const [policy, gpusPerHost] of Object.entries(GPUS_PER_HOST)) {
       assert.is(fidelity.compared, fidelity.events);
       // How close they come depends on the machine: `npm run bench:fidelity` judges that.
       const hours = fidelity.headlines.filter((each) => each.name.endsWith('_gpu_hours'));
-      assert.is(hours.length, 3);
+      assert.is(hours.length, 4);
       for (const { name: measure, live, low, high } of hours)
         assert.ok(live > 0 && low > 0 && low <= high, `${measure}: ${live}, ${low} … ${high}`);
     });
