@@ -6,7 +6,7 @@ import { answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { newCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { needOf, requestBytes } from '../kernels/request.ts';
+import { hintsOf, needOf, requestBytes } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
@@ -117,7 +117,7 @@ function submitEntryOf(
     msgId,
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
-    need: needOf(kernel.meta.need, content, metadata),
+    need: needOf(kernel.meta.need, hintsOf({ content, metadata })),
     header: textOf(message.header),
     metadata,
     content,

@@ -6,10 +6,9 @@ import {
 } from '../../../core/books/resources.ts';
 import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
+import { type Hints, readHints } from './hints.ts';
 
 /** What the parts of an execute_request, as JSON text, ask of the gateway. */
-
-const FIRST_LINE = /^\s*#\s*nbos:\s*gpus\s*=\s*(\d+(?:\.\d+)?)\s*(?:\r?\n|$)/;
 
 interface Wanted {
   code?: unknown;
@@ -18,19 +17,21 @@ interface Wanted {
   stop_on_error?: unknown;
 }
 
-/** What a cell binds while it runs: by metadata, its first line, or as its kernel's default. */
-export function needOf(
-  usual: Readonly<ResourceVector>,
-  content: string,
-  metadata: string,
-): ResourceVector {
+/** What a request asks of the scheduler, in its code or, before that, in its metadata. */
+export function hintsOf({ content, metadata }: Pick<SubmitEntry, 'content' | 'metadata'>): Hints {
   const request = parse(content) as Wanted;
-  if (!countsAsCell(request)) return copyVector(ZERO);
-  const nbos = (parse(metadata) as { nbos?: { gpus?: unknown } }).nbos;
-  const line = typeof request.code === 'string' ? FIRST_LINE.exec(request.code) : null;
-  const asked = typeof nbos?.gpus === 'number' ? nbos.gpus : line === null ? NaN : Number(line[1]);
-  if (Number.isNaN(asked) || asked < 0) return copyVector(usual);
-  return needOfGpus(asked);
+  if (!countsAsCell(request)) return { gpus: 0, notes: [] };
+  const hints = readHints(typeof request.code === 'string' ? request.code : '');
+  const { gpus, background } = nbosOf(parse(metadata)) as { gpus?: unknown; background?: unknown };
+  if (typeof gpus === 'number' && gpus >= 0) hints.gpus = gpus;
+  if (background === true) hints.background = true;
+  return hints;
+}
+
+/** What a cell binds while it runs. `usual`: what the cells of its notebook do. */
+export function needOf(usual: Readonly<ResourceVector>, hints: Hints): ResourceVector {
+  if (hints.isOnlyMagic) return copyVector(ZERO);
+  return hints.gpus === undefined ? copyVector(usual) : needOfGpus(hints.gpus);
 }
 
 /** `gpus` may be a fraction below 1; above it parts of a GPU are rounded up. */
@@ -75,7 +76,7 @@ export function isInteractive(submit: SubmitEntry): boolean {
   return 'cellId' in metadata || 'deletedCells' in metadata || 'notices' in nbosOf(metadata);
 }
 
-function nbosOf({ nbos }: Record<string, unknown>): object {
+function nbosOf({ nbos }: { nbos?: unknown }): object {
   return typeof nbos === 'object' && nbos !== null ? nbos : {};
 }
 

@@ -1,0 +1,157 @@
+/**
+ * Reads what the text of a cell asks of the scheduler: `# nbos: gpus=2 background`, `%%gpus 2` and
+ * `%gpus 2`. The gateway must know that before the cell has a place, so no kernel can evaluate it.
+ * The helper's `shell/magics.py` only keeps these lines out of IPython's way.
+ */
+export interface Hints {
+  /** for this cell; below 1, a share of one GPU */
+  gpus?: number;
+  /** the cell takes only GPUs that would idle */
+  background?: true;
+  /** of `%gpus`: for this cell and the later ones; `default` is what the kernel was started with */
+  notebookGpus?: number | 'default';
+  /** the cell has no code but `%gpus` */
+  isOnlyMagic?: true;
+  /** why the cell must not run: a magic cannot be read */
+  refusal?: string;
+  /** sentences about lines that are nearly hints; the cell runs all the same */
+  notes: string[];
+}
+
+const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%gpu/i;
+/** A longer line is no hint, and no pattern below has to scan it. */
+const LONGEST_LINE = 300;
+const MOST_NOTES = 3;
+const MOST_GPUS = 1024;
+
+const COMMENT = /^#\s*nbos:(.*)$/;
+const NEARLY_COMMENT =
+  /#+\s*(?:nbos\s*:|(?:nbos|nbso|nobs|notebookos)[\s:,;=-]*(?:gpu|background))(.*)$/i;
+const MAGIC = /^(%%?)gpus(?:\s+(.*))?$/;
+const NEARLY_MAGIC = /^(%%?)gpus?[\s=:]*([\d./]+)$/i;
+/** Cell magics whose body is Python that runs in the kernel. */
+const RUNS_PYTHON = /^%%(gpus|time|timeit|capture|prun|debug)\b/;
+const NUMBER = /^(\d+\.?\d*|\.\d+)(?:\/([1-9]\d*))?$/;
+const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2';
+
+/** Comments and `%%gpus` count above the first line of code, `%gpus` on any line of its own. */
+export function readHints(code: string): Hints {
+  const hints: Hints = { notes: [] };
+  if (!MAY_HAVE_HINTS.test(code)) return hints;
+  let [isHead, isPython, hasMagic, hasCode] = [true, true, false, false];
+  let quotes = '';
+  for (const whole of code.split('\n')) {
+    const line = whole.trim();
+    if (line === '') continue;
+    const isShort = line.length <= LONGEST_LINE;
+    const magic = isShort && quotes === '' ? MAGIC.exec(line) : null;
+    const isComment = quotes === '' && line.startsWith('#');
+    if (!isPython && !isComment && !line.startsWith('%%')) break;
+    if (magic?.[1] === '%%') cellMagic(hints, line, magic[2] ?? '', isHead);
+    else if (magic !== null) {
+      lineMagic(hints, line, magic[2] ?? '', !isHead && /^\s/.test(whole));
+      hasMagic = true;
+    } else {
+      if (isShort && quotes === '') otherLine(hints, line, isHead);
+      if (isComment) continue;
+      hasCode = true;
+      if (isHead && line.startsWith('%%')) isPython &&= RUNS_PYTHON.test(line);
+      else [isHead, quotes] = [false, openQuotes(line, quotes)];
+    }
+  }
+  if (hasMagic && !hasCode) hints.isOnlyMagic = true;
+  return hints;
+}
+
+/** The triple quotes that are open after this line; '' for none. */
+function openQuotes(line: string, before: string): string {
+  let open = before;
+  for (const [found] of line.matchAll(/'''|"""/g))
+    if (open === '' || open === found) open = open === '' ? found : '';
+  return open;
+}
+
+function wordsOf(text: string): string[] {
+  const bare = text.split('#')[0]!.replaceAll(/\s*=\s*/g, '=');
+  return bare.split(/[\s,]+/).filter((word) => word !== '');
+}
+
+function gpusOf(word: string): number | undefined {
+  const [, whole, parts = '1'] = NUMBER.exec(word) ?? [];
+  const gpus = Number(whole) / Number(parts);
+  return gpus <= MOST_GPUS ? gpus : undefined;
+}
+
+function note(hints: Hints, text: string): void {
+  if (hints.notes.length < MOST_NOTES) hints.notes.push(text);
+}
+
+/** Only one GPU can be shared. */
+function rounded(hints: Hints, gpus: number): number {
+  if (gpus <= 1 || Number.isInteger(gpus)) return gpus;
+  note(
+    hints,
+    `${gpus} GPUs are rounded up to ${Math.ceil(gpus)}: only a single GPU can be shared.`,
+  );
+  return Math.ceil(gpus);
+}
+
+/** Takes the words that it knows, and returns the others. */
+function takeWords(hints: Hints, words: readonly string[], prefix: RegExp): string[] {
+  return words.filter((word) => {
+    const gpus = prefix.test(word) ? gpusOf(word.replace(prefix, '')) : undefined;
+    if (gpus !== undefined) hints.gpus = rounded(hints, gpus);
+    else if (word === 'background') hints.background = true;
+    else return true;
+    return false;
+  });
+}
+
+function cellMagic(hints: Hints, line: string, text: string, isHead: boolean): void {
+  const words = wordsOf(text);
+  if (!isHead) hints.refusal ??= `"${line}" must stand above the cell's first line of code`;
+  else if (words.length === 0 || takeWords(hints, words, /^(gpus=)?/).length > 0)
+    hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "background", or both`;
+}
+
+function lineMagic(hints: Hints, line: string, text: string, isIndented: boolean): void {
+  const [word, ...more] = wordsOf(text);
+  // Without a number, the magic only shows the kernel's status.
+  if (word === undefined) return;
+  const gpus = word === 'default' ? word : gpusOf(word);
+  const early = 'It is read before the cell runs';
+  if ([word, ...more].includes('background'))
+    hints.refusal ??= `"${line}": "background" is for one cell. Begin that with %%gpus N background`;
+  else if (gpus === undefined || more.length > 0)
+    hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "default". ${early}, so it takes no variables`;
+  else if (isIndented) hints.refusal ??= `"${line}" cannot stand in a block. ${early}`;
+  else hints.notebookGpus = gpus === 'default' ? gpus : rounded(hints, gpus);
+}
+
+function otherLine(hints: Hints, line: string, isHead: boolean): void {
+  const words = wordsOf(COMMENT.exec(line)?.[1] ?? '');
+  if (isHead && words.length > 0) {
+    const unknown = takeWords(hints, words, /^gpus=/).join(' ');
+    if (unknown !== '')
+      note(hints, `"${unknown}" in "${line}" is ignored. Did you mean "${meant(line)}"?`);
+    return;
+  }
+  const magic = NEARLY_MAGIC.exec(line);
+  if (magic !== null)
+    note(hints, `"${line}" is ignored. Did you mean "${magic[1]}gpus ${magic[2]}"?`);
+  const comment = NEARLY_COMMENT.exec(line);
+  // A closing quote shows that it is part of a string.
+  if (comment === null || /['"]/.test(comment[0])) return;
+  const advice =
+    isHead && comment.index === 0
+      ? `Did you mean "${meant(line)}"?`
+      : `Put "${meant(comment[0])}" on a line of its own, above the cell's code.`;
+  note(hints, `"${comment[0]}" is ignored. ${advice}`);
+}
+
+/** The hint that is nearest to a mistyped one. */
+function meant(line: string): string {
+  const isBackground = /\b(ba?c?k|bg)/i.test(line);
+  const gpus = /\d*[./]?\d+/.exec(line)?.[0] ?? (isBackground ? undefined : 'N');
+  return `# nbos:${gpus === undefined ? '' : ` gpus=${gpus}`}${isBackground ? ' background' : ''}`;
+}
