@@ -9,13 +9,12 @@ import { writeWhole } from '../write-whole.ts';
 import { exposed } from './exposed.ts';
 import { HTTP_LIMITS } from './http/limits.ts';
 import type { User } from './kernels/service.ts';
-import { SHARED_FOLDER } from './user-folders.ts';
+import { checkName } from './user-names.ts';
 
 const TOKENS_FORMAT = 1;
 const TOKEN_BYTES = 24;
 /** user of the first token */
 export const FIRST_USER = 'admin';
-const NAME = /^[a-z0-9][a-z0-9._@-]{0,63}$/;
 /** Tokens of this length cannot be found out by trying, however fast. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
@@ -35,6 +34,15 @@ interface StoredToken {
   hash: string;
   /** the same of the secret path that stands for the token */
   path: string;
+  /** of a user for whom a provider vouches: the account that has this name */
+  subject?: Subject;
+}
+
+/** A provider's lasting id of a person. Some give each client other ids for the same people. */
+export interface Subject {
+  issuer: string;
+  client: string;
+  id: string;
 }
 
 /** What a token, a secret path or a cookie opens. */
@@ -90,7 +98,7 @@ export class Users {
     if (code === '') return undefined;
     const shown = Buffer.from(code, 'hex');
     const isRight = (each: StoredToken): boolean =>
-      each.user === user && timingSafeEqual(cookieCode(each, Number(endsAt)), shown);
+      inCookie(each.user) === user && timingSafeEqual(cookieCode(each, Number(endsAt)), shown);
     const stored = this.#tokens.find(isRight);
     if (stored === undefined) return undefined;
     const pass = this.#passOf(stored);
@@ -101,7 +109,7 @@ export class Users {
   cookieFor({ user, label, endsAt }: Pass, cookieMs = HTTP_LIMITS.cookieMs): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
     const until = Math.min(endsAt, Date.now() + cookieMs);
-    return `${user.id}~${until}~${cookieCode(stored, until).toString('hex')}`;
+    return `${inCookie(user.id)}~${until}~${cookieCode(stored, until).toString('hex')}`;
   }
 
   #find(field: 'hash' | 'path', presented: string): Pass | undefined {
@@ -163,9 +171,10 @@ export class Users {
   /**
    * A user for whom another service vouches, for at least half of `days` from now on. The record is
    * that of a token that nobody has: so the name is known, has limits and may have cookies.
+   * Addresses are given to other people in time, so a name stays with its first `subject`.
    * @throws NbosError request-invalid for a name that may not come this way
    */
-  async vouched(name: string, admin: boolean, by: string, days: number): Promise<Pass> {
+  async vouched(name: string, admin: boolean, by: string, days: number, subject?: Subject): Promise<Pass> {
     checkName(name);
     if (name === FIRST_USER)
       throw new NbosError(
@@ -175,10 +184,17 @@ export class Users {
       );
     const find = () => this.#tokens.find((each) => isToken(each, name, by));
     const known = find();
-    if (known?.admin !== admin || this.#passOf(known).endsAt < Date.now() + (days * DAY_MS) / 2)
+    const isDue = !known || this.#passOf(known).endsAt < Date.now() + (days * DAY_MS) / 2;
+    if (isDue || known.admin !== admin || subject !== undefined)
       await this.#change((tokens) => {
         const before = find() ?? storedToken(this.#salt, name, admin, newToken());
-        const record = { ...before, label: by, admin, endsAt: endAfter(days) };
+        if (areTwoPeople(before.subject, subject))
+          throw new NbosError(
+            'request-invalid',
+            `the name ${name} belongs to another account of this provider`,
+            `If both are yours, an administrator runs: nbos token remove ${name} --label ${by}`,
+          );
+        const record = { ...before, label: by, admin, endsAt: endAfter(days), ...(subject && { subject }) };
         return [...tokens.filter((each) => each !== before), record];
       });
     return this.#passOf(find()!);
@@ -278,15 +294,9 @@ export function isVouched({ label }: Pass): boolean {
   return VOUCHERS.includes(label);
 }
 
-/** @throws NbosError request-invalid */
-function checkName(name: string): void {
-  if (NAME.test(name) && name !== SHARED_FOLDER) return;
-  throw new NbosError(
-    'request-invalid',
-    `"${name.slice(0, 80)}" is no name of a user`,
-    `Use up to 64 of a-z, 0-9, ".", "_", "@" and "-", a letter or digit first, and not ` +
-      `"${SHARED_FOLDER}", which is the folder of all.`,
-  );
+function areTwoPeople(a: Subject | undefined, b: Subject | undefined): boolean {
+  if (a === undefined || b === undefined) return false;
+  return a.issuer === b.issuer && a.client === b.client && a.id !== b.id;
 }
 
 function isToken({ user, label = '' }: StoredToken, name: string, wanted: string): boolean {
@@ -295,6 +305,11 @@ function isToken({ user, label = '' }: StoredToken, name: string, wanted: string
 
 function endAfter(days: number): string {
   return new Date(Date.now() + days * DAY_MS).toISOString();
+}
+
+/** Headers take ASCII only. */
+function inCookie(name: string): string {
+  return encodeURIComponent(name).replaceAll('%40', '@');
 }
 
 function cookieCode({ user, hash }: StoredToken, endsAt: number): Buffer {

@@ -2,6 +2,8 @@ import * as client from 'openid-client';
 import { z } from 'zod';
 import { forbidden, Refusal } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
+import type { Subject } from '../users.ts';
+import { admittedName, type Claims, mergedClaims } from './claims.ts';
 
 /** The code and the token of a person who signs in travel there. */
 const SAFE_URL = z.url({ protocol: /^https?$/ }).refine(
@@ -39,6 +41,13 @@ export interface Attempt {
   verifier: string;
 }
 
+/** Somebody who has signed in, and may come in. */
+export interface Person {
+  name: string;
+  subject: Subject;
+  claims: Claims;
+}
+
 /** Asks an OpenID provider who somebody is: authorization code with PKCE. */
 export class Provider {
   readonly #settings: OpenIdSettings;
@@ -68,8 +77,8 @@ export class Provider {
     return { address: address.href, attempt };
   }
 
-  /** The name of the user who comes back with this query. @throws Refusal 403, 503 */
-  async end(query: string, { state, nonce, verifier }: Attempt): Promise<string> {
+  /** The person who comes back with this query. @throws Refusal 403, 503 */
+  async end(query: string, { state, nonce, verifier }: Attempt): Promise<Person> {
     const configuration = await this.#configuration();
     const address = new URL(`${this.#settings.url}/nbos/sign-in/callback${query}`);
     const claims = await client
@@ -81,25 +90,27 @@ export class Provider {
       })
       .then(async (tokens) => {
         const own = tokens.claims()!;
-        if (configuration.serverMetadata().userinfo_endpoint === undefined) return own;
+        if (configuration.serverMetadata().userinfo_endpoint === undefined) return mergedClaims(own, {});
         // Many providers tell addresses and groups there only.
         const more = await client.fetchUserInfo(configuration, tokens.access_token, own.sub);
-        return { ...more, ...own };
+        return mergedClaims(own, more);
       })
       .catch((error: Error) => {
         throw forbidden(
-          `The provider has not confirmed who you are: ${error.message}`,
+          `The provider has not confirmed who you are: ${reasonOf(error)}`,
           'Try again.',
         );
       });
-    return userOf(claims, this.#settings);
+    const { issuer, clientId } = this.#settings;
+    const subject = { issuer, client: clientId, id: String(claims['sub']) };
+    return { name: admittedName(claims, this.#settings), subject, claims };
   }
 
   /** Asked for once it is needed, and again after a failure. */
   #configuration(): Promise<client.Configuration> {
     const { issuer, clientId, clientSecret } = this.#settings;
     const secret =
-      clientSecret === undefined ? client.None() : client.ClientSecretBasic(clientSecret);
+      clientSecret === undefined ? client.None() : authenticated(clientSecret);
     const execute = [client.enableNonRepudiationChecks];
     // Only one on this machine may have such an address.
     if (issuer.startsWith('http:')) execute.push(client.allowInsecureRequests);
@@ -108,7 +119,7 @@ export class Provider {
       .discovery(new URL(issuer), clientId, undefined, secret, options)
       .catch((error: Error) => {
         this.#found = undefined;
-        throw new Refusal(503, `The OpenID provider does not answer: ${error.message}`, {
+        throw new Refusal(503, `The OpenID provider does not answer: ${reasonOf(error)}`, {
           reason: 'Try again soon. If it stays so, the operator checks the file of --openid.',
         });
       });
@@ -116,22 +127,25 @@ export class Provider {
   }
 }
 
-/** @throws Refusal 403 */
-function userOf(told: Record<string, unknown>, { claim, allow }: OpenIdSettings): string {
-  const isChecked = typeof told['email'] === 'string' && told['email_verified'] === true;
-  const email = isChecked ? String(told['email']).toLowerCase() : undefined;
-  const claims: Record<string, unknown> = { ...told, email };
-  const name = claims[claim];
-  if (typeof name !== 'string')
-    throw forbidden(
-      `The provider does not tell your ${claim}${claim === 'email' ? ', or has not checked it' : ''}`,
-      'The operator may choose another "claim" in the file of --openid.',
-    );
-  const isAllowed =
-    allow === 'everyone' ||
-    Object.entries(allow).some(([each, values]) =>
-      [claims[each]].flat().some((value) => typeof value === 'string' && values.includes(value)),
-    );
-  if (isAllowed) return name;
-  throw forbidden(`${name} may not use this system`, 'The operator can allow it.');
+/**
+ * Basic authentication, which every provider must take, unless this one offers only the other way.
+ * The library's own escapes `-` and `.` too, and Google does not decode them.
+ */
+function authenticated(secret: string): client.ClientAuth {
+  return (server, own, body, headers) => {
+    const offered = server.token_endpoint_auth_methods_supported ?? [];
+    if (offered.includes('client_secret_post') && !offered.includes('client_secret_basic'))
+      return client.ClientSecretPost(secret)(server, own, body, headers);
+    const pair = [own.client_id, secret].map(encodeURIComponent).join(':');
+    headers.set('authorization', `Basic ${btoa(pair)}`);
+  };
+}
+
+/** The library's message is general: the provider's own words say what the operator must change. */
+function reasonOf(error: Error): string {
+  const told = error as Partial<client.ResponseBodyError>;
+  const { cause } = error as { cause?: { code?: string; message?: string } };
+  const words = [told.error, told.error_description].filter(Boolean).join(': ');
+  const detail = words || cause?.message || cause?.code;
+  return detail ? `${error.message} (${detail.slice(0, 300)})` : error.message;
 }

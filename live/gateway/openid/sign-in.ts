@@ -81,13 +81,13 @@ export class SignIn {
       throw forbidden('This browser has not begun to sign in, or too long ago', 'Sign in anew.');
     // One attempt, one answer.
     this.#keep(context);
-    const name = await this.#provider.end(new URL(context.req.url).search, {
+    const { name, subject } = await this.#provider.end(new URL(context.req.url).search, {
       state,
       nonce,
       verifier,
     });
     const { signInMs } = limits;
-    const pass = await users.vouched(name, false, LABEL, (2 * signInMs) / DAY_MS);
+    const pass = await users.vouched(name, false, LABEL, (2 * signInMs) / DAY_MS, subject);
     const cookie = admission.cookie(context.env.incoming, {
       ...pass,
       endsAt: Date.now() + signInMs,
@@ -109,7 +109,8 @@ export class SignIn {
     } catch (error) {
       const isForPeople = error instanceof Refusal || error instanceof NbosError;
       if (!isForPeople) throw error;
-      return doorPage(context, settings.url, `${error.message}.`);
+      const hint = error instanceof NbosError ? error.hint : (error.reason ?? '');
+      return doorPage(context, settings.url, `${error.message}. ${hint}`);
     } finally {
       this.#running--;
     }

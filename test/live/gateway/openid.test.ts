@@ -5,7 +5,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPENID_SETTINGS } from '../../../live/gateway/openid/provider.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
-import { CLIENT, FakeProvider } from './fake-provider.ts';
+import { CLIENT, FakeProvider, type ProviderKind } from './fake-provider.ts';
 import { type Served, served } from './http-server.ts';
 
 const test = suite('people of an OpenID provider');
@@ -154,6 +154,72 @@ test('only who is allowed to, and under a name of their own', async () => {
   await start({ allow: 'everyone' });
   provider.person = { email: 'ada@example.org', email_verified: false };
   assert.match((await new Browser().signIn()).text, /does not tell your email, or has not checked/);
+});
+
+/** Starts a gateway with a provider of this kind. */
+async function startWith(kind: ProviderKind, settings: object, client = CLIENT): Promise<void> {
+  await provider.stop();
+  provider = new FakeProvider(kind);
+  provider.client = client;
+  await provider.start();
+  await start({ clientId: client.id, clientSecret: client.secret, ...settings });
+}
+
+/** The name under which a person gets in, or the page that refuses them. */
+async function outcomeOf(person: Record<string, unknown>): Promise<string> {
+  provider.person = person;
+  const browser = new Browser();
+  const back = await browser.signIn();
+  if (back.status !== 303) return back.text;
+  return JSON.parse((await browser.open('/api/me')).text).identity.username;
+}
+
+test('Google takes its client as it stands, and tells the domain of a Workspace', async () => {
+  const client = { id: '123-abc.apps.googleusercontent.com', secret: 'GOCSPX-a_b-c' };
+  await startWith('google', { allow: { hd: ['Example.org'] } }, client);
+  assert.is(await outcomeOf({ ...ADA, hd: 'example.org' }), 'ada@example.org');
+  assert.match(await outcomeOf(ADA), /may not use this system.*does not tell your hd/);
+  provider.client = { ...client, secret: 'renewed' };
+  assert.match(await outcomeOf(ADA), /invalid_client/);
+});
+
+test('Entra vouches for an address with xms_edov, and leaves out too many groups', async () => {
+  const client = { id: '00001111-aaaa-2222-bbbb-3333cccc4444', secret: 'a8Q~b.c-d_e+f/g=' };
+  const allow = { groups: ['lab'], roles: ['Gpu.User'], email: ['Bo@example.org'] };
+  await startWith('entra', { allow }, client);
+  assert.match(await outcomeOf(ADA), /add the optional claims email and xms_edov/);
+  assert.match(await outcomeOf({ ...ADA, xms_edov: false }), /has not checked it/);
+  const ada = { ...ADA, xms_edov: true };
+  assert.is(await outcomeOf(ada), 'ada@example.org');
+  assert.is(await outcomeOf({ email: 'bo@Example.org', xms_edov: '1' }), 'bo@example.org');
+  const groups = ['lab', ...Array.from({ length: 200 }, (_, at) => `g${at}`)];
+  assert.match(await outcomeOf({ ...ada, groups }), /in more groups than the provider tells/);
+  assert.is(await outcomeOf({ ...ada, groups, roles: ['Gpu.User'] }), 'ada@example.org');
+  await http.stop();
+  await startWith('entra', { claim: 'upn' });
+  const upn = 'Ann_home.example#EXT#@lab.onmicrosoft.com';
+  assert.is(await outcomeOf({ upn, groups: ['lab'] }), upn.toLowerCase());
+});
+
+test('Keycloak tells groups as paths and roles inside a claim', async () => {
+  const allow = { groups: ['/lab'], 'realm_access.roles': ['gpu'] };
+  await startWith('keycloak', { claim: 'preferred_username', allow });
+  assert.is(await outcomeOf({ preferred_username: 'müller', groups: ['lab'] }), 'müller');
+  assert.is(await outcomeOf({ preferred_username: '_svc', roles: ['gpu'] }), '_svc');
+  assert.match(await outcomeOf({ preferred_username: 'eve', roles: ['GPU'] }), /may not use/);
+});
+
+test('people keep the names that they have, and a name stays with its account', async () => {
+  await startWith('postOnly', { allow: 'everyone' });
+  for (const email of ["o'neil@example.org", 'ann+gpu@example.org', '李@example.org'])
+    assert.is(await outcomeOf({ email, email_verified: true }), email);
+  for (const email of ['\u212aate@example.org', '__proto__', 'a b', `${'ü'.repeat(100)}@a`])
+    assert.match(await outcomeOf({ email, email_verified: true }), /no name of a user/);
+  assert.is(await outcomeOf(ADA), 'ada@example.org');
+  const successor = { ...ADA, sub: 's2' };
+  assert.match(await outcomeOf(successor), /belongs to another account.*--label openid/);
+  await http.users.remove('ada@example.org', 'openid');
+  assert.is(await outcomeOf(successor), 'ada@example.org');
 });
 
 test('a session has an end, and a provider that is away lets nobody in', async () => {

@@ -1,0 +1,26 @@
+import { NbosError } from '../../core/errors.ts';
+import { SHARED_FOLDER } from './user-folders.ts';
+
+/** Names are also names of directories, and keys of objects: `__proto__` must not be one. */
+const NAME = /^(?!__)[\p{L}\p{N}_][\p{L}\p{M}\p{N}._@+'#-]*$/u;
+const NAME_BYTES = 200;
+
+/**
+ * A name in lower case. One that is not in Unicode's composed form stays as it is, and is refused:
+ * the Kelvin sign would otherwise become the k of somebody else's name.
+ */
+export function foldedName(name: string): string {
+  return name === name.normalize() ? name.toLowerCase() : name;
+}
+
+/** @throws NbosError request-invalid */
+export function checkName(name: string): void {
+  const isPlain = name === name.normalize().toLowerCase() && Buffer.byteLength(name) <= NAME_BYTES;
+  if (isPlain && NAME.test(name) && name !== SHARED_FOLDER) return;
+  throw new NbosError(
+    'request-invalid',
+    `"${name.slice(0, 80)}" is no name of a user`,
+    `Use up to ${NAME_BYTES} bytes of lower-case letters, digits and . _ @ + ' # -, with a letter, ` +
+      `a digit or one _ first, and not "${SHARED_FOLDER}", which is the folder of all.`,
+  );
+}
