@@ -1,3 +1,4 @@
+import { bracketed } from '../wire/addresses.ts';
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
@@ -154,7 +155,7 @@ class RunningAgent implements Agent {
   get peer(): string {
     const { advertise, advertisePort } = this.#options.reach ?? LOOPBACK;
     const port = advertisePort || portOf(this.#peers?.endpoint ?? '');
-    return `tcp://${advertise}:${port}`;
+    return `tcp://${bracketed(advertise)}:${port}`;
   }
 
   async handOver(): Promise<void> {
@@ -203,7 +204,7 @@ class RunningAgent implements Agent {
   /** On the endpoint that the others know, if it is still free. */
   async #listen(known: string): Promise<PeerLinks> {
     const { host, keys, allowed, log, nearby, reach = LOOPBACK } = this.#options;
-    const on = `tcp://${reach.listen}:`;
+    const on = `tcp://${bracketed(reach.listen)}:`;
     const isKnown = reach.port === 0 && known.startsWith(on);
     const options: PeerOptions = {
       ...{ host, keys, allowed, log, nearby },

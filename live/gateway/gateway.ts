@@ -6,6 +6,7 @@ import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { consistentLimits } from '../options.ts';
+import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
 import { refusalOf } from '../wire/key-proof.ts';
 import { AllowList, keyPair, revoke, revokedKeys } from '../wire/keys.ts';
@@ -38,7 +39,7 @@ import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts
 export interface GatewayOptions {
   /** data directory of the system */
   data: string;
-  http: Pick<HttpOptions, 'host' | 'port' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'>;
+  http: Pick<HttpOptions, 'host' | 'port' | 'publicUrl' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'>;
   /** port on which agents are heard; 0 for any free one */
   linkPort: number;
   /** address on which they are; the loopback when left out */
@@ -142,7 +143,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const keys = await keyPair(keysFolder, 'gateway');
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
-    endpoint: `tcp://${options.linkHost ?? '127.0.0.1'}:${options.linkPort}`,
+    endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
     ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||

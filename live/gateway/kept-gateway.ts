@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
+import { endpointOf } from '../wire/addresses.ts';
 import type { AdminService } from './admin.ts';
 import { refuseInsecure } from './api/serve.ts';
 import {
@@ -55,7 +56,7 @@ export class KeptGateway implements Gateway {
     refuseUnfit(options);
     refuseInsecure(http);
     const { hosts, lost } = await leadership.gained({
-      endpoint: `tcp://${linkHost}:${linkPort}`,
+      endpoint: endpointOf({ host: linkHost, port: linkPort }),
       http,
     });
     void lost.then(onBroken);

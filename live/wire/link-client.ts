@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { Dealer } from 'zeromq';
+import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
 import type { KeyPair } from './keys.ts';
 import { turnBegins } from './loop-turns.ts';
@@ -60,6 +61,9 @@ export class LinkClient {
   #takesPieces = false;
   #arriving: Arriving | undefined;
   #up = false;
+  /** the name in the endpoint had only IPv6 addresses when it was looked up last */
+  #isNameIpv6 = false;
+  #lookUpAt = 0;
   #closed = false;
   #retry: NodeJS.Timeout | undefined;
 
@@ -100,6 +104,7 @@ export class LinkClient {
     if (this.#closed || this.#connectNearby()) return;
     const { serverKey, keys, log } = this.#options;
     const socket = new Dealer({
+      ipv6: this.#isNameIpv6 || this.#endpoint.includes('['),
       // What was said last may still leave when the link is closed on purpose.
       linger: 100,
       sendHighWaterMark: 0,
@@ -131,6 +136,7 @@ export class LinkClient {
     socket.events.on('handshake:error:auth', () => {
       if (current()) this.#keyRefused();
     });
+    socket.events.on('connect:retry', () => void this.#checkFamily(current));
     socket.connect(this.#endpoint);
     void receiveAll(
       socket,
@@ -139,6 +145,17 @@ export class LinkClient {
       () => !current(),
       LINK_SLICE_MS,
     );
+  }
+
+  /** Connects anew when the server's name needs the other family of addresses. */
+  async #checkFamily(current: () => boolean): Promise<void> {
+    if (performance.now() < this.#lookUpAt || this.#endpoint.includes('[')) return;
+    this.#lookUpAt = Number.POSITIVE_INFINITY;
+    const isIpv6 = await needsIpv6(this.#endpoint);
+    this.#lookUpAt = performance.now() + CONNECT_MS;
+    if (!current() || this.#up || isIpv6 === this.#isNameIpv6) return;
+    this.#isNameIpv6 = isIpv6;
+    this.#drop(0);
   }
 
   /** Whether the server is in this process: then there is a line to it, or soon another try. */

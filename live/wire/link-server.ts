@@ -1,6 +1,7 @@
 import type { Logger } from 'pino';
 import { Router } from 'zeromq';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
+import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
 import type { KeyPair } from './keys.ts';
 import { turnBegins } from './loop-turns.ts';
@@ -79,8 +80,10 @@ export class LinkServer {
 
   /** Throws `port-taken` when the endpoint cannot be bound. */
   static async listen(options: LinkServerOptions): Promise<LinkServer> {
+    const ipv6 = await needsIpv6(options.endpoint);
     const domain = await guard(options.allowed, options.log);
     const socket = new Router({
+      ipv6,
       linger: 0,
       mandatory: true,
       sendTimeout: 0,

@@ -9,6 +9,7 @@ import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
 import { type Seal, sealOf } from '../../../live/stores/seal.ts';
+import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { parseSettings, readConfigFile } from '../../../traces/files/config.ts';
 import { type Arguments, numberOf, switchOf, textOf, wordsOf } from '../../arguments.ts';
@@ -56,7 +57,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
   return {
     v: 1,
     http: {
-      host: textOf(given, 'host') ?? before?.http.host ?? '127.0.0.1',
+      host: unbracketed(textOf(given, 'host') ?? before?.http.host ?? '127.0.0.1'),
       port: numberOf(given, 'port') ?? before?.http.port ?? 0,
     },
     ...link,
@@ -96,12 +97,12 @@ async function describedLink(
   return { linkPort, joins: { host, most, gpusPerHost } };
 }
 
-/** "HOST:PORT". @throws NbosError usage, which names the option */
-export function addressOf(option: string, text: string): { host: string; port: number } {
-  const [, host = '', digits = ''] = /^([\w.-]+):(\d+)$/.exec(text) ?? [];
-  const port = Number(digits);
-  if (host !== '' && port >= 1 && port <= 65_535) return { host, port };
-  throw new NbosError('usage', `--${option}: expected ADDRESS:PORT, found "${text}"`);
+/** `HOST:PORT` or `[IPV6]:PORT`. @throws NbosError usage, which names the option */
+export function addressOf(option: string, text: string): HostPort {
+  const address = parseAddress(text);
+  if (address !== undefined && address.port > 0) return address;
+  const hint = /:.*:.*:/.test(text) ? 'Put an IPv6 address in brackets: [fd00::1]:7400.' : '';
+  throw new NbosError('usage', `--${option}: expected ADDRESS:PORT, found "${text}"`, hint);
 }
 
 /** Checked as far as that goes without asking it. @throws NbosError config-bad-value */

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { mkdirSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -15,6 +16,7 @@ import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
+import { endpointOf, type HostPort, isWildcard, needsIpv6, unbracketed } from '../../../live/wire/addresses.ts';
 import { type HostKeys, readHostKeys } from '../../../live/wire/host-keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { unwritable } from '../../../traces/files/output.ts';
@@ -54,7 +56,7 @@ interface Joining {
   data: string;
   keys: HostKeys;
   /** the first is tried first */
-  gateways: { host: string; port: number }[];
+  gateways: HostPort[];
   reach: Reach;
   workspace: string;
   log: Logger;
@@ -64,7 +66,7 @@ interface Joining {
 export async function joinSystem(given: Arguments): Promise<void> {
   const keysFile = resolve(demandedText(given, 'keys'));
   const join = demandedText(given, 'join');
-  const gateways = join.split(',').map((each) => addressOf('join', each.replace(/^tcp:\/\//, '')));
+  const gateways = join.split(',').map((each) => addressOf('join', each));
   const keys = await readHostKeys(keysFile);
   const id = hostId(textOf(given, 'host'), keys);
   const data = dataFolder(textOf(given, 'data'));
@@ -95,7 +97,7 @@ async function startJoined(
   wait: Acceptance,
 ): Promise<Agent> {
   const allowed = new KnownHosts(keys);
-  const [endpoint = '', ...others] = gateways.map(({ host, port }) => `tcp://${host}:${port}`);
+  const [endpoint = '', ...others] = gateways.map(endpointOf);
   const store = describedStore(textOf(given, 'store')) ?? 'none';
   const { limits } = describedOptions(given);
   return startAgent({
@@ -189,11 +191,11 @@ async function runtimesOf(
 }
 
 /** @throws NbosError usage, gateway-unreachable when no way leads to the gateway */
-async function reachOf(given: Arguments, gateway: Joining['gateways'][number]): Promise<Reach> {
+async function reachOf(given: Arguments, gateway: HostPort): Promise<Reach> {
   const advertise = addressWithPort('advertise', textOf(given, 'advertise'));
   const listen = addressWithPort('listen', textOf(given, 'listen'));
   const own = advertise?.host ?? listen?.host;
-  const isAny = own === undefined || own === '0.0.0.0';
+  const isAny = own === undefined || isWildcard(own);
   const address = isAny ? await addressTowards(gateway) : own;
   return {
     listen: listen?.host ?? address,
@@ -206,14 +208,15 @@ async function reachOf(given: Arguments, gateway: Joining['gateways'][number]): 
 function addressWithPort(
   option: string,
   text: string | undefined,
-): { host: string; port: number } | undefined {
+): HostPort | undefined {
   if (text === undefined) return undefined;
+  if (isIP(unbracketed(text)) !== 0) return { host: unbracketed(text), port: 0 };
   if (text.includes(':')) return addressOf(option, text);
   return { host: addressOf(option, `${text}:1`).host, port: 0 };
 }
 
 /** As ownAddress; names may be there only a moment after this machine has started. */
-async function addressTowards(gateway: Joining['gateways'][number]): Promise<string> {
+async function addressTowards(gateway: HostPort): Promise<string> {
   const late = performance.now() + NAME_MS;
   for (;;) {
     try {
@@ -226,8 +229,8 @@ async function addressTowards(gateway: Joining['gateways'][number]): Promise<str
 }
 
 /** The address of this machine on the way to another; nothing is sent. */
-function ownAddress({ host, port }: Joining['gateways'][number]): Promise<string> {
-  const socket = createSocket('udp4');
+async function ownAddress({ host, port }: HostPort): Promise<string> {
+  const socket = createSocket((await needsIpv6(endpointOf({ host, port }))) ? 'udp6' : 'udp4');
   return new Promise<string>((done, reject) => {
     const fail = (error: Error): void =>
       reject(

@@ -13,6 +13,7 @@ import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
+import { endpointOf } from '../../../live/wire/addresses.ts';
 import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, printNote, textOf } from '../../arguments.ts';
@@ -108,7 +109,7 @@ export async function runGateway(
     const system = { url, token: gateway.token, data };
     const withdraw = announce({ v: 1, ...system, pid: process.pid, startedAt: Date.now() });
     followFiles(given, log, (now) => gateway.change(now));
-    const joinsAt = joins === undefined ? '' : `tcp://${joins.host}:${gateway.linkPort}`;
+    const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
     return {
       ...{ ...system, cluster, log },
       text: connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),

@@ -1,5 +1,6 @@
 import { connect } from 'node:net';
 import { Dealer } from 'zeromq';
+import { endpointOf, needsIpv6, parseAddress } from '../../wire/addresses.ts';
 import { type HostKeys, readHostKeys } from '../../wire/host-keys.ts';
 import { within } from '../../within.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
@@ -22,22 +23,24 @@ export const JOIN: Check = {
   name: 'join',
   after: 'keys',
   applies: ({ join }) => join !== '',
-  async look({ join, keys }) {
-    const url = /^tcp:\/\/[^/]+:\d+$/.test(join) ? new URL(join) : undefined;
-    if (url === undefined)
-      return [problem(`--join ${join}`, 'Write tcp://HOST:PORT, as nbos gateway prints it.')];
-    const failed = await unreached(url.hostname.replace(/^\[|\]$/g, ''), Number(url.port));
-    if (failed !== '')
-      return [
-        problem(
-          `${join} cannot be reached: ${failed}`,
-          'See that nbos gateway runs there, and that no firewall is between.',
-        ),
-      ];
-    if (keys === '') return [ok(`${join} can be reached`)];
-    return [await admittedTold(join, await readHostKeys(keys))];
+  look({ join, keys }) {
+    return Promise.all(join.split(',').map((each) => joinTold(each, keys)));
   },
 };
+
+async function joinTold(join: string, keys: string): Promise<Told> {
+  const address = parseAddress(join);
+  if (address === undefined)
+    return problem(`--join ${join}`, 'Write tcp://HOST:PORT, as nbos gateway prints it.');
+  const failed = await unreached(address.host, address.port);
+  if (failed !== '')
+    return problem(
+      `${join} cannot be reached: ${failed}`,
+      'See that nbos gateway runs there, and that no firewall is between.',
+    );
+  if (keys === '') return ok(`${join} can be reached`);
+  return admittedTold(endpointOf(address), await readHostKeys(keys));
+}
 
 /** '' when something listens there, else why not. */
 function unreached(host: string, port: number): Promise<string> {
@@ -56,7 +59,7 @@ function unreached(host: string, port: number): Promise<string> {
 /** The handshake of a link, without a word after it: an agent that is joined is not disturbed. */
 async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<Told> {
   const socket = new Dealer({
-    ...{ linger: 0, curveServerKey: gateway },
+    ...{ linger: 0, ipv6: await needsIpv6(endpoint), curveServerKey: gateway },
     ...{ curvePublicKey: pair.publicKey, curveSecretKey: pair.secretKey },
   });
   const refused = `${endpoint} does not let this host in`;

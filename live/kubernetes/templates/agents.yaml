@@ -107,7 +107,7 @@ spec:
             - agent
             - --quiet
             - --join={{ include "nbos.join" $ }}
-            - --listen=$(POD_IP):7401
+            - --listen=[$(POD_IP)]:7401
             - --keys=/run/secrets/nbos/agents.keys
             - --data=/var/lib/notebookos/agent
             - --workspace=/srv/notebooks

@@ -1,0 +1,50 @@
+import { lookup } from 'node:dns/promises';
+import { isIP, isIPv6 } from 'node:net';
+
+/** An IPv6 address has no brackets here. */
+export interface HostPort {
+  host: string;
+  port: number;
+}
+
+/** A host as URLs and endpoints write it: an IPv6 address in brackets. */
+export function bracketed(host: string): string {
+  return isIPv6(host) ? `[${host}]` : host;
+}
+
+export function unbracketed(host: string): string {
+  return host.replace(/^\[(.*)\]$/, '$1');
+}
+
+/** ZeroMQ's form of an address. */
+export function endpointOf({ host, port }: HostPort): string {
+  return `tcp://${bracketed(host)}:${port}`;
+}
+
+/** Whether listening there means listening on all addresses of the machine. */
+export function isWildcard(host: string): boolean {
+  return host === '0.0.0.0' || host === '::';
+}
+
+/**
+ * Reads `HOST:PORT` or `[ADDRESS]:PORT`, with or without `tcp://`; undefined for other text. The
+ * brackets may hold IPv4 too, so that one template fits both families.
+ */
+export function parseAddress(text: string): HostPort | undefined {
+  const [, name, literal = '', digits] =
+    /^(?:tcp:\/\/)?(?:([\w.-]+)|\[([^\]]+)\]):(\d+)$/.exec(text) ?? [];
+  const port = Number(digits);
+  if (name === undefined && isIP(literal) === 0) return undefined;
+  return port <= 65_535 ? { host: name ?? literal, port } : undefined;
+}
+
+/**
+ * Whether the host of an endpoint can be reached by IPv6 only. A socket with IPv6 switched on tries
+ * nothing but the first IPv6 address of a name, so a name with both families uses IPv4.
+ */
+export async function needsIpv6(endpoint: string): Promise<boolean> {
+  const host = parseAddress(endpoint)?.host;
+  if (host === undefined) return false;
+  const found = await lookup(host, { all: true }).catch(() => []);
+  return found.length > 0 && found.every(({ family }) => family === 6);
+}
