@@ -174,7 +174,13 @@ export class Users {
    * Addresses are given to other people in time, so a name stays with its first `subject`.
    * @throws NbosError request-invalid for a name that may not come this way
    */
-  async vouched(name: string, admin: boolean, by: string, days: number, subject?: Subject): Promise<Pass> {
+  async vouched(
+    name: string,
+    admin: boolean,
+    by: string,
+    days: number,
+    subject?: Subject,
+  ): Promise<Pass> {
     checkName(name);
     if (name === FIRST_USER)
       throw new NbosError(
@@ -194,7 +200,13 @@ export class Users {
             `the name ${name} belongs to another account of this provider`,
             `If both are yours, an administrator runs: nbos token remove ${name} --label ${by}`,
           );
-        const record = { ...before, label: by, admin, endsAt: endAfter(days), ...(subject && { subject }) };
+        const record = {
+          ...before,
+          label: by,
+          admin,
+          endsAt: endAfter(days),
+          ...(subject && { subject }),
+        };
         return [...tokens.filter((each) => each !== before), record];
       });
     return this.#passOf(find()!);

@@ -67,6 +67,7 @@ function hintFor(claims: Claims, missing: readonly string[]): string {
   // Entra leaves out the groups of a person who is in more than 200.
   if (missing.includes('groups') && claimOf(claims, '_claim_names.groups') !== undefined)
     return 'You are in more groups than the provider tells. The operator can allow "roles" instead.';
-  const untold = missing.length === 0 ? '' : `The provider does not tell your ${missing.join(', ')}. `;
+  const untold =
+    missing.length === 0 ? '' : `The provider does not tell your ${missing.join(', ')}. `;
   return `${untold}The operator can allow it.`;
 }

@@ -90,7 +90,8 @@ export class Provider {
       })
       .then(async (tokens) => {
         const own = tokens.claims()!;
-        if (configuration.serverMetadata().userinfo_endpoint === undefined) return mergedClaims(own, {});
+        if (configuration.serverMetadata().userinfo_endpoint === undefined)
+          return mergedClaims(own, {});
         // Many providers tell addresses and groups there only.
         const more = await client.fetchUserInfo(configuration, tokens.access_token, own.sub);
         return mergedClaims(own, more);
@@ -109,8 +110,7 @@ export class Provider {
   /** Asked for once it is needed, and again after a failure. */
   #configuration(): Promise<client.Configuration> {
     const { issuer, clientId, clientSecret } = this.#settings;
-    const secret =
-      clientSecret === undefined ? client.None() : authenticated(clientSecret);
+    const secret = clientSecret === undefined ? client.None() : authenticated(clientSecret);
     const execute = [client.enableNonRepudiationChecks];
     // Only one on this machine may have such an address.
     if (issuer.startsWith('http:')) execute.push(client.allowInsecureRequests);

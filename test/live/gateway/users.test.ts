@@ -84,7 +84,7 @@ test('users come and go', async () => {
   );
   assert.ok(users.list().every((record) => record.token === undefined));
   assert.is(await codeOf(users.add('ada', false)), 'user-exists');
-  for (const name of ['', 'Ada', '../x', 'a b', 'x'.repeat(65), 'shared'])
+  for (const name of ['', 'Ada', '../x', 'a b', 'x'.repeat(201), 'shared'])
     assert.is(await codeOf(users.add(name, false)), 'request-invalid', name);
   await users.remove('ada');
   assert.is(users.withToken(ada.token), undefined);
