@@ -46,6 +46,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
   await runPool<CheckOrder, CheckAnswer>(orders, {
     jobs: 1,
     timeoutMs: numberOf(given, 'timeout')!,
+    countsCpuTime: true,
     worker: new URL(
       `./check-worker.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
       import.meta.url,

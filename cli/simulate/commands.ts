@@ -79,7 +79,7 @@ export function addSimulationCommands(program: Program): void {
       'check <file>',
       'run the shared suite on a policy file',
       // Built-in policies need a tenth of a second for a check.
-      { timeout: duration('timeout', 'longest time of one check', { default: '10s' }) },
+      { timeout: duration('timeout', 'most CPU time of one check', { default: '10s' }) },
       async (given) => (await import('./check-policy.ts')).checkPolicyFile(given),
       { file: { type: 'string', describe: 'a .ts or .js file, or a name', demandOption: true } },
     );

@@ -1,6 +1,7 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { type Plan, planHosts } from '../../experiments/capacity/plan.ts';
 import { parseTarget, shownValue, type Target } from '../../experiments/capacity/target.ts';
+import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import {
@@ -40,7 +41,10 @@ export async function planCapacity(given: Arguments): Promise<void> {
     `Each line is the fewest hosts that meet the target in ${seeds} of ${seeds} workloads: the ` +
       'recorded one, and others with its notebooks drawn anew.',
   );
-  printResult(given, text.join('\n'), { target, seeds, plans });
+  const lacks = tooLittle({ notebooks: count, cells: trace.cells.count, ms: trace.endMs }, target);
+  const warnings = lacks === '' ? [] : [lacks];
+  text.push(...warnings.map((warning) => `Warning: ${warning}`));
+  printResult(given, text.join('\n'), { target, seeds, plans, warnings });
 }
 
 function planText(plans: readonly Plan[], target: Target, seeds: number): string {

@@ -2,6 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { finished } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
+import { cpuMsOf } from './cpu-time.ts';
 import { heapFull } from './memory.ts';
 import { type FromWorker, type PlainError, plainError } from './worker-loop.ts';
 
@@ -10,6 +11,8 @@ export interface PoolOptions<Run, Outcome> {
   readonly jobs: number;
   /** longest that one run may take, ms; its worker is killed then */
   readonly timeoutMs: number;
+  /** the limit counts the worker's CPU time, so that a busy machine fails no run */
+  readonly countsCpuTime?: boolean;
   /** program of the worker: it calls `serveOrders` */
   readonly worker: URL;
   readonly signal?: AbortSignal | undefined;
@@ -24,6 +27,9 @@ export interface PoolOptions<Run, Outcome> {
 }
 
 const STDERR_MS = 1_000;
+/** A worker that sleeps uses no CPU time: it is given up after so many times its limit. */
+const SLOWEST = 30;
+const LOOK_MS = 100;
 const KILLED = 'The system does that when it lacks memory: give it more, or use fewer --jobs.';
 
 interface Slot<Run> {
@@ -97,9 +103,22 @@ class Pool<Run, Outcome> {
     slot.run = run;
     slot.share = 0;
     slot.child ??= this.#fork(slot);
-    slot.timer = setTimeout(() => this.#expire(slot), this.#options.timeoutMs);
+    this.#watch(slot);
     // A dead worker is reported by its `exit`; the failed send adds nothing.
     slot.child.send(this.#options.orderOf(run) as object, () => undefined);
+  }
+
+  #watch(slot: Slot<Run>): void {
+    const { timeoutMs, countsCpuTime } = this.#options;
+    const before = countsCpuTime ? cpuMsOf(slot.child?.pid) : undefined;
+    const latest = performance.now() + SLOWEST * timeoutMs;
+    const look = (): void => {
+      const now = cpuMsOf(slot.child?.pid);
+      const leftMs = before === undefined || now === undefined ? 0 : timeoutMs - (now - before);
+      if (leftMs <= 0 || performance.now() > latest) this.#expire(slot);
+      else slot.timer = setTimeout(look, Math.max(leftMs, LOOK_MS));
+    };
+    slot.timer = setTimeout(look, timeoutMs);
   }
 
   #fork(slot: Slot<Run>): ChildProcess {

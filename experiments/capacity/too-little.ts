@@ -1,0 +1,25 @@
+import { formatDuration } from '../../core/config/duration.ts';
+import type { Target } from './target.ts';
+
+/** Load follows the week. */
+const LEAST_MS = 7 * 86_400_000;
+/** Resamples draw whole notebooks, and say little when there are few to draw from. */
+const LEAST_NOTEBOOKS = 30;
+/** Cells that must lie beyond a percentile for it to be more than a few accidents. */
+const LEAST_IN_TAIL = 10;
+
+/** Why a plan from so small a record cannot be relied on; '' when it is large enough. */
+export function tooLittle(
+  { notebooks, cells, ms }: { notebooks: number; cells: number; ms: number },
+  { measure }: Pick<Target, 'measure'>,
+): string {
+  const percentile = Number(`0.${/\.p(\d+)$/.exec(measure)?.[1] ?? 5}`);
+  const leastCells = Math.round(LEAST_IN_TAIL / (1 - percentile));
+  const lacks = [
+    ms < LEAST_MS ? `a week, not ${formatDuration(ms)}` : '',
+    notebooks < LEAST_NOTEBOOKS ? `${LEAST_NOTEBOOKS} notebooks, not ${notebooks}` : '',
+    cells < leastCells ? `${leastCells} cells for ${measure}, not ${cells}` : '',
+  ].filter(Boolean);
+  if (lacks.length === 0) return '';
+  return `the record is too small to buy hosts by. It takes at least ${lacks.join('; ')}.`;
+}

@@ -1,0 +1,18 @@
+import { readFileSync } from 'node:fs';
+
+/** Linux reports times to programs in hundredths of a second on every architecture in use. */
+const TICK_MS = 10;
+
+/** The CPU time that a process has used so far; undefined where there is no /proc. */
+export function cpuMsOf(pid: number | undefined): number | undefined {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    const [user, system] = stat
+      .slice(stat.lastIndexOf(')') + 2)
+      .split(' ')
+      .slice(11, 13);
+    return (Number(user) + Number(system)) * TICK_MS;
+  } catch {
+    return undefined;
+  }
+}
