@@ -35,6 +35,8 @@ export interface HostStatus {
   gpusRunning?: number;
   /** numbers of GPUs that are not to be used; left out: none */
   excludedGpus?: number[];
+  /** an operator has taken it out of service, whether its agent runs or not */
+  isDrained?: true;
   /** silent for a moment: it gets nothing new */
   isSuspect?: true;
   /** its next free GPUs are for a cell that has waited too long */
@@ -180,6 +182,14 @@ export interface UserUsage {
   gpuHours: Used;
   /** variables of all kernels, MB */
   stateMb: Used;
+}
+
+/** One row of GET /nbos/usage. */
+export interface MonthlyUsage {
+  /** 2026-11, in UTC */
+  month: string;
+  user: string;
+  gpuHours: number;
 }
 
 export interface Used {

@@ -1,11 +1,11 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { lstat, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../core/errors.ts';
 import { refuseNewer } from './format-version.ts';
 import { succeeds } from './succeeds.ts';
-import { writeWhole } from './write-whole.ts';
+import { writeFirst, writeWhole } from './write-whole.ts';
 
 const FORMAT = 1;
 const KIND = 'nbos-backup';
@@ -16,6 +16,7 @@ const GATEWAY_FILES = [
   'stored-kernels.json',
   'quotas.json',
 ];
+export const USAGE_FOLDER = 'gateway/usage';
 /** Everything that a restored data directory gets, seen from its top. */
 const TOP = ['cluster.json', 'keys', 'gateway'];
 const FILE_NAME = /^(cluster\.json|(keys|gateway)(\/[A-Za-z0-9_-][A-Za-z0-9._-]*)+)$/;
@@ -30,6 +31,10 @@ const BODY = z.object({
     stores: z.array(z.string()).optional(),
   }),
   files: z.record(z.string().regex(FILE_NAME), z.string()),
+  /** site file, certificate and the like, by absolute path */
+  outside: z
+    .record(z.string().startsWith('/'), z.object({ text: z.string(), mode: z.int() }))
+    .optional(),
 });
 
 /**
@@ -38,6 +43,7 @@ const BODY = z.object({
  * rest is and what its checksum is.
  */
 export type Backup = z.infer<typeof BODY>;
+type Outside = NonNullable<Backup['outside']>;
 
 /** Reads the files of a data directory; its gateway may go on meanwhile. */
 export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
@@ -50,7 +56,7 @@ export async function backedUpFiles(
   isWanted: (name: string) => boolean = () => true,
 ): Promise<Backup['files']> {
   const names = ['cluster.json', ...GATEWAY_FILES.map((name) => `gateway/${name}`)];
-  names.push(...(await filesIn(data, 'keys')));
+  names.push(...(await filesIn(data, 'keys')), ...(await filesIn(data, USAGE_FOLDER)));
   const files: Record<string, string> = {};
   for (const name of names.filter(isWanted)) {
     const text = await readFile(join(data, name), 'utf8').catch((error) => {
@@ -135,6 +141,44 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
   } finally {
     await rm(coming, { recursive: true, force: true });
   }
+}
+
+/** Reads files that lie outside the data directory. `onUnread` hears of those that are left out. */
+export async function readOutside(
+  paths: readonly string[],
+  onUnread: (path: string, error: Error) => void,
+): Promise<Outside> {
+  const outside: Outside = {};
+  for (const path of paths)
+    try {
+      outside[path] = { text: await readFile(path, 'utf8'), mode: (await stat(path)).mode & 0o644 };
+    } catch (error) {
+      onUnread(path, error as Error);
+    }
+  return outside;
+}
+
+/** Puts back the outside files that are missing, and replaces none. Says what became of each. */
+export async function restoreOutside(data: string, { outside = {} }: Backup): Promise<string[]> {
+  const told: string[] = [];
+  for (const [path, { text, mode }] of Object.entries(outside)) {
+    if ((await readFile(path, 'utf8').catch(() => undefined)) === text) continue;
+    const wasThere = await isThere(path);
+    const putBack = async (): Promise<void> => {
+      await mkdir(dirname(path), { recursive: true });
+      await writeFirst(path, text, { mode: mode & 0o644 });
+    };
+    if (!wasThere && (await succeeds(putBack()))) {
+      told.push(`${path} is back.`);
+      continue;
+    }
+    const copy = join(data, 'from-backup', resolve(path));
+    await mkdir(dirname(copy), { recursive: true, mode: 0o700 });
+    await writeWhole(copy, text);
+    const why = wasThere ? 'differs from the backup and stays' : 'is needed and cannot be written';
+    told.push(`${path} ${why}; the backup's is in ${copy}.`);
+  }
+  return told;
 }
 
 function isThere(path: string): Promise<boolean> {

@@ -5,7 +5,9 @@ import {
   type Backup,
   backupOf,
   readBackup,
+  readOutside,
   restoreBackup,
+  restoreOutside,
   writeBackup,
 } from '../../live/backup.ts';
 import {
@@ -19,19 +21,24 @@ import {
 import { assumedStores, usedStores } from './options/used-stores.ts';
 import { dataFolder, knownCluster, servedFolder } from './serve/cluster-file.ts';
 import { lockData } from './serve/data-lock.ts';
+import { outsideFiles } from './site/remembered.ts';
+import { gatewayData } from './site/site-flags.ts';
 
 /** `nbos backup FILE`: what a lost gateway machine would take with it. */
 export async function backUp(given: Arguments): Promise<void> {
-  const data = servedFolder(textOf(given, 'data'));
+  const data = servedFolder(gatewayData(given));
   const cluster = knownCluster(data);
   const stores = usedStores(data, cluster);
   if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
   const path = resolve(demandedText(given, 'file'));
   const state = { hosts: cluster.hosts.map(({ id }) => id), store: stores[0] ?? 'none', stores };
-  const backup = await backupOf(data, state);
-  await writeBackup(path, backup);
+  const outside = await readOutside(outsideFiles(cluster), (file, { message }) =>
+    printNote(given, `${file} is not in the backup, and a restored gateway needs it: ${message}`),
+  );
+  await writeBackup(path, { ...(await backupOf(data, state)), outside });
+  const more = Object.keys(outside).map((file) => `, ${file}`);
   const text =
-    `${path}: keys, tokens and options of the system in ${data}. Keep it secret.\n` +
+    `${path}: keys, tokens and options of the system in ${data}${more.join('')}. Keep it secret.\n` +
     `Variables of notebooks are not in it: ${placesOf(state)}.`;
   printResult(given, text, { path, ...state });
 }
@@ -56,6 +63,7 @@ export async function restore(given: Arguments): Promise<void> {
   const lines = [`${data} is as it was on ${backup.createdAt}.`];
   if (before !== undefined) lines.push(`What was there is in ${before}.`);
   lines.push(
+    ...(await restoreOutside(data, backup)),
     `Variables of notebooks come back from where they are: ${placesOf(backup.state)}.`,
     `Start the gateway: nbos gateway --data ${data}`,
   );

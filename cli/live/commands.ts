@@ -19,6 +19,7 @@ import { SECOND_GATEWAY_FLAGS } from './options/second-gateway-flags.ts';
 import { SIGN_IN_FLAGS } from './options/sign-in-flags.ts';
 import type { LoadPolicy } from './options/system-options.ts';
 import { addReplay } from './replay-commands.ts';
+import { SITE_FLAG } from './site/flag.ts';
 import { addUpkeepCommands } from './upkeep-commands.ts';
 
 /** What the live commands take from the folders above them. */
@@ -66,7 +67,7 @@ export const GATEWAY_FLAGS: OptionTable = {
   policy: word('name of a policy (default notebookos), or the path of a .ts or .js file'),
   replicas: count('replicas', 1, 'replicas of a kernel: 1, 3 or 5 (default 3, on fewer hosts 1)'),
   ...MIN_HOSTS_FLAG,
-  config: word('JSON file of options'),
+  config: word('site file: settings and options as JSON (default: the previous one)'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   'enable-faults': flag(
     'let an administrator cause faults (nbos fault); --no-enable-faults: no more',
@@ -82,7 +83,8 @@ export const GATEWAY_FLAGS: OptionTable = {
     requiresArg: true,
     describe: 'folders whose traces admins may play as workloads, besides what they upload',
   },
-  'tls-cert': word('PEM file of a certificate; needed beyond loopback'),
+  url: word('where users find the gateway, such as https://example.org/notebooks; none: no more'),
+  'tls-cert': word('PEM file of a certificate; needed beyond loopback; none: no more'),
   'tls-key': word('PEM file of its key'),
   'behind-proxy': flag('allow an address beyond loopback without TLS: a proxy has it'),
   ...SIGN_IN_FLAGS,
@@ -167,7 +169,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'agent',
-    'start one host, for the gateway of the same data directory or the one at --join',
+    'start one host: by NBOS_INVITATION, by a site file or --join, or for a gateway of the same data',
     {
       host: word('id of the host, such as h1 (with --join: that of its keys)'),
       data: DATA,
@@ -188,12 +190,24 @@ function addServing(program: Program, load: LoadPolicy): void {
     "create keys for hosts on other machines; run it on the gateway's machine",
     {
       data: DATA,
+      config: SITE_FLAG,
       hosts: word('ids of hosts, joined by commas (without: the shared keys agents.keys only)'),
       out: word('folder for the files ID.keys (default DATA/keys/hosts)'),
       renew: flag('new keys for these hosts; their old ones are shut out'),
       secret: word('in a pod: the Kubernetes secret to make of shared keys and a first token'),
     },
     async (given) => (await import('./keys-actions.ts')).makeKeys(given),
+  );
+  addCommand(
+    program,
+    'invite',
+    "print the command with which new hosts join; run it on the gateway's machine",
+    {
+      data: word('data directory of the gateway (default: that of the running one)'),
+      config: SITE_FLAG,
+      for: duration('for', 'how long hosts may join with it', { default: '1h' }),
+    },
+    async (given) => (await import('./site/invite.ts')).invite(given),
   );
 }
 
@@ -293,8 +307,8 @@ function addChanging(program: Program): void {
     return addCommand(
       group,
       'remove <name>',
-      "revoke a user's tokens",
-      { label },
+      'remove a user: revoke the tokens and shut the kernels down; with --label, revoke one token',
+      { label, 'keep-kernels': flag('leave the kernels running, as when a token is replaced') },
       change('removeToken'),
       name,
     );

@@ -1,8 +1,9 @@
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { STANDARD_DOCKER } from '../../live/agent/container/docker-settings.ts';
 import { type Engine, engineAt } from '../../live/agent/container/engine.ts';
-import { findSystem, plainUrl } from '../../live/client/running.ts';
+import { findSystem, plainUrl, runningSystems } from '../../live/client/running.ts';
 import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
 import { examine } from '../../live/doctor/doctor.ts';
 import type { Finding } from '../../live/doctor/finding.ts';
@@ -11,9 +12,13 @@ import type { Subject } from '../../live/doctor/subject.ts';
 import { type Arguments, isSet, numberOf, printResult, textOf } from '../arguments.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { dataFolder, servedFolder } from './serve/cluster-file.ts';
+import { storedArguments } from './site/joined.ts';
+import { readSite } from './site/site-file.ts';
+import { hostArguments } from './site/site-flags.ts';
 
 /** `nbos doctor`: looks at this host, or at what died; 1 is the exit code of a problem. */
-export async function examineHost(given: Arguments): Promise<void> {
+export async function examineHost(typed: Arguments): Promise<void> {
+  const given = hostArguments(storedArguments(typed) ?? typed);
   const tell = (finding: Finding): void => {
     if (!isSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
@@ -38,10 +43,24 @@ function engineOf(given: Arguments, standard: string): Engine {
   return engineAt(textOf(given, 'docker') ?? standard, process.env);
 }
 
+/** What of the site's gateway can be checked from here: its files, and with a token its hosts. */
+function ofGateway(given: Arguments): Pick<Subject, 'certificate'> & { url?: string | undefined } {
+  const file = textOf(given, 'config');
+  const { url, tlsCert, tlsKey, behindProxy } = (file && readSite(file).settings.gateway) || {};
+  const isHere = url !== undefined && runningSystems().some((each) => each.url === plainUrl(url));
+  const name = url === undefined || behindProxy ? '' : new URL(url).hostname;
+  const hasFiles = tlsCert !== undefined && tlsKey !== undefined && existsSync(tlsCert);
+  return {
+    url: isHere || process.env['NBOS_TOKEN'] ? url : undefined,
+    certificate: hasFiles ? { cert: tlsCert, key: tlsKey, name } : undefined,
+  };
+}
+
 /** @throws NbosError usage, config-bad-value */
 function described(given: Arguments): Subject {
   const docker = describedDocker(given, undefined);
-  const gateway = textOf(given, 'gateway');
+  const { certificate, url } = ofGateway(given);
+  const gateway = textOf(given, 'gateway') ?? url;
   const port = numberOf(given, 'port');
   const store = textOf(given, 'store') ?? '';
   if (docker !== undefined && textOf(given, 'python') !== undefined)
@@ -61,6 +80,7 @@ function described(given: Arguments): Subject {
     ports: port === undefined ? [] : [port],
     python: textOf(given, 'python') ?? '',
     env: process.env,
+    certificate,
     triesGpus: isSet(given, 'gpu'),
   };
 }

@@ -2,6 +2,9 @@ import { flag, type OptionTable, tcpPort, word } from '../arguments.ts';
 
 /** What `nbos doctor` looks at, beside the engine of --docker. */
 export const DOCTOR_FLAGS: OptionTable = {
+  config: word(
+    'site file, which gives the flags below; a host that joined by invitation has its own',
+  ),
   workspace: word('folder that kernels shall work in (default: the current one)'),
   store: word('store to try out: file:DIR, s3://, redis:// or webhdfs://'),
   python: word('Python of kernels that are processes (default: the one that is found first)'),

@@ -3,17 +3,18 @@ import { systemOn } from '../../live/client/running.ts';
 import { type Garbage, oldFiles, strayKernels } from '../../live/garbage.ts';
 import type { KernelStore } from '../../live/stores/kernel-store.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
+import { type Arguments, isSet, numberOf, printNote, printResult } from '../arguments.ts';
 import { kernelStoreOf } from './options/system-options.ts';
 import { assumedStores, usedStores } from './options/used-stores.ts';
 import { knownCluster, servedFolder } from './serve/cluster-file.ts';
+import { gatewayData } from './site/site-flags.ts';
 
 const DAY_MS = 86_400_000;
 const BYTES_PER_MB = 1e6;
 
 /** `nbos gc`: removes what nobody needs any more; with --dry-run it only says what. */
 export async function collectGarbage(given: Arguments): Promise<void> {
-  const data = servedFolder(textOf(given, 'data'));
+  const data = servedFolder(gatewayData(given));
   const keepMs = numberOf(given, 'keep-days')! * DAY_MS;
   const isDry = isSet(given, 'dry-run');
   const stores = await storesOf(given, data);

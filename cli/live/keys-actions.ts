@@ -17,6 +17,7 @@ import { type Arguments, commaList, isSet, printResult, textOf } from '../argume
 import { clusterOf } from './cluster-api.ts';
 import { makeSecret } from './keys-secret.ts';
 import { dataFolder } from './serve/cluster-file.ts';
+import { gatewayData } from './site/site-flags.ts';
 
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 const GATEWAY = 'gateway';
@@ -28,7 +29,7 @@ const GATEWAY = 'gateway';
  * @throws NbosError usage, file-exists, file-unwritable, key-invalid
  */
 export async function makeKeys(given: Arguments): Promise<void> {
-  const data = dataFolder(textOf(given, 'data'));
+  const data = dataFolder(gatewayData(given));
   const folder = join(data, 'keys');
   const named = namedHosts(textOf(given, 'hosts'));
   const out = resolve(textOf(given, 'out') ?? join(folder, 'hosts'));

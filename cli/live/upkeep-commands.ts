@@ -7,6 +7,7 @@ import {
   type Program,
   word,
 } from '../arguments.ts';
+import { SITE_FLAG } from './site/flag.ts';
 
 const DATA = word('data directory of the gateway (default ~/.local/share/nbos)');
 const SERVED = word('data directory of the gateway (default: that of the running one)');
@@ -21,8 +22,8 @@ export function addUpkeepCommands(program: Program): void {
   addCommand(
     program,
     'backup <file>',
-    "back up the gateway's keys, tokens, options and lists",
-    { data: SERVED },
+    "back up the gateway's keys, tokens, site file, certificate and lists",
+    { data: SERVED, config: SITE_FLAG },
     backup('backUp'),
     FILE,
   );
@@ -40,6 +41,7 @@ export function addUpkeepCommands(program: Program): void {
     'collect garbage: stray kernels in the store, old logs, data that a restore replaced',
     {
       data: SERVED,
+      config: SITE_FLAG,
       'dry-run': flag('only list what would be removed'),
       'keep-days': count('keep-days', 1, 'keep whatever changed within this many days', {
         default: '30',
@@ -51,9 +53,20 @@ export function addUpkeepCommands(program: Program): void {
 }
 
 function addUserCommands(program: Program): void {
-  const users = (action: 'listUsers' | 'changeQuota') => async (given: Arguments) =>
+  const users = (action: 'listUsers' | 'changeQuota' | 'showUsage') => async (given: Arguments) =>
     (await import('./user-actions.ts'))[action](given);
   addCommand(program, 'users', 'list users with their usage and quotas', {}, users('listUsers'));
+  addCommand(
+    program,
+    'usage',
+    'show the GPU-hours of each user in each month, in UTC',
+    {
+      from: word('first day, month or year, such as 2026-11-23 or 2026-11 (default: the start)'),
+      to: word('last day, month or year, which is included (default: today)'),
+      csv: flag('print CSV with the columns month, user and gpu_hours'),
+    },
+    users('showUsage'),
+  );
   addCommand(
     program,
     'quota <name>',

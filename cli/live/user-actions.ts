@@ -1,7 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
-import type { QuotaChange, Used, UserUsage } from '../../live/admin-types.ts';
+import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/admin-types.ts';
+import { escapeCsv } from '../../traces/files/csv.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, demandedText, printResult, textOf } from '../arguments.ts';
+import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
 import { connect } from './inspect/inspect-actions.ts';
 
 const KINDS = [
@@ -26,6 +27,31 @@ export async function changeQuota(given: Arguments): Promise<void> {
   }
   const user = await connect().setQuota(demandedText(given, 'name'), change);
   printResult(given, usersText([user]), user);
+}
+
+/** `nbos usage`: all users for an administrator, those who were removed too; oneself for others. */
+export async function showUsage(given: Arguments): Promise<void> {
+  const dates = ['from', 'to'].filter((name) => given[name] !== undefined);
+  const rows = await connect().usage(
+    Object.fromEntries(dates.map((name) => [name, textOf(given, name)])),
+  );
+  printResult(given, isSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
+}
+
+/** No name begins with a character that starts a formula in a spreadsheet. */
+function usageCsv(rows: readonly MonthlyUsage[]): string {
+  const lines = rows.map(
+    ({ month, user, gpuHours }) => `${month},${escapeCsv(user)},${gpuHours.toFixed(6)}`,
+  );
+  return ['month,user,gpu_hours', ...lines].join('\n');
+}
+
+function usageText(rows: readonly MonthlyUsage[]): string {
+  if (rows.length === 0) return 'no GPUs were used in this time';
+  const total = rows.reduce((sum, { gpuHours }) => sum + gpuHours, 0);
+  const all = [...rows, { month: 'total', user: '', gpuHours: total }];
+  const cells = all.map(({ month, user, gpuHours }) => [month, user, gpuHours.toFixed(2)]);
+  return textTable(['month', 'user', 'GPU-hours'], cells, { right: [2] });
 }
 
 function numberIn(option: string, text: string): number {

@@ -1,9 +1,9 @@
-import { bracketed } from '../wire/addresses.ts';
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { inBackground } from '../background.ts';
 import type { LogEntry } from '../log/entries.ts';
+import { bracketed } from '../wire/addresses.ts';
 import type { Head } from '../wire/codec.ts';
 import { keyProof } from '../wire/key-proof.ts';
 import { turnBegins } from '../wire/loop-turns.ts';

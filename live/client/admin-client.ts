@@ -1,5 +1,5 @@
 import { isAbsolute, normalize } from 'node:path';
-import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
+import { NbosError } from '../../core/errors.ts';
 import type {
   CellRecord,
   FaultRequest,
@@ -8,6 +8,7 @@ import type {
   KernelStatus,
   MigrateAnswer,
   MigrateRequest,
+  MonthlyUsage,
   QuotaChange,
   RecoverAnswer,
   RecoverRequest,
@@ -18,6 +19,7 @@ import type {
 } from '../admin-types.ts';
 import { MOST_MOVE_MS } from '../limits.ts';
 import { STANDBY } from '../wire/leadership.ts';
+import { refusal, unreachable } from './failures.ts';
 import type { Address } from './running.ts';
 
 /** A migration waits for a process to start; nothing else takes long. */
@@ -118,14 +120,20 @@ export class AdminClient {
     return this.json('/nbos/tokens', { method: 'POST', body: { name, admin, days, label } });
   }
 
-  /** `label`: which one; undefined for all of the user's */
-  async removeToken(name: string, label?: string): Promise<void> {
-    const which = label === undefined ? '' : `?label=${encodeURIComponent(label)}`;
+  /** `label`: which one; undefined for all of the user's, whose kernels then end unless kept */
+  async removeToken(name: string, label?: string, keepsKernels = false): Promise<void> {
+    const all = keepsKernels ? '?keepKernels' : '';
+    const which = label === undefined ? all : `?label=${encodeURIComponent(label)}`;
     await this.send(`/nbos/tokens/${encodeURIComponent(name)}${which}`, { method: 'DELETE' });
   }
 
   users(): Promise<UserUsage[]> {
     return this.json('/nbos/users');
+  }
+
+  /** Both dates are included; one that is left out sets no bound. */
+  usage(dates: { from?: string; to?: string }): Promise<MonthlyUsage[]> {
+    return this.json(`/nbos/usage?${new URLSearchParams(dates)}`);
   }
 
   setQuota(name: string, body: QuotaChange): Promise<UserUsage> {
@@ -172,63 +180,14 @@ export class AdminClient {
       throw unreachable(this.url, error);
     }
     if (others > 0 && answer.headers.has(STANDBY)) return this.#sendToNext(path, wanted, others);
-    if (answer.status >= 400) throw await refusal(this.url, path, answer);
+    if (answer.status >= 400)
+      throw refusal(this.url, path, answer.status, await answer.text().catch(() => ''));
     return answer;
   }
 
   #sendToNext(path: string, wanted: Wanted, others: number): Promise<Response> {
     this.turn();
     return this.send(path, wanted, others - 1);
-  }
-}
-
-function unreachable(url: string, error: unknown): NbosError {
-  const { name, cause, message } = error as Error & { cause?: NodeJS.ErrnoException };
-  if (name === 'TimeoutError')
-    return new NbosError('gateway-unreachable', `${url} does not answer in time`, 'Try again.');
-  if (name === 'AbortError') return new NbosError('interrupted', 'the request was stopped');
-  return new NbosError(
-    'gateway-unreachable',
-    `nothing answers at ${url}: ${cause?.code ?? cause?.message ?? message}`,
-    'Start it with nbos up, or set NBOS_URL to where it is.',
-  );
-}
-
-/** What a refused request means to a person. */
-async function refusal(url: string, path: string, answer: Response): Promise<NbosError> {
-  const text = await answer.text().catch(() => '');
-  const body = told(text);
-  const { status } = answer;
-  const code = typeof body['code'] === 'string' ? body['code'] : '';
-  const message = typeof body['message'] === 'string' ? body['message'] : '';
-  const hint = String(body['hint'] ?? body['reason'] ?? '');
-  if (status === 401 || (status === 403 && (message === '' || message === 'Forbidden')))
-    return new NbosError(
-      'token-invalid',
-      `${url} does not accept this token`,
-      'Set NBOS_TOKEN to the token that nbos up printed.',
-    );
-  if (Object.hasOwn(ERROR_CODES, code))
-    return new NbosError(code as ErrorCode, message || text, hint);
-  if (status === 404 && /^\/(nbos|api)\/kernels\//.test(path))
-    return new NbosError(
-      'kernel-unknown',
-      message || `${url} knows no such kernel or cell`,
-      'nbos kernels lists what there is.',
-    );
-  return new NbosError(
-    'request-refused',
-    `${url}${path} answered ${status}${message === '' ? '' : `: ${message}`}`,
-    hint,
-  );
-}
-
-function told(text: string): Record<string, unknown> {
-  try {
-    const body = JSON.parse(text) as unknown;
-    return typeof body === 'object' && body !== null ? (body as Record<string, unknown>) : {};
-  } catch {
-    return {};
   }
 }
 

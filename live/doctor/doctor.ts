@@ -1,4 +1,5 @@
 import { within } from '../within.ts';
+import { CERTIFICATE } from './checks/certificate.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
@@ -35,6 +36,7 @@ export const CHECKS: readonly Check[] = [
   GPU_TRIALS,
   STORE,
   PORTS,
+  CERTIFICATE,
   KEYS,
   JOIN,
   GATEWAY,

@@ -18,6 +18,8 @@ export interface Subject {
   /** file of keys with which this host joins */
   keys: string;
   gateway: Address | undefined;
+  /** the gateway's PEM files, where they are on this machine; `name`: its public host, or '' */
+  certificate?: { cert: string; key: string; name: string } | undefined;
   /** TCP ports that shall be free here */
   ports: readonly number[];
   python: string;

@@ -9,6 +9,7 @@ import type {
   KernelStatus,
   MigrateAnswer,
   MigrateRequest,
+  MonthlyUsage,
   QuotaChange,
   RecoverAnswer,
   RecoverRequest,
@@ -247,6 +248,16 @@ export class Admin {
 
   usageOf(user: string): UserUsage {
     return this.#options.brain.quotas.usageOf(user);
+  }
+
+  usageBetween(from: string, to: string): MonthlyUsage[] {
+    return this.#options.brain.quotas.history().between(from, to);
+  }
+
+  /** Ids of a user's kernels that are not shut down. */
+  kernelsOf(user: string): string[] {
+    const own = [...this.#options.brain.table].filter(({ meta }) => meta.userId === user);
+    return own.filter(({ isKept }) => !isKept).map(({ id }) => id);
   }
 
   setQuota(user: string, change: QuotaChange): UserUsage {

@@ -60,7 +60,13 @@ export interface BrainOptions {
   /** public keys of hosts that were shut out */
   revoked: () => readonly string[];
   /** what outlives the gateway; nothing when left out */
-  files?: { quotas?: QuotasOptions['file']; forgotten?: ForgottenFile } | undefined;
+  files?:
+    | {
+        quotas?: QuotasOptions['file'];
+        usage?: QuotasOptions['history'];
+        forgotten?: ForgottenFile;
+      }
+    | undefined;
   /** made once the parts are there, and before anything happens */
   witness?: ((brain: Brain) => Partial<Witness>) | undefined;
 }
@@ -137,7 +143,7 @@ export class Brain {
       onNamed: (kernel) => this.#witness.named?.(kernel),
       tellLife: (kernel, event) => this.lifecycle.step(kernel, event),
     };
-    this.quotas = new Quotas({ ...base, file: files?.quotas });
+    this.quotas = new Quotas({ ...base, file: files?.quotas, history: files?.usage });
     const hosts = new Hosts({
       ...limits,
       ...base,

@@ -18,6 +18,7 @@ import { Brain, type Witness } from './brain.ts';
 import { forgottenFile } from './control/forgotten.ts';
 import { exposed } from './exposed.ts';
 import { rememberDrains } from './hosts/drains.ts';
+import { Enrolment } from './hosts/enrolment.ts';
 import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
@@ -32,6 +33,8 @@ import { cellLog } from './record/cell-log.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
+import { UsageHistory } from './record/usage.ts';
+import { usageCounter } from './record/use-metrics.ts';
 import { firstFolders, type WorkspaceSettings } from './user-folders.ts';
 import { openUsers } from './users.ts';
 import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
@@ -39,7 +42,10 @@ import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts
 export interface GatewayOptions {
   /** data directory of the system */
   data: string;
-  http: Pick<HttpOptions, 'host' | 'port' | 'publicUrl' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'>;
+  http: Pick<
+    HttpOptions,
+    'host' | 'port' | 'publicUrl' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'
+  >;
   /** port on which agents are heard; 0 for any free one */
   linkPort: number;
   /** address on which they are; the loopback when left out */
@@ -48,6 +54,8 @@ export interface GatewayOptions {
   hosts: readonly string[];
   /** so many may be there when others join; those of `hosts` only when left out */
   mostHosts?: number;
+  /** the site file for hosts that join by invitation; left out: none can */
+  site?: (() => Record<string, unknown>) | undefined;
   /** A host has connected; `store` as its hello says. */
   onJoined?: (host: string, store: string | undefined) => void;
   /** whether this gateway leads, where there are two; undefined: there is only this one */
@@ -180,6 +188,8 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const workloads = openWorkloads(options, brain, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({
     ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
+    enrolment:
+      options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
     ...{ metrics: recording.registry, workspace: options.workspace },
     ...{ enableFaults: options.enableFaults, leadership: options.leadership },
     limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
@@ -253,7 +263,11 @@ function brainOf(
     specs,
     witness,
     locate: locateIn(workspace),
-    files: { quotas: quotasFile(folder, log), forgotten: forgottenFile(folder, log) },
+    files: {
+      quotas: quotasFile(folder, log),
+      usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
+      forgotten: forgottenFile(folder, log),
+    },
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
@@ -333,6 +347,7 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
   const record = new RunRecord({ folder, policy, version, loop, log });
   const registry = new Registry();
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
+  usageCounter(registry, table, () => brain.quotas.history().sinceStart);
   return {
     ...{ journal, registry, removed, drained },
     observers: [

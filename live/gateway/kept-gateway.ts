@@ -121,8 +121,9 @@ export class KeptGateway implements Gateway {
   }
 
   change(now: Changeable): void {
-    this.#current.change(now);
     const { http, limits } = this.#options;
+    // A new certificate must not undo limits that were changed before.
+    this.#current.change({ ...now, limits: { ...limits, ...now.limits } });
     const next = now.tls === undefined ? http : { ...http, tls: now.tls };
     this.#options = { ...this.#options, http: next, limits: { ...limits, ...now.limits } };
   }

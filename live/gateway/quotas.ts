@@ -7,6 +7,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import type { QuotaChange, Used, UserUsage } from '../admin-types.ts';
 import type { KernelMeta } from '../log/entries.ts';
+import { UsageHistory } from './record/usage.ts';
 import type { Uses } from './shared.ts';
 import { type StateFile, stateFile } from './state-file.ts';
 
@@ -37,6 +38,7 @@ type Stored = z.infer<typeof STORED>;
 export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'> {
   /** undefined: nothing outlives this gateway */
   file: StateFile<Stored> | undefined;
+  history?: UsageHistory | undefined;
 }
 
 /**
@@ -46,37 +48,49 @@ export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'>
 export class Quotas {
   readonly #options: QuotasOptions;
   readonly #stored: Stored;
-  /** kernels that hold GPUs, by session; `cellMillis` is the part of the running cell */
-  readonly #held = new Map<
-    number,
-    { user: string; gpuMillis: number; cellMillis: number; since: number }
-  >();
+  readonly #history: UsageHistory;
+  /** kernels that hold GPUs, by session */
+  readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
 
   constructor(options: QuotasOptions) {
     this.#options = options;
     this.#stored = options.file?.read() ?? { v: 1, own: {}, days: {} };
+    this.#history = options.history ?? new UsageHistory();
+    // Earlier versions kept a week.
+    if (this.#history.isNew)
+      for (const [day, users] of Object.entries(this.#stored.days))
+        for (const [user, used] of Object.entries(users))
+          this.#history.add(user, Number(day) * DAY_MS, used / 1e6);
   }
 
   /** To be told of every event of core. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
-    const { containers } = this.#options.loop.core.state;
+    const { containers, executions } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept') this.#look(containers.get(event.container)?.session ?? -1);
-    for (const effect of effects)
-      if (effect.kind === 'execute') this.#look(effect.session, effect.gpuMillis);
-      else if (effect.kind === 'reply') this.#look(effect.session, 0);
-    for (const [session, { cellMillis, gpuMillis }] of this.#held)
-      if (gpuMillis > cellMillis) this.#look(session);
+    // A suspended cell goes on without another `execute`.
+    if ('execution' in event) this.#look(executions.slots[event.execution]?.session ?? -1);
+    for (const effect of effects) if (effect.kind === 'execute') this.#look(effect.session);
+    for (const [session, { gpuMillis }] of this.#held)
+      if (gpuMillis !== this.#gpuMillisOf(session)) this.#look(session);
   };
 
-  /** A kernel holds the GPUs of its cell, and those that its process cannot let go of. */
-  #look(session: number, cellMillis = this.#held.get(session)?.cellMillis ?? 0): void {
-    const { table, loop } = this.#options;
-    const booked = loop.core.state.sessions[session];
-    const gpuMillis = cellMillis + (booked ? 1000 * heldGpus(loop.core.state, booked) : 0);
+  /** A kernel holds the GPUs of its cell while that runs, and those that its process keeps. */
+  #gpuMillisOf(session: number): number {
+    const { state } = this.#options.loop.core;
+    const booked = state.sessions[session];
+    if (booked === undefined) return 0;
+    const cell = state.executions.slots[booked.active];
+    const isRunning = cell?.state === 'running' || cell?.state === 'suspending';
+    return (isRunning ? cell.need.gpuMillis : 0) + 1000 * heldGpus(state, booked);
+  }
+
+  #look(session: number): void {
+    const { table } = this.#options;
+    const gpuMillis = this.#gpuMillisOf(session);
     const user = table.bySession(session)?.meta.userId;
     this.#count(session);
     if (user === undefined || gpuMillis === 0) this.#held.delete(session);
-    else this.#held.set(session, { user, gpuMillis, cellMillis, since: Date.now() });
+    else this.#held.set(session, { user, gpuMillis, since: Date.now() });
   }
 
   #count(session: number): void {
@@ -85,7 +99,14 @@ export class Quotas {
     const now = Date.now();
     const day = (this.#stored.days[String(Math.floor(now / DAY_MS))] ??= {});
     day[held.user] = (day[held.user] ?? 0) + Math.max(0, now - held.since) * held.gpuMillis;
+    this.#history.count(held.user, held.gpuMillis / 1000, held.since, now);
     held.since = now;
+  }
+
+  /** Who has used what, up to this moment. */
+  history(): Pick<UsageHistory, 'between' | 'sinceStart'> {
+    for (const session of this.#held.keys()) this.#count(session);
+    return this.#history;
   }
 
   /** Writes down what has been used until now. */
@@ -95,9 +116,10 @@ export class Quotas {
     for (const day of Object.keys(this.#stored.days))
       if (Number(day) < first) delete this.#stored.days[day];
     try {
+      this.#history.save();
       this.#options.file?.write(this.#stored);
     } catch (error) {
-      this.#options.log.warn({ err: error }, 'quotas of users were not written down');
+      this.#options.log.warn({ err: error }, 'quotas and usage were not written down');
     }
   }
 

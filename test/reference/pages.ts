@@ -8,6 +8,7 @@ import { errorsPage } from './errors.ts';
 import { httpPage, openApi } from './http-api.ts';
 import { optionsPage } from './options.ts';
 import { describedRoutes } from './routes.ts';
+import { siteJsonSchema, sitePage } from './site-file.ts';
 import { formatsPage } from './stored-formats.ts';
 
 export const REFERENCE_FOLDER = join(PROJECT_ROOT, 'docs', 'reference');
@@ -24,6 +25,8 @@ export function referenceFiles(): Record<string, string> {
     'http-api.md': httpPage(routes),
     'openapi.json': openApi(routes, version),
     'options.md': optionsPage(),
+    'site-file.md': sitePage(),
+    'site.schema.json': siteJsonSchema(),
     'stored-formats.md': formatsPage(),
   };
 }

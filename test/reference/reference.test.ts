@@ -34,11 +34,11 @@ test('a route without a description fails, and so does a description without a r
   assert.throws(() => describedRoutes(fewer), /must drop GET \/healthz$/);
 });
 
-test('only the health check and the login need no token', () => {
+test('only the health check, the login and invited hosts need no token', () => {
   const open = [...registeredRoutes()].filter(([, access]) => access === 'open');
   assert.equal(
     open.map(([route]) => route),
-    ['GET /healthz', 'GET /nbos/sign-in', 'GET /nbos/sign-in/callback'],
+    ['GET /healthz', 'GET /nbos/sign-in', 'GET /nbos/sign-in/callback', 'POST /nbos/join'],
   );
 });
 

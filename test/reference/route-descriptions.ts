@@ -6,6 +6,7 @@ import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
+import { JOIN_REQUEST } from '../../live/wire/invitation.ts';
 
 export interface RouteDescription {
   readonly summary: string;
@@ -83,6 +84,7 @@ const SYSTEM: Descriptions = {
   'GET /healthz': { summary: 'Health check; 503 while starting, draining or on standby' },
   'GET /metrics': { summary: 'Prometheus metrics' },
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
+  'POST /nbos/join': { summary: 'Keys and site file for an invited host', body: JOIN_REQUEST },
   'POST /nbos/hosts/{id}/drain': { summary: 'Take out of service', returns: 'HostStatus' },
   'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
   'POST /nbos/hosts/{id}/revoke': { summary: "Revoke the host's key", returns: 'HostStatus' },
@@ -139,9 +141,14 @@ const USERS: Descriptions = {
     body: admin.tokenRequest(HTTP_LIMITS),
   },
   'DELETE /nbos/tokens/{name}': {
-    summary: "Revoke a user's tokens, or one of them",
+    summary: "Revoke one token, or all of a user's and shut their kernels down",
     status: 204,
-    query: ['label'],
+    query: ['label', 'keepKernels'],
+  },
+  'GET /nbos/usage': {
+    summary: "Your GPU-hours by month; everyone's for admins",
+    returns: 'MonthlyUsage[]',
+    query: ['from', 'to'],
   },
   'GET /nbos/users': { summary: "Your usage; everyone's for admins", returns: 'UserUsage[]' },
   'PUT /nbos/users/{name}': {

@@ -142,9 +142,13 @@ export async function listTokens(given: Arguments): Promise<void> {
 export async function removeToken(given: Arguments): Promise<void> {
   const name = demandedText(given, 'name');
   const label = textOf(given, 'label');
-  await connect().removeToken(name, label);
+  const keepsKernels = label !== undefined || isSet(given, 'keep-kernels');
+  await connect().removeToken(name, label, keepsKernels);
   const which = label === undefined ? '' : ` ${label}`;
-  printResult(given, `${name}: removed; its token${which} opens nothing any more`, { name });
+  const kernels = keepsKernels ? '' : ', and its kernels are shut down';
+  printResult(given, `${name}: removed; its token${which} opens nothing any more${kernels}`, {
+    name,
+  });
 }
 
 /** A shell with folder and environment of the executor's process, which must be on this machine. */

@@ -20,12 +20,16 @@ const GATEWAY_SETTINGS =
 
 /** The exact commands by which clients connect. */
 export function connectText(system: Connectable): string {
-  const { url, token, cluster, replicas, data, joins = '' } = system;
+  const { token, cluster, replicas, data, joins = '' } = system;
+  const url = cluster.access?.url?.replace(/\/+$/, '') ?? system.url;
   const { hosts, policy } = cluster;
   const gpus = Math.max(0, ...hosts.map((host) => host.gpus));
   const secret = `${url}/t/${pathSecret(token)}`;
   const there = `${counted(hosts.length, 'host')} with ${counted(gpus, 'GPU')} each`;
-  const joining = `hosts join by nbos agent --join ${joins} --keys ID.keys`;
+  const joining =
+    cluster.site === undefined
+      ? `hosts join by nbos agent --join ${joins} --keys ID.keys`
+      : 'hosts join by the command that nbos invite prints';
   return [
     `${joins === '' ? there : joining}; policy ${policy}, ` +
       `${counted(replicas, 'replica')} a kernel; data in ${data}`,

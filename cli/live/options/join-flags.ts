@@ -8,7 +8,7 @@ export const JOIN_FLAGS: OptionTable = {
   listen: word(
     'ADDRESS[:PORT] to listen on for other hosts (default: that of --advertise, any port)',
   ),
-  config: word('JSON file of options, as for the gateway'),
+  config: word('site file, as for the gateway'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   'trust-network': flag('let a host join whose kernels are plain processes'),
 };

@@ -20,7 +20,7 @@ export function describedSignIn(
     throw new NbosError('usage', '--jupyterhub-admins: which hub is it? Give --jupyterhub URL');
   return {
     ...(hub === undefined ? {} : { jupyterhub: { api: apiOf(hub), trustsAdmins } }),
-    ...(file === undefined ? {} : { openid: openIdOf(file) }),
+    ...(file === undefined ? {} : { openid: openIdOf(file, textOf(given, 'url')) }),
   };
 }
 
@@ -29,12 +29,16 @@ function apiOf(hub: string): string {
   return `${plainUrl(hub, '--jupyterhub').replace(/\/hub(\/api)?$/, '')}/hub/api`;
 }
 
-function openIdOf(path: string): OpenIdSettings {
+function openIdOf(path: string, url: string | undefined): OpenIdSettings {
   let text: string;
   try {
     text = readFileSync(path, 'utf8');
   } catch {
-    throw new NbosError('file-not-found', `--openid: ${path} cannot be read`, 'Name a JSON file.');
+    throw new NbosError(
+      'file-not-found',
+      `--openid: ${path} cannot be read`,
+      'Name a JSON file; --openid none switches the login off.',
+    );
   }
   let value: unknown;
   try {
@@ -43,7 +47,7 @@ function openIdOf(path: string): OpenIdSettings {
     // Never with its text, which has the secret.
     throw new NbosError('config-bad-value', `--openid: ${path} is no JSON`);
   }
-  const settings = OPENID_SETTINGS.safeParse(value);
+  const settings = OPENID_SETTINGS.safeParse({ url, ...(value as object) });
   if (settings.success) return settings.data;
   throw new NbosError('config-bad-value', `--openid: ${path}: ${z.prettifyError(settings.error)}`);
 }

@@ -1,9 +1,10 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type Config, OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
+import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { AGENT_LIMITS, type AgentLimits, CARD_LIMITS } from '../../../live/agent/limits.ts';
+import { plainUrl } from '../../../live/client/running.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -11,9 +12,10 @@ import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
 import { type Seal, sealOf } from '../../../live/stores/seal.ts';
 import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
-import { parseSettings, readConfigFile } from '../../../traces/files/config.ts';
+import { parseSettings } from '../../../traces/files/config.ts';
 import { type Arguments, numberOf, switchOf, textOf, wordsOf } from '../../arguments.ts';
 import { type ClusterFile, readCluster } from '../serve/cluster-file.ts';
+import { ALL_OPTIONS, readSite } from '../site/site-file.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
@@ -173,10 +175,9 @@ function policyPath(policy: string): string {
 export function describedOptions(given: Arguments): { config: PartialConfig; limits: GivenLimits } {
   const file = textOf(given, 'config');
   const replicas = numberOf(given, 'replicas');
-  const table = { ...OPTIONS, ...LIVE_OPTIONS };
   const all = {
-    ...(file === undefined ? {} : readConfigFile(file, table)),
-    ...parseSettings(wordsOf(given, 'set'), table),
+    ...(file === undefined ? {} : readSite(file).options),
+    ...parseSettings(wordsOf(given, 'set'), ALL_OPTIONS),
     ...(replicas === undefined ? {} : { replicas }),
   };
   const isLimit = ([name]: [string, unknown]): boolean => Object.hasOwn(LIVE_OPTIONS, name);
@@ -243,10 +244,28 @@ export function describedTls(given: Arguments): { cert: string; key: string } | 
   return { cert: pem('--tls-cert', cert), key: pem('--tls-key', key) };
 }
 
+/** --url without a slash at its end. @throws NbosError usage */
+export function describedUrl(given: Arguments): string | undefined {
+  const text = textOf(given, 'url');
+  if (text === undefined) return undefined;
+  const { origin, pathname, href } = new URL(plainUrl(text, '--url'));
+  if (href === origin + pathname && /^(\/[\w.~@-]+)*\/?$/.test(pathname)) return plainUrl(href);
+  throw new NbosError(
+    'usage',
+    '--url: expected a host, and a path of letters, digits and . _ ~ @ - if any',
+    'Write it as https://example.org/notebooks.',
+  );
+}
+
 function pem(option: string, path: string): string {
   try {
     return readFileSync(path, 'utf8');
-  } catch {
-    throw new NbosError('file-not-found', `${option}: ${path} cannot be read`, 'Name a PEM file.');
+  } catch (error) {
+    const isDenied = (error as NodeJS.ErrnoException).code === 'EACCES';
+    throw new NbosError(
+      'file-not-found',
+      `${option}: ${path} cannot be read${isDenied ? ` by user ${process.getuid?.()}` : ''}`,
+      isDenied ? 'Let that user read it.' : 'Name a PEM file; --tls-cert none serves without TLS.',
+    );
   }
 }

@@ -5,11 +5,11 @@ import { type Arguments, textOf } from '../../arguments.ts';
 import { describedOptions, describedTls } from '../options/system-options.ts';
 
 const LOOK_MS = 5_000;
-const FILES = ['tls-cert', 'tls-key', 'config'] as const;
 
 /**
- * Reads the certificate and the file of options again when they have changed. A change that is
- * wrong is logged, and what was there before stays in use. Returns how to end it.
+ * Reads the certificate and the file of options again when they have changed, each without the
+ * other. A change that is wrong is logged, and what was there before stays in use. Returns how to
+ * end it.
  */
 export function followFiles(
   given: Arguments,
@@ -17,21 +17,31 @@ export function followFiles(
   use: (now: Changeable) => void,
   lookMs = LOOK_MS,
 ): () => void {
-  const paths = FILES.flatMap((name) => textOf(given, name) ?? []);
-  const read = (): void => {
-    try {
-      const tls = describedTls(given);
-      use({ ...(tls === undefined ? {} : { tls }), limits: describedOptions(given).limits });
-      log.info({ paths }, 'certificate and limits were read again');
-    } catch (error) {
-      log.error(
-        { err: error },
-        'a file has changed and cannot be used: what it said before counts',
-      );
-    }
+  const follow = (what: string, flags: string[], read: () => Changeable): (() => void)[] => {
+    const paths = flags.flatMap((name) => textOf(given, name) ?? []);
+    const changed = (): void => {
+      try {
+        use(read());
+        log.info({ paths }, `${what} read again`);
+      } catch (error) {
+        const why = (error as Error).message;
+        log.error(
+          { err: error },
+          `a file has changed and cannot be used: what it said before counts (${why})`,
+        );
+      }
+    };
+    for (const path of paths) watchFile(path, { interval: lookMs, persistent: false }, changed);
+    return paths.map((path) => () => unwatchFile(path, changed));
   };
-  for (const path of paths) watchFile(path, { interval: lookMs, persistent: false }, read);
+  const ends = [
+    ...follow('the certificate was', ['tls-cert', 'tls-key'], () => ({
+      tls: describedTls(given)!,
+      limits: {},
+    })),
+    ...follow('limits were', ['config'], () => ({ limits: describedOptions(given).limits })),
+  ];
   return () => {
-    for (const path of paths) unwatchFile(path, read);
+    for (const end of ends) end();
   };
 }

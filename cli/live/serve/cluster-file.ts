@@ -34,10 +34,27 @@ export interface HostOfCluster {
   devices?: string[];
 }
 
+/** How users reach the gateway and prove who they are, by flag. Files are named, never copied. */
+export type Access = z.infer<typeof ACCESS>;
+
+/** The site file of the last start. */
+export interface SiteInUse {
+  path: string;
+  /** the flags that its settings stood for */
+  said: string[];
+  /** those of them that the command line overruled */
+  overruled: string[];
+  /** words of --set, which overruled its options */
+  set: string[];
+}
+
 /** What the processes of one system must agree on: DATA/cluster.json. Times and secrets are not. */
 export interface ClusterFile {
   v: 1;
   http: { host: string; port: number };
+  /** left out by earlier versions */
+  access?: Access;
+  site?: SiteInUse;
   /** TCP port on which the gateway hears agents */
   linkPort: number;
   /** of a system that hosts of other machines join; left out: only those of `hosts`, on this one */
@@ -82,9 +99,23 @@ const HOST = z.strictObject({
   gpus: z.int().min(0),
   devices: z.array(z.string().min(1)).optional(),
 });
+const ACCESS = z
+  .object({
+    url: z.string(),
+    'tls-cert': z.string(),
+    'tls-key': z.string(),
+    'behind-proxy': z.boolean(),
+    openid: z.string(),
+    jupyterhub: z.string(),
+    'jupyterhub-admins': z.boolean(),
+  })
+  .partial();
+const WORDS = z.array(z.string());
 const CLUSTER = z.object({
   v: z.int(),
   http: z.object({ host: z.string(), port: z.int().min(0).max(65_535) }),
+  access: ACCESS.optional(),
+  site: z.object({ path: z.string(), said: WORDS, overruled: WORDS, set: WORDS }).optional(),
   linkPort: z.int().min(1).max(65_535),
   joins: z
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })

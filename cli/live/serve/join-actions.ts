@@ -1,14 +1,13 @@
-import { createHash } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { mkdirSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { startAgent } from '../../../live/agent/agent.ts';
 import type { Agent, Reach } from '../../../live/agent/agent-options.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
@@ -16,7 +15,13 @@ import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
-import { endpointOf, type HostPort, isWildcard, needsIpv6, unbracketed } from '../../../live/wire/addresses.ts';
+import {
+  endpointOf,
+  type HostPort,
+  isWildcard,
+  needsIpv6,
+  unbracketed,
+} from '../../../live/wire/addresses.ts';
 import { type HostKeys, readHostKeys } from '../../../live/wire/host-keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { unwritable } from '../../../traces/files/output.ts';
@@ -39,6 +44,7 @@ import {
   kernelStoreAt,
 } from '../options/system-options.ts';
 import { dataFolder } from './cluster-file.ts';
+import { hostId } from './host-id.ts';
 import { openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
 import { runtimeFolder } from './runtime-folder.ts';
@@ -63,12 +69,12 @@ interface Joining {
 }
 
 /** `nbos agent --join`: one host of a system whose gateway is elsewhere, until Ctrl-C. */
-export async function joinSystem(given: Arguments): Promise<void> {
+export async function joinSystem(given: Arguments, isInvited = false): Promise<void> {
   const keysFile = resolve(demandedText(given, 'keys'));
   const join = demandedText(given, 'join');
   const gateways = join.split(',').map((each) => addressOf('join', each));
   const keys = await readHostKeys(keysFile);
-  const id = hostId(textOf(given, 'host'), keys);
+  const id = hostId(textOf(given, 'host'), keys.host);
   const data = dataFolder(textOf(given, 'data'));
   const workspace = workspaceOf(textOf(given, 'workspace'));
   const docker = describedDocker(given, undefined);
@@ -78,7 +84,14 @@ export async function joinSystem(given: Arguments): Promise<void> {
   const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits);
-  const runtimes = await runtimesOf(given, place, gpus.gpuAccess);
+  const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
+    // A new host takes one command, so it builds the usual image itself.
+    const lacksImage = error.code === 'image-missing' && docker?.image === DEFAULT_IMAGE;
+    if (!isInvited || !lacksImage) throw error;
+    const { buildKernelImage } = await import('../image-actions.ts');
+    await buildKernelImage({ engine: docker.engine, quiet: given['quiet'] });
+    return runtimesOf(given, place, gpus.gpuAccess);
+  });
   const wait = new Acceptance(given, join, keysFile);
   const agent = await startJoined(given, place, { gpus, runtimes }, wait);
   const accepted = await Promise.race([wait.done.then(() => true), untilInterrupted()]);
@@ -118,30 +131,6 @@ async function startJoined(
     store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
     storeUrl: store === 'none' ? store : sharedUrl(store),
   });
-}
-
-/** A host with keys of its own is the one that they were made for. @throws NbosError usage */
-function hostId(given: string | undefined, keys: HostKeys): string {
-  if (keys.host === '') {
-    const node = process.env['NBOS_NODE'];
-    if (given === undefined && node) return idOfNode(node);
-    const id = (given ?? hostname()).replace(/[^A-Za-z0-9_-]/g, '-').slice(0, 32);
-    if (given === undefined || id === given) return id;
-    throw new NbosError('usage', `--host: "${given}": use 1 to 32 letters, digits, _ and -`);
-  }
-  if (given === undefined || given === keys.host) return keys.host;
-  throw new NbosError(
-    'usage',
-    `--host: the keys are those of ${keys.host}, not of ${given}`,
-    `Leave --host out, or make keys for ${given}: nbos keys --hosts ${given}.`,
-  );
-}
-
-/** Of a node of a cluster, whose pods have names of their own. Long names differ at their end. */
-export function idOfNode(name: string): string {
-  const id = name.replace(/[^A-Za-z0-9_-]/g, '-');
-  if (id.length <= 32) return id;
-  return `${id.slice(0, 23)}-${createHash('sha256').update(name).digest('hex').slice(0, 8)}`;
 }
 
 /** @throws NbosError file-unwritable */
@@ -205,10 +194,7 @@ async function reachOf(given: Arguments, gateway: HostPort): Promise<Reach> {
   };
 }
 
-function addressWithPort(
-  option: string,
-  text: string | undefined,
-): HostPort | undefined {
+function addressWithPort(option: string, text: string | undefined): HostPort | undefined {
   if (text === undefined) return undefined;
   if (isIP(unbracketed(text)) !== 0) return { host: unbracketed(text), port: 0 };
   if (text.includes(':')) return addressOf(option, text);

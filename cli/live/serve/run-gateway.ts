@@ -13,6 +13,7 @@ import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
+import { succeeds } from '../../../live/succeeds.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
@@ -25,10 +26,13 @@ import { describedSignIn } from '../options/sign-in.ts';
 import {
   describedCluster,
   describedTls,
+  describedUrl,
   type LoadPolicy,
   liveConfig,
   NO_STORE,
 } from '../options/system-options.ts';
+import { gatewayStart, outsideFiles } from '../site/remembered.ts';
+import { readSite } from '../site/site-file.ts';
 import { followFiles } from './changed-files.ts';
 import { thisProgram } from './children.ts';
 import { type ClusterFile, dataFolder, holdCluster, writeCluster } from './cluster-file.ts';
@@ -55,12 +59,13 @@ export interface RunningGateway {
  * @throws NbosError data-locked, python-missing, port-taken, and what options can be wrong in
  */
 export async function runGateway(
-  given: Arguments,
+  typed: Arguments,
   load: LoadPolicy,
   nearby?: Nearby,
 ): Promise<RunningGateway> {
+  const { given, kept } = gatewayStart(typed);
   const data = dataFolder(textOf(given, 'data'));
-  const described = await describedCluster(given, data);
+  const described = { ...(await describedCluster(given, data)), ...kept };
   refuseOwnFolders(data, described);
   const { policy, config } = await liveConfig(described, load);
   const http = httpOf(described, given);
@@ -75,6 +80,7 @@ export async function runGateway(
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;
     const specs = await kernelspecs(described, find, log);
+    const site = joins && kept.site && currentSite(kept.site.path);
     const { write, reached } = await staying(data, described, log);
     const gateway = await KeptGateway.start({
       data: reached.data,
@@ -87,6 +93,7 @@ export async function runGateway(
         cluster = withHost(cluster, id, store, log);
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
+      site,
       elastic: described.elastic,
       leadership: leadershipOf(described, reached.data, given, log),
       hosts: described.hosts.map(({ id }) => id),
@@ -125,6 +132,19 @@ export async function runGateway(
   }
 }
 
+/** Reads the site file each time. One that has become unusable counts as it was last. */
+function currentSite(path: string): () => Record<string, unknown> {
+  let { portable } = readSite(path);
+  return () => {
+    try {
+      portable = readSite(path).portable;
+    } catch {
+      // `followFiles` logs the reason.
+    }
+    return portable;
+  };
+}
+
 /** The system with this host and the store that it reports; the same object if neither is new. */
 function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger): ClusterFile {
   const { hosts, hostStores = {}, joins } = cluster;
@@ -155,6 +175,12 @@ async function staying(data: string, cluster: ClusterFile, log: Logger) {
   }
   const write = holdCluster(data);
   const reached = await leaveRoot(data, cluster);
+  for (const path of outsideFiles(cluster).filter((each) => each !== cluster.access?.openid))
+    if (!(await succeeds(access(path, constants.R_OK))))
+      log.error(
+        `the gateway runs as user ${process.getuid?.()}, who may not read ${path}: changes of ` +
+          'that file need a restart',
+      );
   if (joins !== undefined) await tellUnwritable(workspace, reached.workspace, log);
   return { reached, write };
 }
@@ -209,9 +235,10 @@ function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadParts {
 
 /** Where clients are served. @throws NbosError usage, file-not-found */
 function httpOf({ http }: ClusterFile, given: Arguments): GatewayOptions['http'] {
-  const tls = describedTls(given);
+  const [tls, publicUrl] = [describedTls(given), describedUrl(given)];
   return {
     ...http,
+    ...(publicUrl === undefined ? {} : { publicUrl }),
     ...(tls === undefined ? {} : { tls }),
     behindProxy: given['behind-proxy'] === true,
     ...describedSignIn(given),

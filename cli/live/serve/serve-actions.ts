@@ -2,6 +2,8 @@ import { NbosError } from '../../../core/errors.ts';
 import { type Arguments, demandedText, isSet, textOf } from '../../arguments.ts';
 import { JOIN_OPTIONS } from '../options/join-flags.ts';
 import type { LoadPolicy } from '../options/system-options.ts';
+import { joinedArguments } from '../site/joined.ts';
+import { hostArguments } from '../site/site-flags.ts';
 import { endWithParent } from './children.ts';
 import { dataFolder, knownCluster } from './cluster-file.ts';
 import { openLog } from './log.ts';
@@ -26,12 +28,14 @@ export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<
 }
 
 /** `nbos agent`: one host of the system in a data directory, until Ctrl-C. */
-export async function serveAgent(given: Arguments): Promise<void> {
+export async function serveAgent(typed: Arguments): Promise<void> {
   endWithParent();
   putSessionFirst();
+  const joined = await joinedArguments(typed);
+  const given = hostArguments(joined ?? typed);
   if (given['join'] !== undefined) {
     const { joinSystem } = await import('./join-actions.ts');
-    await joinSystem(given);
+    await joinSystem(given, joined !== undefined);
     return;
   }
   const idle = JOIN_OPTIONS.find((name) => given[name] !== undefined);

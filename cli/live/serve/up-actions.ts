@@ -17,6 +17,7 @@ import { connectText } from '../inspect/connect-text.ts';
 import { DOCKER_FLAGS } from '../options/docker-flags.ts';
 import { describedDocker } from '../options/docker-options.ts';
 import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
+import { gatewayStart } from '../site/remembered.ts';
 import { type Child, startChild } from './children.ts';
 import {
   type ClusterFile,
@@ -39,8 +40,15 @@ type TellReady = (url: string, text: string) => void;
 /** `nbos up`: gateway and hosts until Ctrl-C. */
 export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void> {
   putSessionFirst();
-  const data = dataFolder(textOf(given, 'data'));
+  const start = gatewayStart(given).given;
+  const data = dataFolder(textOf(start, 'data'));
   refuseCommand(data);
+  if (start['listen'] !== undefined)
+    throw new NbosError(
+      'usage',
+      `${start['config']} has gateway.listen: its hosts are other machines`,
+      'Start it with nbos gateway.',
+    );
   const forget = clusterUndo(data);
   let isReady = false;
   const ready = (url: string, text: string): void => {
@@ -48,10 +56,10 @@ export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void
     tellReady(given, url, text);
   };
   try {
-    const docker = describedDocker(given, readCluster(data)?.docker);
+    const docker = describedDocker(start, readCluster(data)?.docker);
     // A gateway that may not stay root cannot be in one process with hosts that must.
     const isApart = isSet(given, 'split') || leavesRoot({ docker });
-    await (isApart ? serveSplit : serveTogether)(given, load, ready);
+    await (isApart ? serveSplit : serveTogether)({ ...given, data }, load, ready);
   } catch (error) {
     // Options with which it cannot start are not those of the next start.
     if (!isReady) forget();
@@ -162,6 +170,7 @@ const PASSED_WORDS = [
   'kernel-spec',
   'workspace',
   'store',
+  'url',
   'tls-cert',
   'tls-key',
   'jupyterhub',

@@ -15,10 +15,23 @@ export const GATEWAY: Check = {
     const { hosts, gateway: about } = await new AdminClient(gateway!).status();
     const found = `${about.url}, version ${about.version}, policy ${about.policy}`;
     const up = hosts.filter((host) => host.up);
-    const down = hosts.filter((host) => !host.up).map(({ id }) => id);
-    if (up.length === 0)
-      return [problem(`${found}: no host is up`, 'Start agents: nbos agent --join … on each.')];
-    if (down.length === 0) return [ok(`${found}: ${hosts.length} hosts are up`)];
+    const drained = hosts.filter(
+      (host) => !host.up && (host.isDrained || host.state === 'drained'),
+    );
+    const idle = hosts.filter(({ state }) => state === 'idle');
+    const spare = [...drained, ...idle];
+    const down = hosts.filter((host) => !host.up && !spare.includes(host)).map(({ id }) => id);
+    if (up.length === 0) {
+      const todo =
+        drained.length > 0
+          ? 'Enable one: nbos hosts enable ID.'
+          : 'Start agents: nbos agent --join … on each.';
+      return [problem(`${found}: no host is up`, todo)];
+    }
+    const others = spare.map(
+      (host) => `; ${host.id} is ${idle.includes(host) ? 'idle' : 'drained'}`,
+    );
+    if (down.length === 0) return [ok(`${found}: ${up.length} hosts are up${others.join('')}`)];
     return [
       warning(
         `${found}: ${up.length} of ${hosts.length} hosts are up; not ${down.join(', ')}`,

@@ -59,6 +59,8 @@ export interface AdminParts {
   enableFaults: boolean;
   /** ends the connections of a user whose token is no more */
   dropUser: (user: string) => void;
+  /** Resolves when hosts have reported their kernels. @throws Refusal 503 */
+  whenReady: () => Promise<void>;
 }
 
 /** /nbos: the admin API, which the commands use. */
@@ -209,7 +211,8 @@ export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDa
   });
 }
 
-function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[] {
+function tokenRoutes(parts: AdminParts): Route[] {
+  const { users, limits, workspace } = parts;
   const wish = tokenRequest(limits);
   return [
     {
@@ -239,13 +242,29 @@ function tokenRoutes({ users, limits, workspace, dropUser }: AdminParts): Route[
       path: '/nbos/tokens/:name',
       admin: true,
       handle: async (context) => {
-        const name = context.req.param('name') ?? '';
-        await users.remove(name, context.req.query('label'));
-        dropUser(name);
+        const { label, keepKernels } = context.req.query();
+        const endsKernels = label === undefined && keepKernels === undefined;
+        await revokeTokens(parts, context.req.param('name') ?? '', label, endsKernels);
         return context.body(null, 204);
       },
     },
   ];
+}
+
+/** Kernels end as by a shutdown: their variables are retained for as long as others' are. */
+async function revokeTokens(
+  { admin, service, users, dropUser, whenReady }: AdminParts,
+  name: string,
+  label: string | undefined,
+  endsKernels: boolean,
+): Promise<void> {
+  // A user whose tokens are gone may have kernels still.
+  const hasOnlyKernels = endsKernels && !users.has(name) && admin.kernelsOf(name).length > 0;
+  if (!hasOnlyKernels) await users.remove(name, label);
+  dropUser(name);
+  if (!endsKernels) return;
+  await whenReady();
+  await Promise.all(admin.kernelsOf(name).map((kernel) => service.remove(kernel)));
 }
 
 /** One write a line would cost more than the lines. */

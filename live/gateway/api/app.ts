@@ -3,6 +3,7 @@ import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../admin.ts';
 import { contentsRoutes } from '../contents/routes.ts';
+import type { Enrolment } from '../hosts/enrolment.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
@@ -27,6 +28,7 @@ import { workloadRoutes } from '../workloads/routes.ts';
 import type { Workloads } from '../workloads/workloads.ts';
 import { adminRoutes } from './admin-routes.ts';
 import { frontPage, isFrontDoor } from './front-page.ts';
+import { openJoinRoute } from './join-route.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
 import { pageRoutes } from './page.ts';
@@ -52,10 +54,14 @@ export interface AppParts {
   /** where there are two gateways */
   leadership?: Pick<Leadership, 'check' | 'keep'> | undefined;
   workloads?: Workloads;
+  /** where hosts may join by invitation */
+  enrolment?: Enrolment | undefined;
   version: string;
   streams: Streams;
   /** ends the connections of a user whose token is no more */
   dropUser: (user: string) => void;
+  /** the path below which users find the gateway; '' or left out for none */
+  basePath?: string;
   /** answer names of the loopback only */
   checkHost: boolean;
   /** @throws Refusal 503 */
@@ -99,9 +105,21 @@ function pathnameOf(url: string): string {
 
 /** Who may pass, in this order: anyone to OPTIONS and /healthz, the rest with a token. */
 function guard(app: App, parts: AppParts): void {
-  const { admin, admission, signIn, metrics, checkHost, leadership, whenReady } = parts;
+  const {
+    admin,
+    admission,
+    signIn,
+    metrics,
+    checkHost,
+    leadership,
+    whenReady,
+    basePath = '',
+  } = parts;
   app.use(async (context, next) => {
+    context.set('basePath', basePath);
     await next();
+    const location = context.res.headers.get('location');
+    if (location?.startsWith('/')) context.header('location', basePath + location);
     context.header('referrer-policy', 'same-origin');
     context.header('x-content-type-options', 'nosniff');
     observe(context, parts);
@@ -127,6 +145,7 @@ function guard(app: App, parts: AppParts): void {
     return context.json(body, status);
   });
   signIn?.open(app);
+  openJoinRoute(app, parts.enrolment);
   app.use(async (context, next) => {
     const { incoming } = context.env;
     const url = new URL(context.req.url);

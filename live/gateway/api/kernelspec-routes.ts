@@ -66,7 +66,8 @@ async function specOf(service: KernelService, context: ApiContext): Promise<Spec
 
 async function model(context: ApiContext, { name, spec, folder }: Spec): Promise<object> {
   const { secret } = withoutSecret(new URL(context.req.url).pathname);
-  const base = `${secret === '' ? '' : `/t/${secret}`}/kernelspecs/${encodeURIComponent(name)}`;
+  const top = `${context.get('basePath')}${secret === '' ? '' : `/t/${secret}`}`;
+  const base = `${top}/kernelspecs/${encodeURIComponent(name)}`;
   const resources: Record<string, string> = {};
   const files = folder === '' ? [] : await readdir(folder).catch(() => []);
   for (const file of files.sort())

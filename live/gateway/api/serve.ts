@@ -6,8 +6,10 @@ import { getRequestListener } from '@hono/node-server';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
+import { bracketed } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
 import { Admission } from '../http/admission.ts';
+import { basePathOf, withoutBase, withSlash } from '../http/base-path.ts';
 import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { listen } from '../http/listen.ts';
@@ -39,9 +41,12 @@ export interface HttpOptions {
   enableFaults: boolean;
   leadership?: AppParts['leadership'];
   workloads?: Workloads;
+  enrolment?: AppParts['enrolment'];
   version: string;
   /** PEM */
   tls?: { cert: string; key: string };
+  /** where users find the gateway, without a slash at the end; it may have a path */
+  publicUrl?: string;
   behindProxy?: boolean;
   /** a JupyterHub whose users may come in with its tokens */
   jupyterhub?: HubSettings;
@@ -52,7 +57,7 @@ export interface HttpOptions {
 
 export interface HttpServer {
   readonly port: number;
-  /** without a slash at the end */
+  /** where programs of this machine find it, without a slash at the end */
   readonly url: string;
   /** For connections from now on. Throws when the two do not fit. */
   useCertificate(tls: { cert: string; key: string }): void;
@@ -74,8 +79,9 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const metrics = httpMetrics(options.metrics);
   const hub = options.jupyterhub && new JupyterHub(options.jupyterhub, users, limits);
   const behindProxy = options.behindProxy === true;
-  const admission = new Admission({ users, limits, behindProxy, metrics, hub });
-  const { openid: settings } = options;
+  const { openid: settings, publicUrl } = options;
+  const basePath = basePathOf(publicUrl);
+  const admission = new Admission({ users, limits, behindProxy, publicUrl, metrics, hub });
   const shared = {
     service,
     admission,
@@ -92,7 +98,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const channels = new Channels(shared);
   const streams = new Streams(() => admin.parts, limits);
   const app = httpApp({
-    ...{ ...options, ...shared, streams, registry: options.metrics },
+    ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
     signIn: settings && new SignIn({ settings, users, admission, limits }),
     dropUser: (user) => {
       channels.connections.dropUser(user);
@@ -100,12 +106,16 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     },
   });
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
-  const server = newServer(
-    options,
-    limits,
-    (request, response) => void listener(request, response),
-  );
-  server.on('upgrade', channels.upgrade);
+  const server = newServer(options, limits, (request, response) => {
+    const location = withSlash(request.url ?? '', basePath);
+    if (location !== undefined) return void response.writeHead(307, { location }).end();
+    request.url = withoutBase(request.url ?? '', basePath);
+    void listener(request, response);
+  });
+  server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
+    request.url = withoutBase(request.url ?? '', basePath);
+    channels.upgrade(request, socket, head);
+  });
   countGarbage(server, metrics);
   try {
     await listen(server, options);
@@ -114,10 +124,11 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     throw error;
   }
   const { port } = server.address() as AddressInfo;
-  const scheme = options.tls === undefined ? 'http' : 'https';
+  const direct = `${options.tls === undefined ? 'http' : 'https'}://${bracketed(host)}:${port}${basePath}`;
   return {
     port,
-    url: `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}`,
+    // A certificate names the public host, not the address that is listened on.
+    url: options.tls !== undefined && !behindProxy ? (publicUrl ?? direct) : direct,
     useCertificate: (tls) => {
       if (server instanceof TlsServer) server.setSecureContext(tls);
     },

@@ -9,7 +9,18 @@ import type { Users } from '../users.ts';
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });
 
-/** /nbos/users: what users have, and how much they may have. */
+const DATE = /^\d{4}(-\d\d){0,2}$/;
+
+/** @throws NbosError request-invalid unless it is a year, a month or a day of the calendar */
+function checkedDate(name: string, text: string): string {
+  if (DATE.test(text) && new Date(text).toJSON()?.startsWith(text)) return text;
+  throw new NbosError(
+    'request-invalid',
+    `${name}: expected a date such as 2026-11-23, 2026-11 or 2026, found "${text.slice(0, 40)}"`,
+  );
+}
+
+/** /nbos/users and /nbos/usage: what users have, may have, and have used. */
 export function usageRoutes(parts: {
   admin: AdminService;
   users: Users;
@@ -24,6 +35,19 @@ export function usageRoutes(parts: {
         const asker = context.get('user');
         const all = asker.admin ? users.list().map(({ name }) => name) : [asker.id];
         return context.json([...new Set(all)].map((name) => admin.usageOf(name)));
+      },
+    },
+    {
+      method: 'GET',
+      path: '/nbos/usage',
+      handle: (context) => {
+        const from = checkedDate('from', context.req.query('from') ?? '1970');
+        const to = checkedDate('to', context.req.query('to') ?? '9999');
+        if (from.slice(0, to.length) > to)
+          throw new NbosError('request-invalid', `from (${from}) is after to (${to})`);
+        const asker = context.get('user');
+        const rows = admin.usageBetween(from, to);
+        return context.json(rows.filter(({ user }) => asker.admin || user === asker.id));
       },
     },
     {

@@ -20,6 +20,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
     gpus: hello?.gpus ?? 0,
     gpusCommitted: booked === undefined ? 0 : booked.allocated.gpuMillis / 1000,
     ...(booked === undefined ? {} : gpusOf(booked)),
+    ...(brain.drains.has(id) ? { isDrained: true } : {}),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
     note: [noteOf(brain, host, state, replicas), unfitNote(host), diskNote(brain, host)]

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { isVouched, type Pass, type Users } from '../users.ts';
+import { basePathOf } from './base-path.ts';
 import { Guesses } from './guesses.ts';
 import type { JupyterHub } from './jupyterhub.ts';
 import type { HttpLimits } from './limits.ts';
@@ -14,6 +15,8 @@ export interface AdmissionOptions {
   limits: HttpLimits;
   /** the address of a client is what the proxy in front says */
   behindProxy: boolean;
+  /** where users find the gateway, if that is known */
+  publicUrl?: string | undefined;
   metrics: HttpMetrics;
   /** knows the tokens that we do not */
   hub?: JupyterHub | undefined;
@@ -69,16 +72,18 @@ export class Admission {
 
   /** What browsers are given in place of the token that stood in their address. */
   cookie(request: IncomingMessage, pass: Pass): string {
-    const { users, behindProxy, limits } = this.#options;
+    const { users, behindProxy, limits, publicUrl } = this.#options;
     const isTls =
       'encrypted' in request.socket ||
+      (behindProxy && publicUrl?.startsWith('https:')) ||
       (behindProxy && request.headers['x-forwarded-proto'] === 'https');
     const value = `${cookieName(request)}=${users.cookieFor(pass, limits.cookieMs)}`;
-    return `${value}; Path=/; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
+    // Other services below the same host name must not be sent the cookie.
+    return `${value}; Path=${basePathOf(publicUrl) || '/'}; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
   }
 
   *#shownBy(request: IncomingMessage, url: URL, mayAsk: boolean) {
-    const { users, hub } = this.#options;
+    const { users, hub, publicUrl } = this.#options;
     const withToken = (token: string) => users.withToken(token) ?? hub?.passOf(token, mayAsk);
     const header = SCHEME.exec(request.headers.authorization ?? '')?.[1];
     if (header !== undefined) yield { secret: header, find: withToken, isInAddress: false };
@@ -88,7 +93,7 @@ export class Admission {
     const { secret } = withoutSecret(url.pathname);
     const withPath = (path: string): Pass | undefined => users.withPath(path);
     if (secret !== '') yield { secret, find: withPath, isInAddress: true };
-    const cookie = isOwnPage(request) ? cookieOf(request) : undefined;
+    const cookie = isOwnPage(request, publicUrl) ? cookieOf(request) : undefined;
     const withCookie = (text: string): Pass | undefined => users.withCookie(text);
     if (cookie !== undefined) yield { secret: cookie, find: withCookie, isInAddress: false };
   }
@@ -117,12 +122,13 @@ export function cleanAddress({ pathname, searchParams }: URL): string {
  * A browser sends its cookies along whoever's page has it send a request. They count for pages of
  * this server, and for addresses that a person opens: those only show something.
  */
-function isOwnPage(request: IncomingMessage): boolean {
+function isOwnPage(request: IncomingMessage, publicUrl: string | undefined): boolean {
   const { origin, host = '' } = request.headers;
   const site = request.headers['sec-fetch-site'];
   if (isPageOpened(request)) return true;
   if (site !== undefined) return site === 'same-origin';
-  // Older browsers say less.
+  // Older browsers say less, and a proxy may have put another name into Host.
+  if (publicUrl !== undefined && origin === new URL(publicUrl).origin) return true;
   return origin === undefined
     ? request.method === 'GET' && request.headers.upgrade === undefined
     : origin.replace(/^https?:\/\//, '') === host;

@@ -12,6 +12,7 @@ export interface ApiEnvironment {
     user: User;
     /** which of the user's tokens was shown */
     label: string;
+    basePath: string;
     route: string;
     /** counts the body while it is read */
     share: Share;

@@ -3,7 +3,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { backedUpFiles } from '../../backup.ts';
+import { backedUpFiles, USAGE_FOLDER } from '../../backup.ts';
 import { Seal } from '../../stores/seal.ts';
 import type { KeyPair } from '../../wire/keys.ts';
 import type { KeptState, StateVersion } from '../../wire/leadership.ts';
@@ -28,7 +28,8 @@ export async function takeFiles(data: string, files: Files): Promise<void> {
     await mkdir(dirname(join(data, name)), { recursive: true, mode: 0o700 });
     await writeWhole(join(data, name), text);
   }
-  for (const name of Object.keys(before))
+  // A gateway of an earlier version knows of no usage, which is no reason to forget it.
+  for (const name of Object.keys(before).filter((each) => !each.startsWith(USAGE_FOLDER)))
     if (files[name] === undefined) await rm(join(data, name), { force: true });
 }
 

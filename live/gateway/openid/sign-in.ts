@@ -109,7 +109,8 @@ export class SignIn {
     } catch (error) {
       const isForPeople = error instanceof Refusal || error instanceof NbosError;
       if (!isForPeople) throw error;
-      const hint = error instanceof NbosError ? error.hint : (error.reason ?? '');
+      const hint =
+        error instanceof NbosError ? error.hint : (error.reason ?? error.extra['hint'] ?? '');
       return doorPage(context, settings.url, `${error.message}. ${hint}`);
     } finally {
       this.#running--;
@@ -152,7 +153,7 @@ export class SignIn {
   #keep(context: ApiContext, attempt?: Attempt): void {
     const { state = '', nonce = '', verifier = '' } = attempt ?? {};
     setCookie(context, this.#cookieName(context), `${state}.${nonce}.${verifier}`, {
-      path: '/',
+      path: context.get('basePath') || '/',
       httpOnly: true,
       sameSite: 'Lax',
       secure: this.#parts.settings.url.startsWith('https:'),

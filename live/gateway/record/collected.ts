@@ -16,19 +16,19 @@ export function collected(registry: Registry, metrics: readonly Collected[]): vo
     });
 }
 
-/** The same for a gauge with a label. The values of one label are added up. */
+/** The same for a metric with a label. The values of one label are added up. */
 export function collectedBy(
   registry: Registry,
   label: string,
   [name, help]: readonly [name: string, help: string],
   values: () => Iterable<readonly [string, number]>,
 ): void {
-  new Gauge({
+  new (name.endsWith('_total') ? Counter : Gauge)({
     name,
     help,
     registers: [registry],
     labelNames: [label],
-    collect() {
+    collect(this: Counter | Gauge) {
       this.reset();
       for (const [key, value] of values()) this.inc({ [label]: key }, value);
     },

@@ -44,3 +44,20 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
       [...table].filter(({ isKept }) => !isKept).map((each) => [each.meta.userId, value(each)]),
     );
 }
+
+/**
+ * Counts from this gateway's start. The stored total falls a little after a crash, which Prometheus
+ * would take for a reset, and then count all of it again.
+ */
+export function usageCounter(
+  registry: Registry,
+  table: KernelTable,
+  used: () => ReadonlyMap<string, number>,
+): void {
+  const help = 'GPU-seconds for which kernels have held GPUs';
+  // A series that begins at 0 has its first cell in `increase()` too.
+  collectedBy(registry, 'user', ['nbos_user_gpu_seconds_total', help], () => [
+    ...[...table].map(({ meta }) => [meta.userId, 0] as const),
+    ...used(),
+  ]);
+}

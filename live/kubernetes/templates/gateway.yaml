@@ -69,6 +69,13 @@ spec:
             {{- if .Values.secrets.openid }}
             - --openid=/run/secrets/openid/openid.json
             {{- end }}
+            {{- /* A gateway remembers these, so values that no longer name one must switch it off. */}}
+            {{- $named := printf "%s %s" (join " " .Values.gateway.args) (ternary "--openid" "" (not (empty .Values.secrets.openid))) }}
+            {{- range list "--openid" "--jupyterhub" "--url" }}
+            {{- if not (contains . $named) }}
+            - {{ . }}=none
+            {{- end }}
+            {{- end }}
             {{- range .Values.gateway.args }}
             - {{ . | quote }}
             {{- end }}

@@ -186,6 +186,14 @@ export class FakeAdmin implements AdminService {
     return { name, kernels, gpus: none, gpuHours: none, stateMb: none };
   }
 
+  usageBetween(from: string) {
+    return ['admin', 'ann'].map((user) => ({ month: from, user, gpuHours: 1 }));
+  }
+
+  kernelsOf(): string[] {
+    return [];
+  }
+
   setQuota(name: string, change: QuotaChange): UserUsage {
     this.quotas.set(name, change);
     return this.usageOf(name);

@@ -1,0 +1,116 @@
+import { existsSync } from 'node:fs';
+import { rename } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import { NbosError } from '../../../core/errors.ts';
+import { askToJoin } from '../../../live/client/ask-to-join.ts';
+import { refuseNewer } from '../../../live/format-version.ts';
+import { HOST_KEYS_FORMAT, type HostKeys } from '../../../live/wire/host-keys.ts';
+import { INVITATION, type Invitation, readInvitation } from '../../../live/wire/invitation.ts';
+import { keyPair } from '../../../live/wire/keys.ts';
+import { writeWhole } from '../../../live/write-whole.ts';
+import { readJson } from '../../../traces/files/config.ts';
+import { type Arguments, printNote, textOf } from '../../arguments.ts';
+import { dataFolder } from '../serve/cluster-file.ts';
+import { hostId } from '../serve/host-id.ts';
+import { readSite } from './site-file.ts';
+import { stated } from './site-flags.ts';
+
+const FORMAT = 1;
+const JOINED = z.object({
+  host: z.string(),
+  /** with the host's ticket as its secret */
+  gateway: INVITATION,
+  /** the flags of this host's starts since its last invitation */
+  flags: z.record(z.string(), z.unknown()),
+});
+type Joined = z.infer<typeof JOINED>;
+
+/** Arguments that say nothing about the host. */
+const PASSING = ['_', '$0', 'data', 'host', 'quiet', 'json'];
+const PATHS = ['config', 'workspace'];
+
+/**
+ * The arguments of a host that joins by NBOS_INVITATION, or has done so before; undefined for
+ * other hosts. It fetches the site file at each start, and uses its copy while no gateway answers.
+ * @throws NbosError usage, gateway-unreachable, token-invalid, change-refused
+ */
+export async function joinedArguments(given: Arguments): Promise<Arguments | undefined> {
+  const text = process.env['NBOS_INVITATION'] || undefined;
+  delete process.env['NBOS_INVITATION'];
+  const invitation = text === undefined ? undefined : readInvitation(text);
+  const folder = folderOf(given);
+  const before = invitation === undefined ? joinedBefore(given) : readJoined(folder);
+  if (invitation === undefined && before === undefined) return undefined;
+  const host = hostId(textOf(given, 'host') ?? before?.host, '');
+  const flags = { ...(invitation === undefined ? before?.flags : {}), ...flagsToKeep(given) };
+  let { gateway } = before ?? {};
+  const ways = [invitation, gateway].filter((way) => way !== undefined);
+  for (const way of ways)
+    try {
+      gateway = await fetchSite(folder, way, host);
+      break;
+    } catch (error) {
+      if (before?.host !== host || !(error instanceof NbosError)) throw error;
+      const next = way === ways.at(-1) ? 'the site file of the last start' : 'its own key';
+      printNote(given, `this host goes on with ${next}: ${error.message}. ${error.hint}`);
+    }
+  const joined = { host, gateway: gateway!, flags };
+  await writeWhole(join(folder, 'joined.json'), JSON.stringify({ v: FORMAT, ...joined }));
+  return argumentsOf(given, joined);
+}
+
+/** The same from what is stored, for commands that change nothing. */
+export function storedArguments(given: Arguments): Arguments | undefined {
+  const joined = joinedBefore(given);
+  return joined && argumentsOf(given, joined);
+}
+
+function argumentsOf(given: Arguments, { flags }: Joined): Arguments {
+  const folder = folderOf(given);
+  const own = { keys: join(folder, 'host.keys'), config: join(folder, 'site.json') };
+  return { ...own, ...flags, ...stated(given), data: dataFolder(textOf(given, 'data')) };
+}
+
+function folderOf(given: Arguments): string {
+  return join(dataFolder(textOf(given, 'data')), 'joined');
+}
+
+/** Not for a command line that brings keys of its own, or means another host. */
+function joinedBefore(given: Arguments): Joined | undefined {
+  const joined = given['keys'] === undefined ? readJoined(folderOf(given)) : undefined;
+  return (textOf(given, 'host') ?? joined?.host) === joined?.host ? joined : undefined;
+}
+
+/** @throws NbosError file-corrupt, format-version */
+function readJoined(folder: string): Joined | undefined {
+  const path = join(folder, 'joined.json');
+  if (!existsSync(path)) return undefined;
+  const stored = readJson(path);
+  refuseNewer(path, stored, FORMAT);
+  const parsed = JOINED.safeParse(stored);
+  if (parsed.success) return parsed.data;
+  throw new NbosError('file-corrupt', `${path} is damaged`, 'Delete it and use a new invitation.');
+}
+
+function flagsToKeep(given: Arguments): Arguments {
+  const flags = Object.entries(stated(given)).filter(([name]) => !PASSING.includes(name));
+  return Object.fromEntries(
+    flags.map(([name, value]) => [name, PATHS.includes(name) ? resolve(String(value)) : value]),
+  );
+}
+
+/** Stores keys and site file; returns how to ask for them the next time. */
+async function fetchSite(folder: string, way: Invitation, host: string): Promise<Invitation> {
+  // Stored first: a host that is killed now asks again with the same key.
+  const pair = await keyPair(folder, 'host');
+  const { site, ticket, ...told } = await askToJoin(way, host, pair.publicKey);
+  const keys: HostKeys = { v: HOST_KEYS_FORMAT, host, pair, ...told };
+  await writeWhole(join(folder, 'host.keys'), JSON.stringify(keys));
+  // A newer gateway may have settings that this version refuses: the last copy then stays.
+  const [fetched, path] = [join(folder, 'fetched-site.json'), join(folder, 'site.json')];
+  await writeWhole(fetched, JSON.stringify(site, null, 2));
+  readSite(fetched);
+  await rename(fetched, path);
+  return { ...way, secret: ticket };
+}

@@ -1,0 +1,31 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
+import { unbracketed } from '../../wire/addresses.ts';
+import { type Check, ok, problem, warning } from '../finding.ts';
+
+const SOON_MS = 14 * 86_400_000;
+
+/** That clients will accept the gateway's certificate. */
+export const CERTIFICATE: Check = {
+  name: 'tls',
+  applies: ({ certificate }) => certificate !== undefined,
+  async look(subject) {
+    const { cert, key, name } = subject.certificate!;
+    const certificate = new X509Certificate(await readFile(cert));
+    if (!certificate.checkPrivateKey(createPrivateKey(await readFile(key))))
+      return [problem(`${key} is not the key of ${cert}`, 'Name the pair that belongs together.')];
+    const host = unbracketed(name);
+    const fits =
+      name === '' || (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host));
+    if (!fits) {
+      const names = certificate.subjectAltName ?? certificate.subject;
+      return [problem(`${cert} is for ${names}, not for ${name}`, 'Correct it or gateway.url.')];
+    }
+    const end = new Date(certificate.validTo);
+    const found = `${cert} is valid until ${end.toISOString().slice(0, 10)}`;
+    const leftMs = end.getTime() - Date.now();
+    if (leftMs > SOON_MS) return [ok(found)];
+    return [(leftMs > 0 ? warning : problem)(found, 'Renew it; the gateway reloads the files.')];
+  },
+};

@@ -1,0 +1,27 @@
+import type { Hono } from 'hono';
+import { bodyLimit } from 'hono/body-limit';
+import { JOIN_REQUEST } from '../../wire/invitation.ts';
+import type { Enrolment } from '../hosts/enrolment.ts';
+import { type ApiEnvironment, Refusal } from '../http/responses.ts';
+
+const PATH = '/nbos/join';
+const BODY_BYTES = 1024;
+
+/** The route of invited hosts. They have no token: the secret is in the body. */
+export function openJoinRoute(app: Hono<ApiEnvironment>, enrolment: Enrolment | undefined): void {
+  const tooLarge = (): never => {
+    throw new Refusal(413, `A request to join has at most ${BODY_BYTES} bytes`);
+  };
+  app.use(PATH, bodyLimit({ maxSize: BODY_BYTES, onError: tooLarge }));
+  app.post(PATH, async (context) => {
+    context.set('route', PATH);
+    if (enrolment === undefined)
+      throw new Refusal(403, 'This gateway takes no hosts by invitation', {
+        reason: 'Start it with a site file that has gateway.listen.',
+      });
+    const request = JOIN_REQUEST.safeParse(await context.req.json().catch(() => undefined));
+    if (!request.success) throw new Refusal(400, 'A request to join has host, key and secret');
+    context.header('cache-control', 'no-store');
+    return context.json(await enrolment.answer(request.data));
+  });
+}

@@ -1,0 +1,109 @@
+import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import { z } from 'zod';
+import type { MonthlyUsage } from '../../admin-types.ts';
+import { type StateFile, stateFile } from '../state-file.ts';
+
+const DAY_MS = 86_400_000;
+const SECONDS_PER_HOUR = 3_600;
+const YEAR_FILE = /^(\d{4})\.json$/;
+
+const YEAR = z.object({
+  v: z.literal(1),
+  /** GPU-seconds by month (2026-11), user, and day of the month */
+  months: z.record(z.string(), z.record(z.string(), z.array(z.number()))),
+});
+
+/**
+ * For how long each user has held GPUs on each day, in UTC. Nothing is ever removed. Each year has
+ * a file, so that only the present one is written again.
+ */
+export class UsageHistory {
+  /** GPU-seconds of each user since this gateway started */
+  readonly sinceStart = new Map<string, number>();
+  /** there was no history before */
+  readonly isNew: boolean;
+  readonly #place: { folder: string; log: Logger } | undefined;
+  readonly #months = new Map<string, Map<string, number[]>>();
+  readonly #changedYears = new Set<string>();
+
+  /** Without a place nothing outlives this gateway. @throws NbosError format-version */
+  constructor(place?: { folder: string; log: Logger }) {
+    this.#place = place;
+    const names = place && existsSync(place.folder) ? readdirSync(place.folder) : [];
+    this.isNew = names.length === 0;
+    for (const year of names.flatMap((name) => YEAR_FILE.exec(name)?.[1] ?? []))
+      for (const [month, users] of Object.entries(this.#fileOf(year).read()?.months ?? {}))
+        this.#months.set(month, new Map(Object.entries(users)));
+  }
+
+  /** The user has held so many GPUs between two moments, in ms since the epoch. */
+  count(user: string, gpus: number, fromMs: number, toMs: number): void {
+    for (let at = fromMs; at < toMs; ) {
+      const end = Math.min(toMs, (Math.floor(at / DAY_MS) + 1) * DAY_MS);
+      const seconds = (gpus * (end - at)) / 1000;
+      this.add(user, at, seconds);
+      this.sinceStart.set(user, (this.sinceStart.get(user) ?? 0) + seconds);
+      at = end;
+    }
+  }
+
+  /** Adds GPU-seconds to the day of a moment. */
+  add(user: string, atMs: number, seconds: number): void {
+    const date = new Date(atMs);
+    const month = date.toISOString().slice(0, 7);
+    const users = this.#months.get(month) ?? new Map<string, number[]>();
+    const days = users.get(user) ?? [];
+    while (days.length < date.getUTCDate()) days.push(0);
+    days[date.getUTCDate() - 1]! += seconds;
+    this.#months.set(month, users.set(user, days));
+    this.#changedYears.add(month.slice(0, 4));
+  }
+
+  /** From one date to another, both included; each is a year, a month or a day in ISO form. */
+  between(from: string, to: string): MonthlyUsage[] {
+    const isWithin = (day: string): boolean => day >= from && day.slice(0, to.length) <= to;
+    const rows = [...this.#months].flatMap(([month, users]) =>
+      [...users].map(([user, days]) => {
+        const wanted = days.filter((_, at) =>
+          isWithin(`${month}-${String(at + 1).padStart(2, '0')}`),
+        );
+        const seconds = wanted.reduce((sum, each) => sum + each, 0);
+        return { month, user, gpuHours: seconds / SECONDS_PER_HOUR };
+      }),
+    );
+    const used = rows.filter(({ gpuHours }) => gpuHours > 0);
+    return used.sort((a, b) => (a.month + a.user < b.month + b.user ? -1 : 1));
+  }
+
+  /** Throws when a file cannot be written; the next call tries it again. */
+  save(): void {
+    if (this.#place === undefined) return;
+    for (const year of this.#changedYears) {
+      const months = [...this.#months]
+        .filter(([month]) => month.startsWith(year))
+        .map(([month, users]) => [month, Object.fromEntries([...users].map(rounded))]);
+      mkdirSync(this.#place.folder, { recursive: true, mode: 0o700 });
+      this.#fileOf(year).write({ v: 1, months: Object.fromEntries(months) });
+      this.#changedYears.delete(year);
+    }
+  }
+
+  #fileOf(year: string): StateFile<z.infer<typeof YEAR>> {
+    const { folder, log } = this.#place!;
+    return stateFile(join(folder, `${year}.json`), YEAR, ({ err, path }) => {
+      // The next save would overwrite what somebody could still repair.
+      const aside = `${path}.damaged-${Date.now()}`;
+      renameSync(path, aside);
+      log.error(
+        { err },
+        `the usage of ${year} is damaged, and kept as ${aside}: restore a backup of it`,
+      );
+    });
+  }
+}
+
+function rounded([user, days]: [string, number[]]): [string, number[]] {
+  return [user, days.map((seconds) => Math.round(seconds * 1000) / 1000)];
+}

@@ -1,0 +1,45 @@
+import { z } from 'zod';
+import { siteSchema } from '../../cli/live/site/schema.ts';
+import { ALL_OPTIONS, membersAt } from '../../cli/live/site/site-file.ts';
+import { schemaOf } from '../../traces/files/config-schema.ts';
+import { code, page, table } from './markdown.ts';
+
+function jsonSchemaOf(schema: z.ZodType): Record<string, unknown> {
+  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' });
+  return rest;
+}
+
+function rowsAt(path: readonly string[]): string[][] {
+  return Object.entries(membersAt(siteSchema(''), path)).flatMap(([name, member]) => {
+    const meaning = jsonSchemaOf(member)['description'];
+    const own = meaning === undefined ? [] : [[code([...path, name].join('.')), String(meaning)]];
+    return [...own, ...rowsAt([...path, name])];
+  });
+}
+
+export function sitePage(): string {
+  return page('The site file', [
+    'The JSON file of `--config` [describes a site](../deploying.md#several-machines). It holds ' +
+      'the settings below, and any [option](options.md) at its top level. A setting stands for ' +
+      "the flag of the same name, and a flag wins. Relative paths start at the file's directory. " +
+      'For an editor, set `$schema` to the path of [site.schema.json](site.schema.json).',
+    table(['Setting', 'Meaning'], rowsAt([])),
+  ]);
+}
+
+/** One line for each member, so that a change of one is one line of a diff. */
+export function siteJsonSchema(): string {
+  const options = Object.entries(ALL_OPTIONS).map(([name, option]) => {
+    // Times may be written like "30s".
+    const duration = option.unit === 'ms' && { type: ['number', 'string'] };
+    return [name, { ...jsonSchemaOf(schemaOf(option)), ...duration, description: option.meaning }];
+  });
+  const settings = Object.entries(jsonSchemaOf(siteSchema(''))['properties'] as object);
+  const members = [...settings, ...options].map(
+    ([name, schema]) => `${JSON.stringify(name)}: ${JSON.stringify(schema)}`,
+  );
+  const head =
+    '"$schema": "https://json-schema.org/draft/2020-12/schema", "title": "NotebookOS site file", ' +
+    '"type": "object", "additionalProperties": false';
+  return `{${head}, "properties": {\n${members.join(',\n')}\n}}\n`;
+}
