@@ -64,4 +64,12 @@ test('a policy that never returns is stopped, and what was checked before is tol
     assert.match(stderr, /^policy-invalid: \.\/mine\.ts: 2 of \d+ checks failed/);
   }));
 
+test('time in which a policy does not get the CPU fails no check', () =>
+  inFolder((dir) => {
+    const waits = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);\n';
+    writeFileSync(join(dir, 'mine.ts'), waits + policy('order: () => 0,'));
+    const { stdout } = nbos(['policy', 'check', './mine.ts', '--timeout', '4s'], dir);
+    assert.match(stdout, /: (\d+) of \1 checks passed/);
+  }));
+
 test.run();

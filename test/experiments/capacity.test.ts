@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { planHosts } from '../../experiments/capacity/plan.ts';
 import { isMet, parseTarget, shownValue } from '../../experiments/capacity/target.ts';
+import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
@@ -49,6 +50,20 @@ test('a plan has the fewest hosts that meet the target, and says how sure that i
   const config = { hosts: ours!.hosts!, fixed: true };
   const { summary } = await simulate({ trace: TRACE, policy: 'notebookos', config });
   assert.is(summary['delay_p90_ms'], ours!.values[0]);
+});
+
+test('a record that is too small to plan by says what it lacks', () => {
+  const enough = { notebooks: 30, cells: 200, ms: 7 * 86_400_000 };
+  assert.is(tooLittle(enough, parseTarget('delay.p95<30s')), '');
+  assert.match(
+    tooLittle(enough, parseTarget('delay.p99<30s')),
+    /least 1000 cells for delay.p99, not 200\.$/,
+  );
+  const few = { ...enough, notebooks: 2, ms: 60_000 };
+  assert.match(
+    tooLittle(few, parseTarget('delay.mean<1s')),
+    /a week, not .*; 30 notebooks, not 2\.$/,
+  );
 });
 
 test('a target that no number of hosts meets is told as such', async () => {

@@ -15,7 +15,9 @@ test('a file of options that has changed is used, unless it is wrong', async () 
   const used: Changeable[] = [];
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
-  const given = { config, set: ['kernelsPerUser=3'] };
+  // A key that cannot be read keeps nothing else from being used.
+  const tls = { 'tls-cert': join(folder, 'cert'), 'tls-key': join(folder, 'key') };
+  const given = { ...tls, config, set: ['kernelsPerUser=3'] };
   const end = followFiles(given, log, (now) => used.push(now), 20);
   // The watcher takes its first look in the background, and misses a change made before that.
   await eventually(() => {

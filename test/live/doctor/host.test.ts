@@ -19,6 +19,7 @@ import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import { HOST_KEYS_FORMAT } from '../../../live/wire/host-keys.ts';
 import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/wire/keys.ts';
+import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
 import { findingsOf, subjectWith } from './subject-kit.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
@@ -229,6 +230,22 @@ test('a gateway that is not there, or an address that is none', async () => {
   assert.match(gone!.found, /cannot be reached: ECONNREFUSED/);
   const [none] = await findingsOf(subjectWith({ join: 'somewhere' }), 'join');
   assert.match(none!.todo, /tcp:\/\/HOST:PORT/);
+});
+
+test('a host that is out of service on purpose is no warning', async () => {
+  const fake = await FakeGateway.start();
+  const found = async (): Promise<string> => {
+    const subject = subjectWith({ gateway: { url: fake.url, token: TOKEN } });
+    const [finding] = await findingsOf(subject, 'gateway');
+    return `${finding!.level} ${finding!.found}`;
+  };
+  try {
+    assert.match(await found(), /^warning .*not h2$/);
+    fake.status.hosts[1]!.isDrained = true;
+    assert.match(await found(), /^ok .*h2 is drained$/);
+  } finally {
+    await fake.stop();
+  }
 });
 
 test('whether all hosts of a gateway see one workspace', async () => {

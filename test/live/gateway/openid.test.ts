@@ -222,6 +222,20 @@ test('people keep the names that they have, and a name stays with its account', 
   assert.is(await outcomeOf(successor), 'ada@example.org');
 });
 
+test('below a path, redirects and cookies stay below it', async () => {
+  const port = await freePort();
+  const url = `http://127.0.0.1:${port}/lab`;
+  const client = { clientId: CLIENT.id, clientSecret: CLIENT.secret };
+  const openid = OPENID_SETTINGS.parse({ issuer: provider.url, ...client, url, allow: 'everyone' });
+  http = await served({ port, openid, publicUrl: url });
+  const begun = await fetch(`${url}/nbos/sign-in`, { redirect: 'manual' });
+  assert.match(begun.headers.get('set-cookie')!, 'Path=/lab;');
+  const browser = new Browser();
+  const { location } = await browser.signIn();
+  assert.is(location, `${url}/nbos/account`);
+  assert.match((await browser.open(location)).text, /signed in as ada/);
+});
+
 test('a session has an end, and a provider that is away lets nobody in', async () => {
   await start({}, { signInMs: 1 });
   const browser = new Browser();

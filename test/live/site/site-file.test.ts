@@ -1,0 +1,158 @@
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { GATEWAY_FLAGS, HOST_FLAGS } from '../../../cli/live/commands.ts';
+import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
+import { writeCluster } from '../../../cli/live/serve/cluster-file.ts';
+import { gatewayStart } from '../../../cli/live/site/remembered.ts';
+import { hostArguments } from '../../../cli/live/site/site-flags.ts';
+import { testWithPart } from '../../skip.ts';
+import { refuses, works } from '../commands/run-here.ts';
+import { findingsOf, subjectWith } from '../doctor/subject-kit.ts';
+import { NO_OPENSSL, writeCertificate } from './kit.ts';
+
+const test = suite('the site file');
+let folder: string;
+let config: string;
+const at = (name: string): string => join(folder, name);
+const write = (site: unknown): void => writeFileSync(config, JSON.stringify(site));
+
+test.before.each(() => {
+  folder = mkdtempSync(join(tmpdir(), 'nbos-site-file-'));
+  config = at('site.json');
+});
+test.after.each(() => rmSync(folder, { recursive: true }));
+
+/** What a gateway with these flags would run with; it is remembered as at a start. */
+async function started(flags: object = {}) {
+  const { given, kept } = gatewayStart({ data: at('data'), ...flags });
+  const cluster = { ...(await describedCluster(given, at('data'))), ...kept };
+  writeCluster(at('data'), cluster);
+  return cluster;
+}
+
+test('a mistake is told with its place', async () => {
+  const mistakes: [unknown, RegExp][] = [
+    [{ gateway: { tlscert: 'a' } }, /gateway: unknown member "tlscert".*tlsCert/],
+    [{ docker: { imag: 'a' } }, /docker: unknown member "imag".*image/],
+    [{ docker: { pids: 'many' } }, /docker\.pids: expected number/],
+    [{ gateway: { port: 70_000 } }, /gateway\.port: /],
+    [{ tlsCert: 'a' }, /belongs in the section "gateway"/],
+    [{ worksapce: 'a' }, /unknown option "worksapce".*workspace/],
+    [{ maxCellMs: 'long' }, /maxCellMs: expected/],
+    [[], /expected an object/],
+  ];
+  for (const [site, message] of mistakes) {
+    write(site);
+    await refuses(['backup', at('backup'), '--config', config], process.env, message);
+  }
+});
+
+test('every flag of a gateway that describes a site has a setting', async () => {
+  const schema = readFileSync(
+    new URL('../../../../docs/reference/site.schema.json', import.meta.url),
+    'utf8',
+  );
+  const camel = (flag: string): string => flag.replaceAll(/-(.)/g, (_, next) => next.toUpperCase());
+  const lacking = Object.keys({ ...GATEWAY_FLAGS, ...HOST_FLAGS }).filter(
+    (flag) => !schema.includes(`"${camel(flag)}":`),
+  );
+  assert.equal(lacking, ['config', 'set', 'move-every-cell']);
+});
+
+test('hosts find the gateway by its URL, and their flags win', () => {
+  const gateway = { url: 'https://gpu.example.org/lab', listen: '[::]:7400' };
+  write({ workspace: 'work', docker: { image: 'a:1', shmMb: 9 }, gateway });
+  assert.equal(hostArguments({ config, image: 'b:1' }), {
+    ...{ config, workspace: at('work'), join: 'gpu.example.org:7400' },
+    ...{ docker: '', image: 'b:1', 'shm-mb': 9 },
+  });
+  assert.is(hostArguments({ config, docker: 'none' })['image'], undefined);
+  assert.equal(addressOf('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
+  assert.equal(addressOf('listen', '[10.0.0.1]:7401'), { host: '10.0.0.1', port: 7401 });
+  assert.throws(() => addressOf('listen', 'fd00::1:7400'), /expected ADDRESS:PORT/);
+});
+
+test('TLS and login that flags gave stay until they are switched off', async () => {
+  const access = {
+    ...{ 'tls-cert': at('cert'), 'tls-key': at('key'), openid: at('openid') },
+    ...{ jupyterhub: 'https://hub', 'jupyterhub-admins': true, 'behind-proxy': true },
+  };
+  await started(access);
+  assert.equal((await started()).access, access);
+  await refuses(['gateway', '--data', at('data')], process.env, /cert cannot be read/);
+  const next = await started({
+    'tls-cert': at('new'),
+    jupyterhub: 'https://other',
+    openid: 'none',
+  });
+  assert.equal(next.access, {
+    'tls-cert': at('new'),
+    'tls-key': at('key'),
+    jupyterhub: 'https://other',
+  });
+  assert.equal((await started({ 'tls-cert': 'none', jupyterhub: 'none' })).access, {});
+});
+
+test('a restart reads the file again, and a deleted line never opens anything', async () => {
+  const gateway = { tlsCert: 'c', tlsKey: 'k', openid: 'o', trustUsers: true, enableFaults: true };
+  write({ docker: { network: 'bridge' }, kernelEnv: ['HF_TOKEN'], gateway });
+  assert.is((await started({ config })).trustUsers, true);
+  write({ gateway: {}, gpusPerUser: 3 });
+  const { access, docker, trustUsers, enableFaults, kernelEnv, limits } = await started();
+  assert.equal(access, { 'tls-cert': at('c'), 'tls-key': at('k') });
+  assert.equal([docker?.network, trustUsers, enableFaults, kernelEnv], ['none', false, false, []]);
+  assert.is(limits['gpusPerUser'], 3);
+  rmSync(config);
+  await refuses(['gateway', '--data', at('data')], process.env, /described by .*--config none/);
+  assert.is((await started({ config: 'none' })).site, undefined);
+});
+
+test('flags that overruled the file do so after a restart, until the file is named again', async () => {
+  write({ docker: { network: 'bridge' }, gateway: { trustUsers: true }, gpusPerUser: 8 });
+  await started({ config, 'trust-users': false, network: 'none', set: ['gpusPerUser=1'] });
+  const now = async (flags = {}): Promise<unknown[]> => {
+    const { trustUsers, docker, limits } = await started(flags);
+    return [trustUsers, docker?.network, limits['gpusPerUser']];
+  };
+  for (const _ of [1, 2]) assert.equal(await now(), [false, 'none', 1]);
+  assert.equal(await now({ config }), [true, 'bridge', 8]);
+  assert.equal(await now({ docker: 'none' }), [true, undefined, 8]);
+  assert.equal(await now(), [true, undefined, 8]);
+});
+
+test('a file of options alone is not needed at the next start', async () => {
+  write({ gpusPerUser: 2 });
+  await started({ config });
+  rmSync(config);
+  assert.is((await started()).limits['gpusPerUser'], 2);
+});
+
+test('a restore replaces no file outside the data directory', async () => {
+  write({ gateway: { data: 'data' } });
+  await started({ config });
+  await works(['backup', at('backup'), '--config', config], process.env);
+  write({});
+  const said = await works(['restore', at('backup'), '--data', at('next')], process.env);
+  assert.is(readFileSync(config, 'utf8'), '{}');
+  const [, copy] = /differs from the backup and stays; the backup's is in (\S+)\.$/m.exec(said)!;
+  assert.match(readFileSync(copy!, 'utf8'), 'gateway');
+});
+
+testWithPart(test, NO_OPENSSL, 'the doctor finds what clients would refuse', async () => {
+  mkdirSync(at('other'));
+  writeCertificate(folder, '::1', 2);
+  writeCertificate(at('other'), '::1');
+  const found = async (name: string, key = at('key.pem')): Promise<string> => {
+    const subject = subjectWith({ certificate: { cert: at('cert.pem'), key, name } });
+    const [finding] = await findingsOf(subject, 'tls');
+    return `${finding!.level} ${finding!.found}`;
+  };
+  assert.match(await found('[::1]'), /^warning .* is valid until/);
+  assert.match(await found('gpu.example.org'), /^problem .* not for gpu.example.org/);
+  assert.match(await found('', at('other/key.pem')), /^problem .* is not the key of/);
+});
+
+test.run();
