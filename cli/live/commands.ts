@@ -124,6 +124,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
   addInspecting(program);
   addChanging(program);
   addKernelspecGroup(program);
+  addExtensionGroup(program);
   addImageGroup(program);
   addCommand(
     program,
@@ -398,6 +399,26 @@ function addKernelspecGroup(program: Program): void {
       { spec: word('kernelspec of the gateway') },
       async (given) => (await import('./kernelspec/actions.ts')).runRelay(given),
       { file: { type: 'string', describe: 'connection file', demandOption: true } },
+    );
+  });
+}
+
+function addExtensionGroup(program: Program): void {
+  const actions = () => import('./kernelspec/extension-actions.ts');
+  addGroup(program, 'extension', 'the toolbar for JupyterLab 4 and Notebook 7', (group) => {
+    addCommand(
+      group,
+      'install',
+      'add the extension, on the machine where Jupyter runs',
+      { prefix: word('install below PREFIX/share/jupyter (default: of this user)') },
+      async (given) => (await actions()).installExtension(given),
+    );
+    return addCommand(
+      group,
+      'uninstall',
+      'remove the extension',
+      { prefix: word('where it was installed') },
+      async (given) => (await actions()).uninstallExtension(given),
     );
   });
 }

@@ -72,7 +72,11 @@ export class CellWatch {
 }
 
 export function explanationOf(account: Account): Explanation {
-  const { source, note = '', hops, cell } = account;
+  const { source, note = '', cell, names } = account;
+  // A gateway keeps places for hosts that may join. Those have no names.
+  const hops = account.hops.filter(
+    ({ host, detail }) => !detail.endsWith(': not-up') || (names?.has(host) ?? true),
+  );
   const plain = hops.map(({ at, fact, host, gpuMillis, detail }) => ({
     atMs: at,
     hop: fact,
@@ -81,7 +85,10 @@ export function explanationOf(account: Account): Explanation {
     detail,
   }));
   const outcome = cell === undefined ? null : outcomeOf(cell);
-  return { text: textOf(account), json: { ...account.json, source, note, hops: plain, outcome } };
+  return {
+    text: textOf({ ...account, hops }),
+    json: { ...account.json, source, note, hops: plain, outcome },
+  };
 }
 
 /** What became of a cell, by columns of cells.csv. */

@@ -5,15 +5,18 @@ import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
 import type { AgentHello, AgentNotice } from '../wire/messages.ts';
+import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
 import { Intake } from './cells/intake.ts';
 import { Proposals } from './cells/proposals.ts';
+import { Refusals } from './cells/refusals.ts';
 import { SavedFirst } from './cells/saved-first.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { Forgotten, type ForgottenFile } from './control/forgotten.ts';
 import { Kernels } from './control/kernels.ts';
 import { LifecycleRunner } from './control/lifecycle-runner.ts';
+import { NotebookRequests } from './control/notebook-requests.ts';
 import { Router } from './control/router.ts';
 import { WithoutProcess } from './control/without-process.ts';
 import { CoreLoop } from './core-loop.ts';
@@ -104,6 +107,7 @@ export class Brain {
   moveEveryCell = false;
   readonly #cells: Cells;
   readonly #cellLimits: CellLimits;
+  readonly #refusals: Refusals;
   readonly #driver: Driver;
   readonly #notices: Notices;
   readonly #forgotten: Forgotten;
@@ -164,9 +168,23 @@ export class Brain {
     });
     const pools = new Pools({ ...base, hosts });
     const proposals = new Proposals(base);
-    const delivery = new Delivery({ ...limits, ...base });
+    const delivery = new Delivery({
+      ...limits,
+      ...base,
+      onStatusAsked: (kernel, message) => notebookRequests.fromProcess(kernel, message),
+    });
     this.delivery = delivery;
-    this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs);
+    const { quotas, provisioning } = this;
+    const allowance = new Allowance({ ...base, hosts, provisioning, quotas });
+    this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs, allowance);
+    this.#refusals = new Refusals(delivery);
+    const notebookRequests: NotebookRequests = new NotebookRequests({
+      ...base,
+      allowance,
+      quotas,
+      notices: this.waiting,
+      hibernate: (kernel, force) => this.lifecycle.hibernate(kernel, force),
+    });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
     const forgotten = new Forgotten({ ...base, file: files?.forgotten });
@@ -190,7 +208,8 @@ export class Brain {
     const router = new Router({
       ...low,
       cells,
-      intake: new Intake({ ...low, cells }),
+      intake: new Intake({ ...low, cells, allowance, refusals: this.#refusals }),
+      notebookRequests,
       withoutProcess: new WithoutProcess(delivery),
       onShutdown: async ({ id }, restart) => {
         await (restart ? this.kernels.restart(id) : this.kernels.remove(id));
@@ -305,6 +324,7 @@ export class Brain {
     this.hosts.close();
     this.provisioning.close();
     this.recovery.close();
+    this.#refusals.close();
     this.delivery.close();
     this.waiting.close();
     this.#cellLimits.close();

@@ -54,6 +54,8 @@ export interface KernelMeta {
   folders?: readonly string[];
   /** what its replicas subscribe to; a cell's default need */
   need: Readonly<ResourceVector>;
+  /** what cells take instead of `need`, since `%gpus` or the toolbar has chosen it */
+  cellNeed?: Readonly<ResourceVector>;
   gpuType: string;
   replicas: number;
   /** one PYTHONHASHSEED for all replicas */
@@ -228,6 +230,7 @@ export interface Annotation {
   sessionType?: string;
   jupyterSession?: string;
   file?: string;
+  cellNeed?: Readonly<ResourceVector>;
   removedAt?: number;
   annotatedAt?: number;
 }
@@ -236,7 +239,13 @@ export interface Annotation {
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
   const { path, name, sessionType, jupyterSession, file, removedAt = 0, annotatedAt = 0 } = meta;
   const names = { path, name, sessionType, jupyterSession, removedAt, annotatedAt };
-  return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }) };
+  const chosen = meta.cellNeed === undefined ? {} : { cellNeed: meta.cellNeed };
+  return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }), ...chosen };
+}
+
+/** What a cell without a hint takes. */
+export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVector> {
+  return cellNeed ?? need;
 }
 
 /**

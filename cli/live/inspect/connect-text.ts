@@ -37,6 +37,7 @@ export function connectText(system: Connectable): string {
     '',
     'JupyterLab or Notebook on this machine, with all widgets. Once:',
     '  npx nbos kernelspec install',
+    '  npx nbos extension install      (optional: GPUs in the toolbar)',
     'Then start a plain "jupyter lab", and choose the kernel "NotebookOS" for a notebook. papermill,',
     'nbclient and jupyter console know this kernel as "nbos".',
     'Every kernel of a Jupyter server here (widgets with binary data, as %matplotlib widget, fail):',

@@ -1,5 +1,4 @@
 import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
@@ -7,6 +6,7 @@ import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
+import { jupyterFolder } from './jupyter-folder.ts';
 import { Relay, readConnectionFile } from './relay.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
@@ -16,15 +16,6 @@ const PARENT_MS = 1_000;
 /** An open notebook goes on with its variables when `nbos up` is started again on the same day. */
 export const AWAY_MS = 8 * 3_600_000;
 
-/** Folder of kernelspecs as Jupyter looks for them. */
-function kernelspecFolder(prefix: string | undefined, env = process.env): string {
-  if (prefix !== undefined) return join(resolve(prefix), 'share', 'jupyter', 'kernels');
-  if (env['JUPYTER_DATA_DIR']) return join(env['JUPYTER_DATA_DIR'], 'kernels');
-  if (process.platform === 'darwin') return join(homedir(), 'Library', 'Jupyter', 'kernels');
-  const data = env['XDG_DATA_HOME'] || join(homedir(), '.local', 'share');
-  return join(data, 'jupyter', 'kernels');
-}
-
 function namedFolder(given: Arguments): { name: string; folder: string } {
   const name = demandedText(given, 'name');
   if (!NAME.test(name))
@@ -32,7 +23,7 @@ function namedFolder(given: Arguments): { name: string; folder: string } {
       'usage',
       `--name: expected letters, digits, ".", "_" and "-", found "${name}"`,
     );
-  return { name, folder: join(kernelspecFolder(textOf(given, 'prefix')), name) };
+  return { name, folder: join(jupyterFolder(textOf(given, 'prefix')), 'kernels', name) };
 }
 
 export async function installKernelspec(given: Arguments): Promise<void> {

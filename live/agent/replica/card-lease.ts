@@ -1,6 +1,11 @@
 import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
-import type { KernelMeta, StartEntry, SubmitEntry } from '../../log/entries.ts';
+import {
+  type KernelMeta,
+  type StartEntry,
+  type SubmitEntry,
+  usualNeed,
+} from '../../log/entries.ts';
 import type { CellRun } from '../kernel/runtime.ts';
 import type { CardKeeper, KeeperOf } from './card-keeper.ts';
 import type { Ticks } from './ticks.ts';
@@ -204,7 +209,7 @@ export class CardLease {
 /** A cell that was given more GPUs than it asked for has its kernel's share, or whole ones. */
 function needOf({ need }: SubmitEntry, booked: number, meta: KernelMeta | undefined) {
   if (Math.ceil(need.gpuMillis / MILLIS_A_GPU) >= booked) return need;
-  const usual = meta?.need;
+  const usual = meta && usualNeed(meta);
   const isUsual = usual !== undefined && Math.ceil(usual.gpuMillis / MILLIS_A_GPU) === booked;
   return isUsual ? usual : { gpuMillis: booked * MILLIS_A_GPU, vramMb: 0 };
 }

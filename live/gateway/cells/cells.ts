@@ -2,6 +2,7 @@ import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/record/reasons.ts';
 import { inBackground } from '../../background.ts';
+import { usualNeed } from '../../log/entries.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
@@ -291,7 +292,8 @@ export class Cells {
   yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0): void {
     const cell = kernel.cells.get(number);
     if (cell === undefined) return;
-    const { need: usual, userId } = kernel.meta;
+    const { userId } = kernel.meta;
+    const usual = usualNeed(kernel.meta);
     const need = Math.ceil(usual.gpuMillis / 1000) === gpus ? usual : needOfGpus(gpus);
     const why = gpus > 0 ? this.#options.quotas.whyNot(userId, need.gpuMillis) : '';
     const refusal = why && `this cell uses variables on a GPU, and so needs one: ${why}`;

@@ -1,26 +1,36 @@
 import { hasTooManyValues, MOST_VALUES, readField } from '../../jupyter/fields.ts';
-import { textOf } from '../../jupyter/headers.ts';
+import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { SubmitEntry } from '../../log/entries.ts';
-import { answerOf } from '../delivery/answers.ts';
+import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import { newCell } from '../kernels/cell.ts';
+import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
+import type { Hints } from '../kernels/hints.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { hintsOf, needOf, requestBytes } from '../kernels/request.ts';
+import {
+  hintsOf,
+  isCounted,
+  needOf,
+  needOfGpus,
+  requestBytes,
+  stopsOnError,
+} from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
-import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
+import type { Allowance } from './allowance.ts';
 import type { Cells } from './cells.ts';
+import type { Refusals } from './refusals.ts';
 import { answerAgain } from './replies.ts';
 
-export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining'> {
+export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 'tellLife'> {
   cells: Cells;
   delivery: Delivery;
-  quotas: Quotas;
+  allowance: Allowance;
+  refusals: Refusals;
 }
 
 /** An idle kernel always takes a request of this size, whatever its user's other kernels hold. */
 const SMALL_BYTES = 8_192;
+const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';
 
 /** Takes execute_requests in: who they are from, what they need, whether they were here before. */
 export class Intake {
@@ -31,14 +41,10 @@ export class Intake {
   }
 
   submit(kernel: LiveKernel, link: ClientLink, message: JupyterMessage): void {
-    const { cells, delivery, limits, quotas } = this.#options;
+    const { cells, delivery, limits, refusals, allowance, tellLife } = this.#options;
     if (message.header.length > limits.cellHeaderBytes) {
-      this.#refuse(
-        kernel,
-        link,
-        message,
-        `its header has more than ${limits.cellHeaderBytes} bytes`,
-      );
+      const why = `its header has more than ${limits.cellHeaderBytes} bytes`;
+      refusals.refuse(kernel, link, message, why, false);
       return;
     }
     const session = readField(message.header, 'session') ?? '';
@@ -46,15 +52,43 @@ export class Intake {
     // A client that asks again wants the answer, not another run.
     if (answerAgain(delivery, kernel, { session, msgId }, link)) return;
     const unfit = this.#whyNot(kernel, message);
-    const submit = unfit === '' ? submitEntryOf(kernel, session, msgId, message) : undefined;
-    const why = submit === undefined ? unfit : quotas.whyNot(submit.userId, submit.need.gpuMillis);
-    if (submit === undefined || why !== '') {
-      this.#refuse(kernel, link, message, why);
+    if (unfit !== '') {
+      if (refusals.isStopping(link)) refusals.abort(kernel, link, message);
+      else refusals.refuse(kernel, link, message, unfit, true);
       return;
     }
-    const cell = newCell(submit, link);
+    const request = { content: textOf(message.content), metadata: textOf(message.metadata) };
+    if (refusals.isStopping(link) && isCounted(request)) {
+      refusals.abort(kernel, link, message);
+      return;
+    }
+    const hints = hintsOf(request);
+    const cellNeed = allowance.isPerCell ? chosenNeed(kernel, hints) : undefined;
+    const need = needOf(cellNeed ?? usualNeed(kernel.meta), hints);
+    const most = Math.max(need.gpuMillis, cellNeed?.gpuMillis ?? 0);
+    const why = hints.refusal ?? allowance.whyNot(kernel, most);
+    if (why !== '') {
+      refusals.refuse(kernel, link, message, why, stopsOnError(request));
+      return;
+    }
+    if (cellNeed !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+    const cell = newCell(
+      submitEntryOf(kernel, { session, msgId, need, ...request }, message),
+      link,
+    );
     kernel.addCell(cell);
+    this.#note(kernel, cell, hints);
     cells.step(kernel, cell, { kind: 'received' });
+  }
+
+  /** Said at once, because the cell may wait for the GPU that its hint was meant to avoid. */
+  #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus }: Hints): void {
+    const { delivery, allowance } = this.#options;
+    const all = notebookGpus === undefined || allowance.isPerCell ? notes : [...notes, FIXED];
+    if (all.length === 0) return;
+    const text = all.map((note) => `NotebookOS: ${note}\n`).join('');
+    delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
+    delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
   }
 
   /** Why a request is not even read; '' when it is. */
@@ -80,19 +114,6 @@ export class Intake {
     const { userQueueBytes, kernelQueueBytes } = this.#options.limits;
     return all > Math.max(userQueueBytes, kernelQueueBytes);
   }
-
-  /** Answers a request that is not accepted at all. */
-  #refuse(kernel: LiveKernel, link: ClientLink, message: JupyterMessage, why: string): void {
-    const { delivery } = this.#options;
-    const error = { ename: 'CellRejected', evalue: why, traceback: [`CellRejected: ${why}`] };
-    const content = JSON.stringify({ status: 'error', execution_count: kernel.count, ...error });
-    const reply = answerOf('execute_reply', kernel.id, message.header, content);
-    const asker = { link, session: link.session };
-    const said = answerOf('error', kernel.id, message.header, JSON.stringify(error));
-    delivery.broadcast(kernel, said);
-    delivery.answer(kernel, asker, 'shell', reply);
-    delivery.status(kernel, 'idle', message.header);
-  }
 }
 
 function openBytes({ cells }: LiveKernel): number {
@@ -101,26 +122,25 @@ function openBytes({ cells }: LiveKernel): number {
   return bytes;
 }
 
+/** What `%gpus` gives the notebook's cells; undefined without that magic. */
+function chosenNeed({ meta }: LiveKernel, { notebookGpus: gpus }: Hints) {
+  if (gpus === undefined) return undefined;
+  return gpus === 'default' ? meta.need : needOfGpus(gpus);
+}
+
 function submitEntryOf(
   kernel: LiveKernel,
-  session: string,
-  msgId: string,
+  read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'content' | 'metadata'>,
   message: JupyterMessage,
 ): SubmitEntry {
-  const content = textOf(message.content);
-  const metadata = textOf(message.metadata);
   return {
     v: 1,
     type: 'submit',
     cell: kernel.nextCell++,
-    session,
-    msgId,
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
-    need: needOf(kernel.meta.need, hintsOf({ content, metadata })),
+    ...read,
     header: textOf(message.header),
-    metadata,
-    content,
     buffers: message.buffers.map((buffer) => Buffer.from(buffer).toString('base64')),
   };
 }

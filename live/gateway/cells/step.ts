@@ -136,7 +136,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       if (cell.execution === event.execution) cell.ticket = 0;
       if (event.refusal === '' || !isUnstarted(cell)) return [];
       const why = { reason: 'rejected', message: event.refusal } as const;
-      return end(line, cell, why, event.hasLog, now);
+      return fail(line, cell, why, event.hasLog, now);
     }
     case 'withdrawn':
       // The log has been asked to end it already.
@@ -202,7 +202,7 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
       reason: 'host-lost',
       message: 'its replica was lost; nothing of it ran',
     } as const;
-    return [release(line, cell), ...end(line, cell, why, hasLog, now)];
+    return [release(line, cell), ...fail(line, cell, why, hasLog, now)];
   }
   Object.assign(cell, { executor: member, devices });
   // The log starts no cell before it has decided the one before.
@@ -291,7 +291,10 @@ function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffec
 function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
   const { attempt, need, refusal } = event;
   if (cell.attempt !== attempt || cell.state === 'deciding') return [];
-  if (refusal) cell.ending ??= { reason: 'rejected', message: refusal };
+  if (refusal && cell.ending === undefined) {
+    cell.ending = { reason: 'rejected', message: refusal };
+    return [...(stopsOnError(cell.submit) ? [STOPPED] : []), ...reschedule(line, cell)];
+  }
   if (need === undefined || cell.ending !== undefined) return reschedule(line, cell);
   Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
   // In this order: cells behind it let it pass only once core has it again.
@@ -359,6 +362,13 @@ function end(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number):
   cell.ending = { reason, message };
   const asked = abort(line, cell, why, 0);
   return hasLog ? [asked] : [asked, ...giveUp(line, cell, why, now)];
+}
+
+/** Ends a cell that cannot start. If it was the next to run, the cells behind it do not run. */
+function fail(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number): CellEffect[] {
+  const stops = line.running === undefined && line.waiting()[0] === cell;
+  const effects = end(line, cell, why, hasLog, now);
+  return stops && stopsOnError(cell.submit) ? [...effects, STOPPED] : effects;
 }
 
 /** Ends a cell without asking the log. */

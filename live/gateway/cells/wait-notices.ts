@@ -5,7 +5,8 @@ import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isCounted, isInteractive } from '../kernels/request.ts';
+import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
+import type { Allowance } from './allowance.ts';
 
 const LOOK_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
@@ -18,11 +19,13 @@ export class WaitNotices {
   readonly #core: Core;
   readonly #delivery: Delivery;
   readonly #afterMs: number;
+  readonly #allowance: Allowance;
   readonly #kernels = new Set<LiveKernel>();
   readonly #said = new WeakMap<Cell, string>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(core: Core, delivery: Delivery, afterMs: number) {
+  constructor(core: Core, delivery: Delivery, afterMs: number, allowance: Allowance) {
+    this.#allowance = allowance;
     this.#core = core;
     this.#delivery = delivery;
     this.#afterMs = afterMs;
@@ -53,7 +56,11 @@ export class WaitNotices {
 
   #say(kernel: LiveKernel, cell: Cell): void {
     if (performance.now() - cell.arrivedAt < this.#afterMs || !isInteractive(cell.submit)) return;
-    const text = this.reasonOf(kernel);
+    const reason = this.reasonOf(kernel);
+    const { sessions, executions } = this.#core.state;
+    const lacksGpus =
+      executions.slots[sessions[kernel.session]?.active ?? -1]?.state === 'gpu-wait';
+    const text = `${reason}\n${lacksGpus ? this.#allowance.advice(kernel, cell) : ''}`.trimEnd();
     if (this.#said.get(cell) === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     this.#send(kernel, cell, text);
@@ -112,8 +119,7 @@ export class WaitNotices {
         if (other === execution) break;
         position++;
       }
-      const gpus = execution.need.gpuMillis / 1000;
-      return `NotebookOS: waiting for ${gpus} GPU, number ${position} in line.`;
+      return `NotebookOS: waiting for ${gpusText(execution.need.gpuMillis)}, number ${position} in line.`;
     }
     if (execution?.state === 'container-wait')
       return 'NotebookOS: a replica of this kernel is moving to a host with free GPUs.';

@@ -4,6 +4,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { FEATURE, NOTEBOOK_REQUEST } from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
@@ -13,6 +14,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
+import type { NotebookRequests } from './notebook-requests.ts';
 import { Undelivered } from './undelivered.ts';
 import type { WithoutProcess } from './without-process.ts';
 
@@ -23,11 +25,14 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
   cells: Cells;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
+  notebookRequests: NotebookRequests;
   /** the client ends or restarts the kernel by a message */
   onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
 }
 
 const ASKED_MOST = 4096;
+/** A longer kernel_info_reply is passed on unread. */
+const INFO_BYTES = 65_536;
 /** What a page asks by itself when it is opened: nobody works with the kernel yet. */
 const PASSIVE: ReadonlySet<string> = new Set([
   'kernel_info_request',
@@ -54,6 +59,10 @@ export class Router {
         'message-invalid',
         `a message on ${channel} without msg_type and msg_id, or on a channel that takes none`,
       );
+    }
+    if (type === NOTEBOOK_REQUEST && channel !== 'stdin') {
+      this.#options.notebookRequests.fromClient(kernel, link, channel, message);
+      return;
     }
     if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
     const isAlone =
@@ -98,8 +107,7 @@ export class Router {
     link.client.send('iopub', statusMessage(kernel.id, 'busy', header));
     const asker = { link, session: link.session };
     delivery.answer(kernel, asker, channel, { ...reply, content, metadata });
-    if (kernel.state === 'idle')
-      link.client.send('iopub', statusMessage(kernel.id, 'idle', header));
+    delivery.idle(kernel, link, header);
     return true;
   }
 
@@ -164,12 +172,14 @@ export class Router {
   }
 
   /** A process's answer, or its question to the user. */
-  fromKernel(kernel: LiveKernel, member: number, channel: ToKernel, message: JupyterMessage): void {
+  fromKernel(kernel: LiveKernel, member: number, channel: ToKernel, said: JupyterMessage): void {
     if (channel === 'stdin') {
-      this.#question(kernel, member, message);
+      this.#question(kernel, member, said);
       return;
     }
-    if (readField(message.header, 'msg_type') === 'kernel_info_reply') {
+    const isInfo = readField(said.header, 'msg_type') === 'kernel_info_reply';
+    const message = isInfo ? withFeature(said) : said;
+    if (isInfo) {
       kernel.info = message;
       this.#options.withoutProcess.learn(kernel, message);
     }
@@ -188,4 +198,12 @@ export class Router {
     const asker = { link: cell.link, session: cell.submit.session };
     this.#options.delivery.answer(kernel, asker, 'stdin', message, cell.cell);
   }
+}
+
+/** By this feature the toolbar tells our kernels from others. */
+function withFeature(info: JupyterMessage): JupyterMessage {
+  const fields = info.content.length > INFO_BYTES ? undefined : parseObject(info.content);
+  if (fields === undefined) return info;
+  fields['supported_features'] = [fields['supported_features'] ?? [], FEATURE].flat();
+  return { ...info, content: Buffer.from(JSON.stringify(fields)) };
 }

@@ -1,8 +1,8 @@
 import { parseObject } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { FEATURE } from '../../notebook-status.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import { headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
 
@@ -63,10 +63,7 @@ export class WithoutProcess {
       ...reply,
       ...(known === undefined ? {} : { content: known.content }),
     });
-    link.client.send('iopub', statusMessage(id, 'idle', header));
-    // A cell waits: the page is to show that again.
-    const [first] = kernel.cells.values();
-    if (first !== undefined) link.client.send('iopub', statusMessage(id, 'busy', headerOf(first)));
+    this.#delivery.idle(kernel, link, header);
   }
 }
 
@@ -98,5 +95,6 @@ function infoOf(language: string): object {
     banner: 'NotebookOS: a process is started for each cell.',
     help_links: [],
     debugger: false,
+    supported_features: [FEATURE],
   };
 }

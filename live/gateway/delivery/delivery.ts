@@ -21,6 +21,8 @@ export interface DeliveryOptions extends ReplayLimits {
   log: Logger;
   /** ms for which missing outputs are waited for once their host has sent them again */
   outputWaitMs: number;
+  /** the kernel's process asks for what `nbos.status()` shows */
+  onStatusAsked: (kernel: LiveKernel, message: JupyterMessage) => void;
 }
 
 /** Output of a kernel's process as an agent numbered it. */
@@ -116,9 +118,17 @@ export class Delivery {
       if (known?.inputShown === true) return;
       if (known !== undefined) known.inputShown = true;
     }
+    if (type === 'nbos_notebook') {
+      if (!isKnown) this.#options.onStatusAsked(kernel, message);
+      return;
+    }
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
+    // The process has answered a debugger or a subshell beside the running cell.
+    const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
+    if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
+      for (const link of kernel.links) sayState(kernel, link);
   }
 
   /** Something is missing before this output: the agent has it. */
@@ -202,6 +212,12 @@ export class Delivery {
 
   status(kernel: LiveKernel, state: ExecutionState, parent?: Uint8Array, cell = -1): void {
     this.broadcast(kernel, statusMessage(kernel.id, state, parent), cell);
+  }
+
+  /** Ends a request that the gateway has answered itself: clients wait for its `idle`. */
+  idle(kernel: LiveKernel, link: ClientLink, parent: Uint8Array): void {
+    link.client.send('iopub', statusMessage(kernel.id, 'idle', parent));
+    sayState(kernel, link);
   }
 
   /**
@@ -401,6 +417,12 @@ export class Delivery {
     }
     this.#unseen.clear();
   }
+}
+
+/** Clients take the `idle` of any request for the state of the kernel, so that is said again. */
+function sayState({ id, state, cells }: LiveKernel, { client }: ClientLink): void {
+  const [first] = cells.values();
+  if (state !== 'idle') client.send('iopub', statusMessage(id, state, first && headerOf(first)));
 }
 
 /** Whether a client is there that gets what the kernel says. */

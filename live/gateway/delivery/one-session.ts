@@ -11,6 +11,7 @@ export function inOneSession(kernel: LiveKernel, client: KernelClient): KernelCl
   return {
     user: client.user,
     session: client.session,
+    page: client.page,
     get isAway() {
       return client.isAway;
     },

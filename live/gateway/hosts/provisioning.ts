@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
+import { HostPool } from './host-pool.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
@@ -45,6 +46,11 @@ export class Provisioning {
 
   close(): void {
     this.#closing.abort('closing');
+  }
+
+  /** Whether machines can be started that have never connected. */
+  get startsHosts(): boolean {
+    return this.#provisioner !== undefined && !(this.#provisioner instanceof HostPool);
   }
 
   /** Whether the host may have work. */

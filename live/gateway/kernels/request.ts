@@ -40,12 +40,16 @@ export function needOfGpus(gpus: number): ResourceVector {
   return vectorForGpus(Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)));
 }
 
+export function gpusText(gpuMillis: number): string {
+  return `${gpuMillis / 1000} GPU${gpuMillis > 1000 ? 's' : ''}`;
+}
+
 /** Requests that leave no mark in the notebook get no execution count and no GPUs. */
 function countsAsCell({ silent, store_history: stored }: Wanted): boolean {
   return silent !== true && stored !== false;
 }
 
-export function isCounted(submit: SubmitEntry): boolean {
+export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
@@ -57,7 +61,7 @@ export function requestBytes(request: SubmitEntry | JupyterMessage): number {
 }
 
 /** Whether cells behind this one are not run when it fails. */
-export function stopsOnError(submit: SubmitEntry): boolean {
+export function stopsOnError(submit: Pick<SubmitEntry, 'content'>): boolean {
   return (parse(submit.content) as Wanted).stop_on_error !== false;
 }
 

@@ -70,6 +70,8 @@ export interface KernelClient {
   readonly user: User;
   /** of the URL; '' when it sent none */
   readonly session: string;
+  /** address of the dashboard, as this client reaches the gateway */
+  readonly page?: string | undefined;
   /** Hands over a message; false when the client does not read and is being dropped. */
   send(channel: Channel, message: JupyterMessage): boolean;
   /** it has stopped to answer, as a laptop that sleeps: what it is given may be lost */

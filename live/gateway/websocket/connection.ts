@@ -25,6 +25,7 @@ export interface ConnectionParts {
   pass: Pass;
   kernel: string;
   session: string;
+  page: string;
   framing: Framing;
   limits: HttpLimits;
   metrics: HttpMetrics;
@@ -39,6 +40,7 @@ export class Connection implements KernelClient {
   readonly user: User;
   readonly kernel: string;
   readonly session: string;
+  readonly page: string;
   /** ms since the epoch at which its user's token ends */
   readonly endsAt: number;
   /** ms of the last sign of life */
@@ -56,6 +58,7 @@ export class Connection implements KernelClient {
     this.endsAt = parts.pass.endsAt;
     this.kernel = parts.kernel;
     this.session = parts.session;
+    this.page = parts.page;
     this.#uncork = () => {
       this.#corked = false;
       parts.socket.uncork();

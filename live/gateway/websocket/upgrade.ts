@@ -122,6 +122,7 @@ export class Channels {
       socket,
       share,
       ...wish,
+      page: pageOf(request),
       framing,
       limits,
       metrics,
@@ -158,6 +159,12 @@ export class Channels {
     socket.once('finish', () => socket.destroy());
     socket.end(`${status}${lines.join('')}\r\n${body}`);
   }
+}
+
+/** Only the client that sent these headers is told the result. */
+function pageOf({ headers, socket }: IncomingMessage): string {
+  const isSecure = 'encrypted' in socket || headers['x-forwarded-proto'] === 'https';
+  return `${isSecure ? 'https' : 'http'}://${headers['x-forwarded-host'] ?? headers.host}/`;
 }
 
 /** @throws Refusal 400 */

@@ -43,6 +43,34 @@ for (const framing of ['v1', 'legacy'] as const) {
   });
 }
 
+live('magics and hints choose GPUs, and nbos.status() tells them', async () => {
+  const { client, id } = await system.notebook({ KERNEL_GPUS: '1' });
+  const text = async (code: string): Promise<string> => (await client.run(code)).text;
+  await client.run('import nbos, os\ndef cards(): return os.environ["CUDA_VISIBLE_DEVICES"]');
+  const show = 'print(nbos.status()["gpus"], len(cards().split(",")) if cards() else 0)';
+  assert.is(await text(show), '1 1\n');
+  assert.is(await text(`%%gpus 2\n${show}\n7`), '2 2\n7');
+  assert.is(await text(`%%gpus 0.5\n${show}`), '0.5 1\n');
+  for (const head of ['# a title\n# nbos: gpus=0\n%%time', '%%time\n%%gpus 0', '%%gpus 0\n%%time'])
+    assert.match(await text(`${head}\n${show}`), /^0 0\nCPU times/, head);
+  assert.is(await text('%%bash\n# nbos: gpus=0\necho "[$CUDA_VISIBLE_DEVICES]"'), '[]\n');
+  assert.match(await text(`# nbos: gpu=0\n${show}`), /Did you mean "# nbos: gpus=0"\?\n1 1\n$/);
+  const failed = await client.execute('%%gpus 0\nx = 1\n1 / 0').done;
+  assert.match(String(failed['traceback']), /line 3/);
+  assert.is(await text('%gpus 0'), 'From here on, each cell takes no GPU.\n');
+  assert.match(
+    await text('%gpus'),
+    /^Each cell takes no GPU, and can have up to 2\. You have used/,
+  );
+  const computed = await client.execute('get_ipython().run_line_magic("gpus", "2")').done;
+  assert.is(computed['ename'], 'UsageError');
+  const { replicas, executor } = await system.kernel(id);
+  const { host } = replicas.find((each) => each.id === executor)!;
+  const told =
+    's = nbos.status(); print(s["gpus"], s["host"], s["most_gpus"], s["gpu_hours_left"])';
+  assert.is(await text(told), `0 ${host} 2 None\n`);
+});
+
 live('an error stops the queue, and only until it', async () => {
   const { client } = await system.notebook();
   const failing = client.execute('import time; time.sleep(0.3); 1/0');

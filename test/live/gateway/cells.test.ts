@@ -134,7 +134,7 @@ test('a person is told why a cell waits, in one message that is replaced', async
   const [person, batch] = [clients[4]!.run('print 1', { cellId: 'x' }), clients[4]!.run('print 1')];
   await until(() => clients[4]!.of(person, 'display_data').length === 1, 'the notice');
   const said = clients[4]!.of(person, 'display_data')[0]!['data'] as Record<string, string>;
-  assert.match(said['text/plain']!, /waiting for 2 GPU, number 1 in line/);
+  assert.match(said['text/plain']!, /waiting for 2 GPUs, number 1 in line/);
   await kit.brain.kernels.interrupt(all[0]!);
   await clients[4]!.reply(batch);
   assert.is(clients[4]!.of(person, 'update_display_data').length, 1);
@@ -211,8 +211,19 @@ test('a busy kernel says what it is at once', async () => {
   client.run('hang');
   await until(() => kit.agents.runs.size === 1, 'it runs');
   const asked = kit.agents.requests.length;
-  await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
+  const info = client.ask('kernel_info_request', {});
+  await client.reply(info, 'kernel_info_reply');
   assert.is(kit.agents.requests.length, asked);
+  // JupyterLab takes the reply only with its idle, and shows the last status that it got.
+  const states = client.received.filter(({ type }) => type === 'status').slice(-3);
+  assert.equal(
+    states.map(({ parent, content }) => [parent === info, content['execution_state']]),
+    [
+      [true, 'busy'],
+      [true, 'idle'],
+      [false, 'busy'],
+    ],
+  );
 });
 
 test('the code of cells that wait is bounded', async () => {

@@ -44,6 +44,8 @@ export class FakeAgents implements Agents {
   brain: Brain | undefined;
   /** ms from start-replica to replica-ready */
   startMs = 1;
+  /** of each host, as its hello says */
+  gpus = 2;
   /** hosts whose processes do not start */
   readonly broken = new Set<string>();
   /** what the store has, by kernel */
@@ -145,7 +147,7 @@ export class FakeAgents implements Agents {
 
   #helloOf(host: string): AgentHello {
     const kernels = this.#logs.reports(host);
-    const gpus = { gpus: 2, cpuMillis: 16_000, memoryMb: 122_000, vramMb: 32_000 };
+    const gpus = { gpus: this.gpus, cpuMillis: 16_000, memoryMb: 122_000, vramMb: 32_000 };
     const about = { v: 1, host, pid: 1, peer: `tcp://${host}`, key: host };
     return { t: 'hello', ...about, ...gpus, kernels, pooled: [...this.pooled.get(host)!] };
   }

@@ -8,6 +8,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
+import { works } from '../commands/run-nbos.ts';
 import { System } from '../e2e/system.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
@@ -51,6 +52,7 @@ test.before(async () => {
   if (missing !== '') return;
   writeFileSync(join(folder, 'work.ipynb'), JSON.stringify(NOTEBOOK));
   system = await System.up(['--python', JUPYTER_PYTHON]);
+  await works(['extension', 'install'], { ...process.env, JUPYTER_DATA_DIR: folder });
   const port = await freePort();
   labUrl = `http://127.0.0.1:${port}`;
   const words = ['-m', 'jupyterlab', '--no-browser', '--allow-root', `--ServerApp.port=${port}`];
@@ -61,6 +63,7 @@ test.before(async () => {
       JUPYTER_GATEWAY_AUTH_TOKEN: system.token,
       JUPYTER_TOKEN: 'lab-token',
       JUPYTER_CONFIG_DIR: folder,
+      JUPYTER_DATA_DIR: folder,
       JUPYTERLAB_SETTINGS_DIR: folder,
     },
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -163,6 +166,7 @@ testWithPart(
       .locator('.jp-Notebook-ExecutionIndicator[data-status=busy]')
       .first()
       .waitFor({ timeout: 60_000 });
+    await page.locator('.nbos-Indicator').getByText('Holding 1 GPU').waitFor({ timeout: 60_000 });
     writeFileSync(RELOADED, '');
     await runCell(3);
     await shows(3, 'after 42', 40_000);

@@ -15,6 +15,7 @@ from ..process.history import begin_input
 from ..kernel import HELPER, no_interrupts, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
 from .jobs import mark_descendants
+from .magics import add_magics, code_without_hints
 from .orphan import start_orphan_timer
 from ..packages import search_user_site
 from .progress import load_progress
@@ -186,7 +187,7 @@ def wrap_do_execute(original):
         is_recorded = cell is not None and bool(cell.get('record')) and HELPER.directory != ''
         code, reached = '', ALL_NAMES
         if is_recorded:
-            code = kwargs['code'] if 'code' in kwargs else args[0]
+            code = code_without_hints(kwargs['code'] if 'code' in kwargs else args[0])
             with contextlib.suppress(Exception), no_interrupts(repeat=True):
                 reached = names_reached(code)
                 begin_on_cards(code)
@@ -254,3 +255,4 @@ def install():
     leave_out_huge_output(kernel)
     take_shortcuts(kernel)
     add_user_module()
+    add_magics()

@@ -1,5 +1,7 @@
 """The module `nbos` that cells can import."""
 
+from __future__ import annotations
+
 import contextlib
 import sys
 import time
@@ -11,6 +13,8 @@ from ..kernel import HELPER, on_main_thread
 from ..process.libraries import Changes
 from .reach import ALL_NAMES
 from .records import write_record
+
+GATEWAY_SECONDS = 2
 
 
 class NbosUnavailable(RuntimeError):
@@ -109,7 +113,12 @@ def user_output(cell=-1):
 
 
 def user_status():
-    """What of this kernel is saved and what is not, as a dict.
+    """This kernel's GPUs, your GPU-hours, and what is saved, as a dict.
+
+    `gpus` is what the running cell holds on `host`, `notebook_gpus` what a cell without a hint
+    takes, and `most_gpus` what one can have. `gpu_hours_used` counts all your notebooks over seven
+    days; `gpu_hours_left` is None without a limit. These six are None outside a cell's main thread,
+    and while the gateway does not answer.
 
     `unreplicated` maps the names that cannot be saved to the reason, `pinned` lists why the
     kernel stays on its host, `state_bytes` is the size of what is saved, `excluded` the names
@@ -117,7 +126,15 @@ def user_status():
     a GPU is not saved yet. As of the end of the last cell.
     """
     first, last = BACKLOG.cells or (1, 0)
+    told = ask_gateway() or {}
+    gpus, hours = told.get('gpus', {}), told.get('hours', {})
     return {
+        'gpus': gpus.get('held'),
+        'notebook_gpus': gpus.get('each'),
+        'most_gpus': gpus.get('most'),
+        'host': told.get('host'),
+        'gpu_hours_used': rounded(hours.get('used')),
+        'gpu_hours_left': rounded(hours.get('left')),
         'unreplicated': {each['name']: each['reason'] for each in HELPER.unreplicated},
         'pinned': list(HELPER.pinned),
         'state_bytes': HELPER.state_bytes,
@@ -126,11 +143,37 @@ def user_status():
     }
 
 
-def tell_agent(kind, content):
-    """An iopub message that the agent takes for itself."""
+def rounded(hours: float | None) -> float | None:
+    return None if hours is None else round(hours, 3)
+
+
+def ask_gateway() -> dict | None:
+    """The `NotebookStatus` of `live/notebook-status.ts`, or None when it cannot be had.
+
+    The answer comes on stdin. On another channel, ipykernel would tell all clients that it is idle.
+    """
+    if HELPER.cell is None or not on_main_thread():
+        return None
     kernel = HELPER.kernel
-    parent = kernel.get_parent('shell') if hasattr(kernel, 'get_parent') else kernel._parent_header
-    kernel.session.send(kernel.iopub_socket, kind, content, parent, ident=kernel._topic(kind))
+    asked = tell_agent('nbos_notebook', {})['header']['msg_id']
+    until = time.monotonic() + GATEWAY_SECONDS
+    while kernel.stdin_socket.poll(max(0, int((until - time.monotonic()) * 1000))):
+        _, answer = kernel.session.recv(kernel.stdin_socket)
+        if answer and answer['parent_header'].get('msg_id') == asked:
+            return answer['content']
+    return None
+
+
+def current_request() -> dict:
+    kernel = HELPER.kernel
+    return kernel.get_parent('shell') if hasattr(kernel, 'get_parent') else kernel._parent_header
+
+
+def tell_agent(kind, content):
+    """An iopub message that the agent or the gateway takes for itself."""
+    kernel = HELPER.kernel
+    return kernel.session.send(
+        kernel.iopub_socket, kind, content, current_request(), ident=kernel._topic(kind))
 
 
 def say(text):

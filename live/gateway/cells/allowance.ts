@@ -1,0 +1,74 @@
+import { usualNeed } from '../../log/entries.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import type { Provisioning } from '../hosts/provisioning.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { gpusText, hintsOf } from '../kernels/request.ts';
+import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
+
+export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
+  hosts: Hosts;
+  provisioning: Provisioning;
+  quotas: Quotas;
+}
+
+/** How many GPUs a cell can have, by the hosts that exist and the quota of its user. */
+export class Allowance {
+  readonly #options: AllowanceOptions;
+
+  constructor(options: AllowanceOptions) {
+    this.#options = options;
+  }
+
+  /** False where the policy gives every cell the GPUs that its kernel was started with. */
+  get isPerCell(): boolean {
+    return this.#options.loop.core.state.policy.dynamicRequests;
+  }
+
+  most(kernel: LiveKernel): number {
+    const { gpus, gpuHours } = this.#options.quotas.usageOf(kernel.meta.userId);
+    if (gpuHours.most > 0 && gpuHours.used >= gpuHours.most) return 0;
+    return Math.min(this.#ofHosts(kernel), gpus.most || Number.POSITIVE_INFINITY);
+  }
+
+  /** Why a cell that takes so many GPUs is not run; '' when it is. */
+  whyNot(kernel: LiveKernel, gpuMillis: number): string {
+    if (gpuMillis === 0) return '';
+    const ofQuota = this.#options.quotas.whyNot(kernel.meta.userId, gpuMillis);
+    const most = this.#ofHosts(kernel);
+    if (ofQuota !== '' || gpuMillis <= most * 1000) return ofQuota;
+    const has = most === 0 ? 'any' : `more than ${most}`;
+    const can = this.most(kernel);
+    const advice = this.isPerCell
+      ? `Begin the cell with %%gpus ${can}, or run %gpus ${can} for the whole notebook.`
+      : `Start a kernel with KERNEL_GPUS=${can}.`;
+    return `${gpusText(gpuMillis)} cannot be had: no connected host has ${has}. ${advice}`;
+  }
+
+  /** What its user can do about a cell that waits for GPUs; '' for nothing. */
+  advice(kernel: LiveKernel, { submit }: Cell): string {
+    if (!this.isPerCell) return '';
+    const { hosts } = this.#options.loop.core.state;
+    const { gpuMillis } = submit.need;
+    const chosen = hintsOf(submit).gpus ?? usualNeed(kernel.meta).gpuMillis / 1000;
+    if (chosen * 1000 < gpuMillis - 1) return 'This cell uses variables that are on a GPU.';
+    const idle = hosts.map((host) => (host.state === 'up' ? host.idle.gpuMillis : 0));
+    const free = Math.floor(Math.max(0, ...idle) / 1000);
+    if (free > 0 && free * 1000 < gpuMillis)
+      return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
+    return 'If this cell needs no GPU, interrupt it and begin it with %%gpus 0.';
+  }
+
+  /** A host that is down or drained counts, because it may come back. */
+  #ofHosts({ meta: { gpuType }, members }: LiveKernel): number {
+    const { loop, hosts, provisioning, expected } = this.#options;
+    const types = loop.core.state.hostTypes.filter((type) => [type.gpuType, ''].includes(gpuType));
+    const counted = Math.max(0, ...types.map(({ gpus }) => gpus));
+    const awaited = [...expected, ...Array.from(members.values(), ({ host }) => host)];
+    const isUnknown = awaited.some((id) => hosts.get(id)?.hello === undefined);
+    const reported = hosts.all().flatMap(({ hello }) => hello?.gpus ?? []);
+    if (isUnknown || provisioning.startsHosts || reported.length === 0) return counted;
+    return Math.min(counted, Math.max(...reported));
+  }
+}

@@ -1,0 +1,83 @@
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { answerOf } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { ClientLink } from '../kernels/service.ts';
+
+/** The requests of Run All follow each other more closely than this. */
+const QUIET_MS = 250;
+const LONGEST_MS = 5_000;
+
+interface Held {
+  readonly since: number;
+  timer: NodeJS.Timeout;
+  readonly release: () => void;
+}
+
+/**
+ * Answers requests that never reach a kernel's log. A refusal must stop Run All, whose later cells
+ * are still on their way. So its reply is held until the client pauses, and the cells that come
+ * meanwhile are aborted. A client that waits for each reply never loses a cell to that.
+ */
+export class Refusals {
+  readonly #delivery: Delivery;
+  readonly #held = new Map<ClientLink, Held>();
+
+  constructor(delivery: Delivery) {
+    this.#delivery = delivery;
+  }
+
+  close(): void {
+    for (const { release } of this.#held.values()) release();
+  }
+
+  /** `stops`: the cells behind this one are not to run. */
+  refuse(
+    kernel: LiveKernel,
+    link: ClientLink,
+    { header }: JupyterMessage,
+    why: string,
+    stops: boolean,
+  ): void {
+    const error = { ename: 'CellRejected', evalue: why, traceback: [`CellRejected: ${why}`] };
+    const answer = (): void => {
+      this.#delivery.broadcast(kernel, answerOf('error', kernel.id, header, JSON.stringify(error)));
+      this.#reply(kernel, link, header, { status: 'error', ...error });
+    };
+    if (!stops || this.#held.has(link)) {
+      answer();
+      return;
+    }
+    const release = (): void => {
+      clearTimeout(this.#held.get(link)?.timer);
+      this.#held.delete(link);
+      answer();
+    };
+    this.#held.set(link, {
+      since: performance.now(),
+      timer: setTimeout(release, QUIET_MS),
+      release,
+    });
+  }
+
+  /** Whether what this client sends now is behind a refused cell. */
+  isStopping(link: ClientLink): boolean {
+    return this.#held.has(link);
+  }
+
+  abort(kernel: LiveKernel, link: ClientLink, { header }: JupyterMessage): void {
+    const held = this.#held.get(link)!;
+    if (performance.now() - held.since < LONGEST_MS) {
+      clearTimeout(held.timer);
+      held.timer = setTimeout(held.release, QUIET_MS);
+    }
+    this.#reply(kernel, link, header, { status: 'aborted' });
+  }
+
+  #reply(kernel: LiveKernel, link: ClientLink, header: Uint8Array, fields: object): void {
+    const content = JSON.stringify({ execution_count: kernel.count, ...fields });
+    const reply = answerOf('execute_reply', kernel.id, header, content);
+    this.#delivery.answer(kernel, { link, session: link.session }, 'shell', reply);
+    this.#delivery.idle(kernel, link, header);
+  }
+}

@@ -1,0 +1,170 @@
+import { z } from 'zod';
+import { heldGpus } from '../../../core/cards/keeping.ts';
+import { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
+import { parseObject } from '../../jupyter/fields.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { lagOf } from '../../log/delta.ts';
+import { usualNeed } from '../../log/entries.ts';
+import { NOTEBOOK_REPLY, type NotebookReply, type NotebookStatus } from '../../notebook-status.ts';
+import { framesOf } from '../../wire/codec.ts';
+import type { Allowance } from '../cells/allowance.ts';
+import type { WaitNotices } from '../cells/wait-notices.ts';
+import { answerOf } from '../delivery/answers.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import type { ClientLink } from '../kernels/service.ts';
+import { whyAwake } from '../lifecycle/status.ts';
+import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
+
+export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' | 'tellLife'> {
+  allowance: Allowance;
+  quotas: Quotas;
+  notices: WaitNotices;
+  hibernate: (kernel: LiveKernel, force: boolean) => Promise<void>;
+}
+
+const REQUEST = z.object({
+  gpus: z.number().min(0).max(1024).optional(),
+  hibernate: z.literal([true, 'force']).optional(),
+});
+/** A process that asks in a loop is answered only so often. */
+const ANSWER_MS = 10;
+const UNSAVED_NAMED = 20;
+
+/**
+ * Answers what the toolbar and `nbos.status()` ask about their kernel. The gateway answers from its
+ * own books, so a busy kernel does not delay that and a hibernated one is not woken.
+ */
+export class NotebookRequests {
+  readonly #options: NotebookRequestsOptions;
+  /** by kernel: header of the latest question of its process that has no answer yet */
+  readonly #asked = new Map<LiveKernel, Uint8Array>();
+  readonly #hibernating = new Set<LiveKernel>();
+
+  constructor(options: NotebookRequestsOptions) {
+    this.#options = options;
+  }
+
+  /** No status goes out on iopub, which Jupyter servers would count as activity of the kernel. */
+  fromClient(
+    kernel: LiveKernel,
+    { client }: ClientLink,
+    channel: 'shell' | 'control',
+    { header, content }: JupyterMessage,
+  ): void {
+    const answered = this.#perform(kernel, content)
+      .then(
+        (): NotebookReply => ({ status: 'ok', ...this.#status(kernel, client.page ?? '') }),
+        ({ code, message }: NbosError): NotebookReply => ({
+          status: 'error',
+          ename: code,
+          evalue: message,
+          traceback: [],
+        }),
+      )
+      .then((reply) =>
+        client.send(channel, answerOf(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply))),
+      );
+    inBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
+  }
+
+  /** The running cell waits for the answer on stdin, as it does for `input()`. */
+  fromProcess(kernel: LiveKernel, { header }: JupyterMessage): void {
+    if (!this.#asked.has(kernel)) setTimeout(() => this.#answerProcess(kernel), ANSWER_MS).unref();
+    this.#asked.set(kernel, header);
+  }
+
+  #answerProcess(kernel: LiveKernel): void {
+    const header = this.#asked.get(kernel)!;
+    this.#asked.delete(kernel);
+    const executor = kernel.members.get(kernel.executor);
+    // An old question that a host has sent again must not be taken for the user's input.
+    if (kernel.isOver || executor === undefined || kernel.pendingInput !== undefined) return;
+    const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
+    const { host, member } = executor;
+    this.#options.links.tell(
+      host,
+      { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
+      framesOf(answerOf(NOTEBOOK_REPLY, kernel.id, header, reply)),
+    );
+  }
+
+  async #perform(kernel: LiveKernel, content: Uint8Array): Promise<void> {
+    const { allowance, tellLife, hibernate } = this.#options;
+    const request = REQUEST.safeParse(parseObject(content)).data;
+    if (request === undefined)
+      throw new NbosError(
+        'request-invalid',
+        'expected {}, {"gpus": NUMBER} or {"hibernate": true or "force"}',
+      );
+    if (request.gpus !== undefined) {
+      const cellNeed = needOfGpus(request.gpus);
+      const why = allowance.isPerCell
+        ? allowance.whyNot(kernel, cellNeed.gpuMillis)
+        : 'this kernel keeps the GPUs that it was started with';
+      if (why !== '') throw new NbosError('request-refused', why);
+      tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+    }
+    if (request.hibernate === undefined || this.#hibernating.has(kernel)) return;
+    this.#hibernating.add(kernel);
+    await hibernate(kernel, request.hibernate === 'force').finally(() =>
+      this.#hibernating.delete(kernel),
+    );
+  }
+
+  #status(kernel: LiveKernel, page: string): NotebookStatus {
+    const { quotas, notices } = this.#options;
+    const state = stateOf(kernel);
+    const front = kernel.front();
+    const kept = front?.position?.kept;
+    const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
+    return {
+      state,
+      reason: state === 'waiting' ? notices.reasonOf(kernel).replace('NotebookOS: ', '') : '',
+      host: front?.host ?? '',
+      gpus: this.#gpus(kernel),
+      gpuMemory: kept === undefined ? null : { mb: kept.keptMb, parked: kept.state === 'parked' },
+      variables: variablesOf(kernel),
+      hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
+      noHibernation: whyAwake(kernel),
+      page,
+    };
+  }
+
+  #gpus(kernel: LiveKernel): NotebookStatus['gpus'] {
+    const { allowance, loop } = this.#options;
+    const { state } = loop.core;
+    const { meta, running } = kernel;
+    const canChange = allowance.isPerCell;
+    const each = (canChange ? usualNeed(meta) : meta.need).gpuMillis / 1000;
+    const first = running ?? kernel.waiting()[0];
+    const asked = first === undefined ? 0 : canChange ? first.submit.need.gpuMillis / 1000 : each;
+    const session = state.sessions[kernel.session];
+    const stuck = session === undefined ? 0 : heldGpus(state, session);
+    const reserved = state.reserves && kernel.front() !== undefined ? each : 0;
+    const held = Math.max(running === undefined ? 0 : asked, stuck, reserved);
+    return { each, asked, held, most: allowance.most(kernel), canChange };
+  }
+}
+
+function stateOf(kernel: LiveKernel): NotebookStatus['state'] {
+  if (kernel.running !== undefined) return 'running';
+  if (kernel.waiting().length > 0) return 'waiting';
+  if (kernel.isAsleep) return 'hibernated';
+  return kernel.state === 'idle' ? 'idle' : 'starting';
+}
+
+function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
+  const names = kernel.unreplicated.filter(({ isGone }) => !isGone);
+  const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
+  if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
+  const lag = lagOf(kernel);
+  return {
+    replicated: kernel.meta.language === 'python',
+    bytes: kernel.stateBytes,
+    unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
+    pin: kernel.holds,
+  };
+}

@@ -1,0 +1,54 @@
+/** What the gateway tells a notebook about its own kernel. docs/notebooks.md has the messages. */
+
+/** In `supported_features` of a kernel_info_reply: the gateway answers `NOTEBOOK_REQUEST`. */
+export const FEATURE = 'notebookos';
+export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
+export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
+
+/** An empty request changes nothing, and does not count as use of the kernel. */
+export interface NotebookRequest {
+  /** as `%gpus` */
+  gpus?: number;
+  /** as `nbos sleep`, or with `force` as `nbos sleep --force` */
+  hibernate?: true | 'force';
+}
+
+export type NotebookReply =
+  | ({ status: 'ok' } & NotebookStatus)
+  | { status: 'error'; ename: string; evalue: string; traceback: string[] };
+
+export interface NotebookStatus {
+  state: 'starting' | 'idle' | 'waiting' | 'running' | 'hibernated';
+  /** why the first cell waits; '' when none does */
+  reason: string;
+  /** of the process that runs cells; '' when there is none */
+  host: string;
+  gpus: {
+    /** what a cell without a hint takes */
+    each: number;
+    /** what the running or the first waiting cell takes */
+    asked: number;
+    held: number;
+    /** the most that one cell can have, by the hosts and the user's quota */
+    most: number;
+    /** false where the policy gives a kernel the same GPUs for its whole life */
+    canChange: boolean;
+  };
+  /** GPU memory of the process, `parked` in host memory or not; null until CUDA has started */
+  gpuMemory: { mb: number; parked: boolean } | null;
+  variables: {
+    /** false for languages other than Python */
+    replicated: boolean;
+    bytes: number;
+    /** what exists only in this process, or is not saved yet, for people */
+    unsaved: string[];
+    /** what keeps the kernel on its host and awake; '' for nothing */
+    pin: string;
+  };
+  /** of the user's GPUs in the last seven days; `left` is null without a limit */
+  hours: { used: number; left: number | null };
+  /** why the kernel cannot hibernate now, even by force; '' when it can */
+  noHibernation: string;
+  /** the dashboard, at the address by which this client reached the gateway; '' when unknown */
+  page: string;
+}

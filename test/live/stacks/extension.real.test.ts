@@ -1,0 +1,187 @@
+// time-limit: 400 s
+import { type ChildProcess, spawn } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Browser, chromium, type Page } from 'playwright-core';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { freePort } from '../../../live/wire/free-port.ts';
+import { testWithPart } from '../../skip.ts';
+import { works } from '../commands/run-nbos.ts';
+import { PATIENT, System } from '../e2e/system.ts';
+import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
+
+/**
+ * The toolbar in JupyterLab and Notebook 7, through the kernelspec. `jupyterlab.real.test.ts` has
+ * it in gateway mode. NBOS_PICTURES names a folder for screenshots.
+ */
+const test = suite('the extension in a browser');
+const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
+const missing = missingJupyter || (existsSync(CHROMIUM) ? '' : `no Chromium at ${CHROMIUM}`);
+const WAIT = { timeout: 60_000 };
+const folder = mkdtempSync(join(tmpdir(), 'nbos-extension-'));
+
+let system: System;
+let server: ChildProcess;
+let browser: Browser;
+let page: Page;
+let url = '';
+const errors: string[] = [];
+
+/** Code that runs until the test has made the file. */
+const held = (name: string): string =>
+  `import os, time\nwhile not os.path.exists(${JSON.stringify(join(folder, name))}):\n    time.sleep(0.1)`;
+
+function writeNotebook(name: string, kernel: string, sources: readonly string[]): void {
+  const empty = { cell_type: 'code', execution_count: null, metadata: {}, outputs: [] };
+  const cells = sources.map((source, at) => ({ ...empty, id: `c${at}`, source }));
+  const metadata = { kernelspec: { name: kernel, display_name: kernel, language: 'python' } };
+  const notebook = { cells, metadata, nbformat: 4, nbformat_minor: 5 };
+  writeFileSync(join(folder, name), JSON.stringify(notebook));
+}
+
+test.before(async () => {
+  if (missing !== '') return;
+  const settings = ['--set', 'replicas=1', '--set', 'gpuHoursPerWeek=20', ...PATIENT];
+  system = await System.up(['--python', JUPYTER_PYTHON, '--hosts', '1', ...settings]);
+  writeNotebook('train.ipynb', 'nbos', [
+    `weights = bytes(40_000_000)\n${held('trained')}`,
+    'import socket\nlistener = socket.create_server(("127.0.0.1", 0))',
+    'print("size", len(weights))',
+  ]);
+  writeNotebook('all.ipynb', 'nbos', [
+    'done = []',
+    '%%gpus 9\ndone += ["train"]',
+    'print("saved")',
+  ]);
+  writeNotebook('plain.ipynb', 'python3', ['print("plain", 6 * 7)']);
+  const places = ['JUPYTER_DATA_DIR', 'JUPYTER_CONFIG_DIR', 'JUPYTERLAB_SETTINGS_DIR'];
+  const env = {
+    ...process.env,
+    ...Object.fromEntries(places.map((name) => [name, join(folder, '.jupyter')])),
+    ...{ NBOS_URL: system.url, NBOS_TOKEN: system.token, JUPYTER_TOKEN: 'lab-token' },
+  };
+  for (const what of ['kernelspec', 'extension']) await works([what, 'install'], env);
+  const settingsOfLab = join(folder, '.jupyter', '@jupyterlab', 'apputils-extension');
+  mkdirSync(settingsOfLab, { recursive: true });
+  writeFileSync(join(settingsOfLab, 'notification.jupyterlab-settings'), '{"fetchNews": "false"}');
+  const port = await freePort();
+  url = `http://127.0.0.1:${port}`;
+  const words = ['-m', 'jupyterlab', '--no-browser', '--allow-root', `--ServerApp.port=${port}`];
+  const offline = ['--LabApp.news_url=', '--LabApp.extension_manager=readonly'];
+  server = spawn(JUPYTER_PYTHON, [...words, ...offline], { cwd: folder, env, stdio: 'ignore' });
+  browser = await chromium.launch({
+    executablePath: CHROMIUM,
+    args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-sync'],
+  });
+  page = await browser.newPage({ viewport: { width: 1280, height: 460 } });
+  page.on('pageerror', ({ stack = '' }) => stack.includes('notebookos') && errors.push(stack));
+  await system.until('JupyterLab serves', async () => (await fetch(`${url}/api`)).ok, 60_000);
+});
+
+test.after(async () => {
+  await browser?.close();
+  if (server?.kill('SIGTERM')) await new Promise((resolve) => server.once('exit', resolve));
+  if (system !== undefined) assert.equal(await system.stop(), [], 'processes left behind');
+  rmSync(folder, { recursive: true, force: true });
+  assert.equal(errors, []);
+});
+
+const button = () => page.locator('.nbos-Indicator button:visible');
+const cell = (index: number) => page.locator('.jp-Notebook:visible .jp-Cell').nth(index);
+
+async function picture(name: string): Promise<void> {
+  const into = process.env['NBOS_PICTURES'];
+  if (into) await page.screenshot({ path: join(into, `${name}.png`) });
+}
+
+async function says(text: string): Promise<void> {
+  await button()
+    .getByText(text, { exact: true })
+    .waitFor(WAIT)
+    .catch(async (error) => {
+      await picture('failure');
+      assert.unreachable(`expected "${text}" in "${await button().allInnerTexts()}": ${error}`);
+    });
+}
+
+async function run(index: number): Promise<void> {
+  await cell(index).locator('.cm-content').click();
+  await page.keyboard.press('Control+Enter');
+}
+
+async function choose(label: string): Promise<void> {
+  await button().click();
+  await page.locator('.nbos-Menu').getByText(label, { exact: true }).click();
+}
+
+testWithPart(test, missing, 'JupyterLab: chosen, awaited, held, pinned, hibernated', async () => {
+  await page.goto(`${url}/lab/tree/train.ipynb?token=lab-token`);
+  await says('1 GPU on demand');
+  await choose('2 GPUs');
+  await says('2 GPUs on demand');
+  const { client: neighbour } = await system.notebook({ KERNEL_GPUS: '1' });
+  neighbour.execute(`print("in")\n${held('left')}`);
+  await neighbour.printed('in\n');
+  await run(0);
+  await says('Waiting for 2 GPUs');
+  await cell(0).getByText('begin it with %%gpus 1').waitFor(WAIT);
+  await picture('waiting');
+  writeFileSync(join(folder, 'left'), '');
+  await says('Holding 2 GPUs');
+  // The button of a reloaded page needs kernel_info, which the busy kernel cannot answer.
+  await page.keyboard.press('Control+s');
+  await page.reload();
+  await says('Holding 2 GPUs');
+  await page.locator('.jp-Notebook-ExecutionIndicator[data-status=busy]').waitFor(WAIT);
+  await button().click();
+  await page.locator('.nbos-Menu .lm-mod-toggled').getByText('2 GPUs').waitFor(WAIT);
+  await picture('holding');
+  await page.keyboard.press('Escape');
+  writeFileSync(join(folder, 'trained'), '');
+  await run(1);
+  await says('Pinned');
+  await button().click();
+  await picture('pinned');
+  await page.keyboard.press('Escape');
+  await says('2 GPUs on demand');
+  await choose('Hibernate');
+  await page.locator('.jp-Dialog').getByText('would be lost').waitFor(WAIT);
+  await page.locator('.jp-Dialog').getByRole('button', { name: 'Hibernate' }).click();
+  await says('Hibernated');
+  await choose('No GPU');
+  await picture('hibernated');
+  const { kernels } = await system.status();
+  assert.is(kernels.find(({ path }) => path.endsWith('train.ipynb'))?.state, 'asleep');
+  await run(2);
+  await cell(2).getByText('size 40000000').waitFor(WAIT);
+  await says('No GPU');
+  const opened = page.context().waitForEvent('page');
+  await choose('Open the Dashboard');
+  const dashboard = await opened;
+  await dashboard.waitForURL(`${system.url}/`);
+  await dashboard.close();
+});
+
+testWithPart(test, missing, 'Notebook 7: a refused cell stops Run All', async () => {
+  await page.goto(`${url}/notebooks/all.ipynb`);
+  await says('1 GPU on demand');
+  await page.getByRole('menuitem', { name: 'Run', exact: true }).click();
+  await page.locator('.lm-Menu').getByText('Run All Cells', { exact: true }).click();
+  await cell(1).getByText('no connected host has more than 2').waitFor(WAIT);
+  await cell(0).getByText('[1]').waitFor(WAIT);
+  await says('1 GPU on demand');
+  await picture('notebook-7');
+  assert.is(await cell(2).locator('.jp-OutputArea-output').count(), 0);
+});
+
+testWithPart(test, missing, 'another kernel gets no button', async () => {
+  await page.goto(`${url}/notebooks/plain.ipynb`);
+  await page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]').waitFor(WAIT);
+  await run(0);
+  await cell(0).getByText('plain 42').waitFor(WAIT);
+  assert.equal([await page.locator('.nbos-Indicator').count(), await button().count()], [1, 0]);
+});
+
+test.run();

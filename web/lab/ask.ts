@@ -1,0 +1,36 @@
+import {
+  NOTEBOOK_REQUEST,
+  type NotebookReply,
+  type NotebookRequest,
+} from '../../live/notebook-status.ts';
+import type { Kernel } from './jupyterlab.ts';
+
+/** Undefined when no answer comes in time. Control is the channel that no running cell blocks. */
+export function ask(
+  kernel: Kernel,
+  content: NotebookRequest,
+  limitMs: number,
+): Promise<NotebookReply | undefined> {
+  // JupyterLab would queue the message, and send it whenever the connection returns.
+  if (kernel.connectionStatus !== 'connected') return Promise.resolve(undefined);
+  const header = {
+    msg_id: crypto.getRandomValues(new Uint32Array(4)).join('-'),
+    msg_type: NOTEBOOK_REQUEST,
+    session: kernel.clientId,
+    username: '',
+    date: new Date().toISOString(),
+    version: '5.3',
+  };
+  const message = { channel: 'control', header, parent_header: {}, metadata: {}, content };
+  return new Promise((resolve) => {
+    const future = kernel.sendControlMessage({ ...message, buffers: [] }, true);
+    const end = (reply?: NotebookReply): void => {
+      clearTimeout(timer);
+      // It would wait for an `idle`, which the gateway does not send.
+      future.dispose();
+      resolve(reply);
+    };
+    const timer = setTimeout(end, limitMs);
+    future.onReply = (reply) => end(reply.content as NotebookReply);
+  });
+}

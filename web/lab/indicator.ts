@@ -1,0 +1,104 @@
+import { FEATURE, type NotebookRequest, type NotebookStatus } from '../../live/notebook-status.ts';
+import { ask } from './ask.ts';
+import type { Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
+import { openMenu } from './menu.ts';
+import { detailsOf, summaryOf, toneOf } from './wording.ts';
+
+const POLL_MS = 1_000;
+const ANSWER_MS = 5_000;
+/** Hibernation saves the variables first. */
+const CHANGE_MS = 600_000;
+
+/** Puts the button into a notebook's toolbar. It is hidden while the kernel is not one of ours. */
+export function addIndicator(lab: Lab, panel: NotebookPanel): Widget {
+  const { widget } = new Indicator(lab, panel);
+  const { toolbar } = panel;
+  if (!toolbar.insertAfter('spacer', 'notebookos', widget)) toolbar.addItem('notebookos', widget);
+  return widget;
+}
+
+class Indicator {
+  readonly widget: Widget;
+  readonly #lab: Lab;
+  readonly #panel: NotebookPanel;
+  readonly #button = document.createElement('button');
+  /** the notebook's kernel, once it is known to be one of ours */
+  #kernel: Kernel | undefined;
+  #status: NotebookStatus | undefined;
+  #isAsking = false;
+
+  constructor(lab: Lab, panel: NotebookPanel) {
+    this.#lab = lab;
+    this.#panel = panel;
+    this.widget = new lab.Widget();
+    this.widget.addClass('nbos-Indicator');
+    // A spacer takes the room that is left, and pushes none of Jupyter's buttons out of sight.
+    this.widget.addClass('jp-Toolbar-spacer');
+    this.widget.node.append(this.#button);
+    this.#button.type = 'button';
+    this.#button.setAttribute('aria-haspopup', 'menu');
+    this.#button.addEventListener('click', () => this.#open());
+    const follow = (): void => void this.#follow();
+    const poll = (): void => void this.#poll();
+    const { kernelChanged, statusChanged } = panel.sessionContext;
+    kernelChanged.connect(follow);
+    statusChanged.connect(poll);
+    const timer = setInterval(poll, POLL_MS);
+    this.widget.disposed.connect(() => {
+      clearInterval(timer);
+      kernelChanged.disconnect(follow);
+      statusChanged.disconnect(poll);
+    });
+    follow();
+  }
+
+  async #follow(): Promise<void> {
+    const current = (): Kernel | undefined =>
+      this.#panel.sessionContext.session?.kernel ?? undefined;
+    const kernel = current();
+    this.#kernel = undefined;
+    this.widget.setHidden(true);
+    const info = await kernel?.info.catch(() => undefined);
+    if (kernel !== current() || info?.supported_features?.includes(FEATURE) !== true) return;
+    this.#kernel = kernel;
+    await this.#poll();
+  }
+
+  async #poll(): Promise<void> {
+    const kernel = this.#kernel;
+    if (kernel === undefined || this.#isAsking || document.hidden || !this.#panel.isVisible) return;
+    this.#isAsking = true;
+    // A kernel that is dead or disposed throws.
+    const reply = await ask(kernel, {}, ANSWER_MS).catch(() => undefined);
+    this.#isAsking = false;
+    if (kernel === this.#kernel) this.#show(reply?.status === 'ok' ? reply : undefined);
+  }
+
+  #show(status: NotebookStatus | undefined): void {
+    this.#status = status;
+    const parts = status === undefined ? ['GPU unknown'] : summaryOf(status);
+    const button = this.#button;
+    button.dataset['tone'] = status === undefined ? 'none' : toneOf(status);
+    button.title =
+      status === undefined ? 'NotebookOS does not answer.' : detailsOf(status).join('\n');
+    this.widget.setHidden(false);
+    // Replacing a part between the two halves of a click would swallow the click.
+    if (parts.join('') === button.textContent) return;
+    button.replaceChildren(
+      ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),
+    );
+  }
+
+  #open(): void {
+    if (this.#status === undefined) return;
+    const { left, bottom } = this.#button.getBoundingClientRect();
+    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request));
+  }
+
+  async #change(request: NotebookRequest): Promise<void> {
+    const kernel = this.#kernel;
+    const reply = kernel && (await ask(kernel, request, CHANGE_MS).catch(() => undefined));
+    if (reply?.status === 'ok') this.#show(reply);
+    else await this.#lab.showErrorMessage('NotebookOS', reply?.evalue ?? 'No answer came.');
+  }
+}

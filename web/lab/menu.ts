@@ -1,0 +1,79 @@
+import type { NotebookRequest, NotebookStatus } from '../../live/notebook-status.ts';
+import type { Command, Lab } from './jupyterlab.ts';
+import { detailsOf, gpusText } from './wording.ts';
+
+type Change = (request: NotebookRequest) => Promise<void>;
+
+const OFFERED = [0, 0.25, 0.5, 1, 2, 4, 8];
+
+/** Opens the menu under the toolbar's button. It shows the status of this moment. */
+export function openMenu(
+  lab: Lab,
+  status: NotebookStatus,
+  [x, y]: [number, number],
+  change: Change,
+): void {
+  const commands = new lab.CommandRegistry();
+  const menu = new lab.MenuSvg({ commands });
+  menu.addClass('nbos-Menu');
+  menu.addClass('jp-ThemedContainer');
+  const groups = [
+    detailsOf(status).map(text),
+    choices(status, change),
+    actions(lab, status, change),
+  ];
+  for (const [group, items] of groups.entries()) {
+    menu.addItem({ type: 'separator' });
+    for (const [at, item] of items.entries()) {
+      commands.addCommand(`${group}:${at}`, item);
+      menu.addItem({ command: `${group}:${at}` });
+    }
+  }
+  menu.aboutToClose.connect(() => setTimeout(() => menu.dispose()));
+  menu.open(x, y);
+}
+
+function text(label: string): Command {
+  return { label, className: 'nbos-Text', execute: () => undefined, isEnabled: () => false };
+}
+
+function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Change): Command[] {
+  if (!canChange) return [text(`This kernel keeps what it was started with: ${gpusText(each)}.`)];
+  const counts = new Set([...OFFERED.filter((count) => count < most), most, each]);
+  const items = [...counts]
+    .sort((a, b) => a - b)
+    .map((gpus) => ({
+      label: gpusText(gpus),
+      execute: () => change({ gpus }),
+      isToggled: () => gpus === each,
+      isEnabled: () => gpus <= most,
+    }));
+  return [text('Each cell takes:'), ...items];
+}
+
+function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
+  const { noHibernation, page, variables } = status;
+  const hibernate = async (): Promise<void> => {
+    if (variables.pin === '') return change({ hibernate: true });
+    const { button } = await lab.showDialog({
+      title: 'Hibernate this kernel?',
+      body: `This cannot be saved, and would be lost: ${variables.pin}`,
+      buttons: [lab.Dialog.cancelButton(), lab.Dialog.warnButton({ label: 'Hibernate' })],
+    });
+    if (button.accept) await change({ hibernate: 'force' });
+  };
+  return [
+    {
+      label: 'Hibernate',
+      caption: noHibernation,
+      execute: hibernate,
+      isEnabled: () => noHibernation === '',
+    },
+    {
+      label: 'Open the Dashboard',
+      execute: () => window.open(page, '_blank', 'noopener'),
+      // Any kernel can claim to be one of ours, and must not get a script run in this page.
+      isEnabled: () => /^https?:\/\//.test(page),
+    },
+  ];
+}

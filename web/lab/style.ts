@@ -1,0 +1,65 @@
+/** Part of the script, so that the extension is one file. The colours are those of the theme. */
+export const STYLE = `
+.jp-Toolbar > .jp-Toolbar-item.nbos-Indicator {
+  flex: 1000 1 0;
+  justify-content: flex-end;
+  align-items: center;
+  min-width: 40px;
+}
+.nbos-Indicator:not(.lm-mod-hidden) ~ .jp-KernelName .jp-ToolbarButtonComponent-label {
+  max-width: 7.5em;
+  overflow: hidden;
+  text-overflow: ellipsis;
+}
+.nbos-Indicator button {
+  position: relative;
+  display: flex;
+  /* Parts that do not fit wrap into a line that is not seen. */
+  flex-wrap: wrap;
+  justify-content: flex-end;
+  overflow: hidden;
+  height: 24px;
+  padding: 0 20px 0 4px;
+  border: 0;
+  border-radius: var(--jp-border-radius);
+  background: none;
+  color: var(--jp-ui-font-color1);
+  font: var(--jp-ui-font-size1) / 24px var(--jp-ui-font-family);
+  font-variant-numeric: tabular-nums;
+  white-space: nowrap;
+  cursor: pointer;
+}
+.nbos-Indicator span { overflow: hidden; text-overflow: ellipsis; }
+.nbos-Indicator button:hover { background: var(--jp-layout-color2); }
+.nbos-Indicator span:first-child::before {
+  content: '';
+  display: inline-block;
+  box-sizing: border-box;
+  width: 10px;
+  height: 10px;
+  margin-right: 6px;
+  border: 5px solid;
+  border-radius: 50%;
+}
+.nbos-Indicator [data-tone='holds'] span:first-child::before { color: var(--jp-success-color1); }
+.nbos-Indicator [data-tone='waits'] span:first-child::before { color: var(--jp-warn-color1); }
+.nbos-Indicator [data-tone='none'] span:first-child::before { border-width: 1.5px; }
+.nbos-Indicator button::after {
+  content: '';
+  position: absolute;
+  top: 11px;
+  right: 6px;
+  border: 4px solid transparent;
+  border-top-color: var(--jp-ui-font-color2);
+}
+.nbos-Indicator span + span { color: var(--jp-ui-font-color2); }
+.nbos-Indicator span + span::before { content: '·'; margin: 0 6px; }
+.nbos-Menu { max-width: 460px; }
+.nbos-Menu .nbos-Text.lm-mod-disabled { color: var(--jp-ui-font-color2); }
+.nbos-Menu .nbos-Text .lm-Menu-itemLabel {
+  padding-block: 3px;
+  line-height: 18px;
+  white-space: normal;
+  overflow-wrap: anywhere;
+}
+`;

@@ -1,0 +1,83 @@
+import type { NotebookStatus } from '../../live/notebook-status.ts';
+
+/** What the toolbar says of a kernel. */
+
+export function gpusText(gpus: number): string {
+  if (gpus === 0) return 'No GPU';
+  return gpus < 1 ? `${gpus} of a GPU` : `${gpus} GPU${gpus === 1 ? '' : 's'}`;
+}
+
+function sizeText(mb: number): string {
+  if (mb < 1) return `${Math.ceil(mb * 1000)} kB`;
+  return mb < 1000 ? `${Math.round(mb)} MB` : `${(mb / 1000).toFixed(1)} GB`;
+}
+
+function hoursText(hours: number): string {
+  return String(Number(hours.toFixed(hours < 1 ? 2 : 1)));
+}
+
+/** Chooses the colour of the dot. */
+export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'none' {
+  if (state === 'waiting') return 'waits';
+  return gpus.held > 0 ? 'holds' : 'none';
+}
+
+function stateText({ state, gpus: { held, asked, each } }: NotebookStatus): string {
+  if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
+  if (held > 0) return `Holding ${gpusText(held)}`;
+  if (state === 'hibernated') return 'Hibernated';
+  if (state === 'starting') return 'Starting';
+  return state === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
+}
+
+function savedText({ variables: { replicated, unsaved, pin } }: NotebookStatus): string {
+  if (!replicated) return 'State not saved';
+  if (pin !== '') return 'Pinned';
+  return unsaved.length > 0 ? 'Partly saved' : 'State saved';
+}
+
+/** The parts of the button, most important first. */
+export function summaryOf(status: NotebookStatus): string[] {
+  const { gpuMemory, hours } = status;
+  const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
+  return [
+    stateText(status),
+    ...(gpuMemory === null ? [] : [sizeText(gpuMemory.mb)]),
+    savedText(status),
+    hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
+  ];
+}
+
+/** The sentences of the tooltip and the menu. */
+export function detailsOf(status: NotebookStatus): string[] {
+  const { gpuMemory, hours } = status;
+  const where = gpuMemory?.parked ? ', parked in host memory' : '';
+  const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
+  return [
+    stateSentence(status),
+    ...(gpuMemory === null ? [] : [`GPU memory: ${sizeText(gpuMemory.mb)}${where}.`]),
+    ...savedSentences(status),
+    `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,
+  ];
+}
+
+function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
+  if (state === 'waiting') return reason.charAt(0).toUpperCase() + reason.slice(1);
+  if (state === 'hibernated') return 'The next cell wakes this kernel with its variables.';
+  if (state === 'starting') return 'The kernel is starting.';
+  const on = host === '' ? '' : ` on ${host}`;
+  if (gpus.held > 0) return `This notebook holds ${gpusText(gpus.held)}${on}.`;
+  if (state === 'running') return `A cell runs${on} without a GPU.`;
+  return `Idle${on}. GPUs are held only while a cell runs.`;
+}
+
+function savedSentences({ state, variables }: NotebookStatus): string[] {
+  const { replicated, bytes, unsaved, pin } = variables;
+  if (!replicated) return ['Only the variables of Python kernels are saved.'];
+  const when = state === 'running' ? ', as they were before this cell' : '';
+  return [
+    `Saved variables: ${sizeText(bytes / 1e6)}${when}.`,
+    ...(pin === '' ? [] : [`Pinned to its host by ${pin}.`]),
+    ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
+  ];
+}
