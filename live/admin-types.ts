@@ -200,6 +200,12 @@ export interface Used {
 /** PUT /nbos/users/NAME: new limits of one user; null brings back the one of all users. */
 export type QuotaChange = { [Kind in keyof Omit<UserUsage, 'name'>]?: number | null };
 
+/** A secret of a user, without its value. */
+export interface SecretRecord {
+  name: string;
+  changedAt: string;
+}
+
 export interface TokenRecord {
   name: string;
   /** tells several tokens of one user apart; left out: the first one */

@@ -15,8 +15,11 @@ const GATEWAY_FILES = [
   'drained-hosts.json',
   'stored-kernels.json',
   'quotas.json',
+  'accounts.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
+/** A backup has the key to these, so it must not have them. A standby gateway gets them. */
+export const SECRETS_FILE = 'gateway/secrets.json';
 /** Everything that a restored data directory gets, seen from its top. */
 const TOP = ['cluster.json', 'keys', 'gateway'];
 const FILE_NAME = /^(cluster\.json|(keys|gateway)(\/[A-Za-z0-9_-][A-Za-z0-9._-]*)+)$/;
@@ -47,15 +50,16 @@ type Outside = NonNullable<Backup['outside']>;
 
 /** Reads the files of a data directory; its gateway may go on meanwhile. */
 export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
-  return { state, createdAt: new Date().toISOString(), files: await backedUpFiles(data) };
+  const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE);
+  return { state, createdAt: new Date().toISOString(), files };
 }
 
-/** Those of a data directory that a backup has, as far as `isWanted` says so, with their content. */
+/** Those of a data directory that no host has, as far as `isWanted` says so, with their content. */
 export async function backedUpFiles(
   data: string,
-  isWanted: (name: string) => boolean = () => true,
+  isWanted: (name: string) => boolean,
 ): Promise<Backup['files']> {
-  const names = ['cluster.json', ...GATEWAY_FILES.map((name) => `gateway/${name}`)];
+  const names = ['cluster.json', SECRETS_FILE, ...GATEWAY_FILES.map((name) => `gateway/${name}`)];
   names.push(...(await filesIn(data, 'keys')), ...(await filesIn(data, USAGE_FOLDER)));
   const files: Record<string, string> = {};
   for (const name of names.filter(isWanted)) {

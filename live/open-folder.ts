@@ -13,6 +13,9 @@ const OWN_FILES = '/proc/self/fd';
  */
 export const holdsFolders = existsSync(OWN_FILES);
 
+/** Linux's O_PATH, which Node does not name: it needs no right to list the folder. */
+const TO_PASS = holdsFolders ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
+
 /**
  * A folder that is held open. What lies in it is reached through it, as with `openat`, which Node
  * does not have: whoever exchanges a folder of its path for a link meanwhile gains nothing.
@@ -28,13 +31,13 @@ export class OpenFolder {
 
   /** Opens a folder by a path that nobody else can change. Rejects as node:fs does. */
   static async open(path: string): Promise<OpenFolder> {
-    return new OpenFolder(await open(path, O_RDONLY | O_DIRECTORY), path);
+    return new OpenFolder(await open(path, TO_PASS), path);
   }
 
   /** Opens a folder in this one. Rejects ENOTDIR for a link, wherever it leads. */
   async enter(name: string): Promise<OpenFolder> {
     const path = this.at(name);
-    return new OpenFolder(await open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW), path);
+    return new OpenFolder(await open(path, TO_PASS | O_NOFOLLOW), path);
   }
 
   /** What node:fs takes for `name` in this folder; the call itself must not follow links. */

@@ -67,7 +67,9 @@ test('the commands that pages show exist, with their options', async () => {
   for (const [page, text] of written)
     for (const [, words, rest] of text.matchAll(/\bnbos ((?:[a-z]+ ?)+)([^\n`#]*)/g)) {
       const command = words!.trim().split(' ');
-      const isGroup = /^(trace|policy|experiment|fault|token|kernelspec|image)$/.test(command[0]!);
+      const isGroup = /^(trace|policy|experiment|fault|token|secret|kernelspec|image)$/.test(
+        command[0]!,
+      );
       const key = command.slice(0, isGroup ? 2 : 1).join(' ');
       const shown = options.get(key) ?? new Set();
       for (const [option] of rest!.matchAll(/--[a-z-]+/g)) shown.add(`${option} (${page})`);

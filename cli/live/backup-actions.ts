@@ -1,5 +1,6 @@
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import {
   type Backup,
@@ -8,6 +9,7 @@ import {
   readOutside,
   restoreBackup,
   restoreOutside,
+  SECRETS_FILE,
   writeBackup,
 } from '../../live/backup.ts';
 import {
@@ -37,6 +39,8 @@ export async function backUp(given: Arguments): Promise<void> {
   );
   await writeBackup(path, { ...(await backupOf(data, state)), outside });
   const more = Object.keys(outside).map((file) => `, ${file}`);
+  if (existsSync(join(data, SECRETS_FILE)))
+    printNote(given, 'secrets of users are left out: after a restore, users set them again');
   const text =
     `${path}: keys, tokens and options of the system in ${data}${more.join('')}. Keep it secret.\n` +
     `Variables of notebooks are not in it: ${placesOf(state)}.`;

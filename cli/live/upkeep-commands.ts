@@ -1,6 +1,7 @@
 import {
   type Arguments,
   addCommand,
+  addGroup,
   count,
   flag,
   type OptionTable,
@@ -50,6 +51,26 @@ export function addUpkeepCommands(program: Program): void {
     async (given) => (await import('./gc-actions.ts')).collectGarbage(given),
   );
   addUserCommands(program);
+  addSecretCommands(program);
+}
+
+function addSecretCommands(program: Program): void {
+  const secret =
+    (action: 'setSecret' | 'listSecrets' | 'removeSecret') => async (given: Arguments) =>
+      (await import('./secret-actions.ts'))[action](given);
+  const name: OptionTable = {
+    name: {
+      type: 'string',
+      describe: 'name of the variable, such as HF_TOKEN',
+      demandOption: true,
+    },
+  };
+  addGroup(program, 'secret', 'environment variables that only your kernels get', (group) => {
+    const set = 'set a secret; its value is asked for, or read from a pipe';
+    addCommand(group, 'set <name>', set, {}, secret('setSecret'), name);
+    addCommand(group, 'list', 'list the names of your secrets', {}, secret('listSecrets'));
+    return addCommand(group, 'remove <name>', 'remove a secret', {}, secret('removeSecret'), name);
+  });
 }
 
 function addUserCommands(program: Program): void {

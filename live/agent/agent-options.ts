@@ -113,6 +113,8 @@ export interface AgentOptions {
   /** how kernels reach the GPUs of `capacity`; undefined where nothing keeps them from any */
   gpuAccess?: GpuAccess | undefined;
   runtimes: RuntimeFactory;
+  /** the gateway is asked what each process gets; left out: they get nothing but their kernel's */
+  asksGrants?: boolean;
   openReplica: OpenReplica;
   /** where state outlives the hosts that have it; undefined for nowhere */
   store?: KernelStore | undefined;

@@ -13,6 +13,7 @@ import { PeerBlobs } from './blobs/blobs.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { DeviceGuard } from './gpu/device-guard.ts';
 import { GpuHealth } from './gpu/gpu-health.ts';
+import { AskedGrants } from './grants/asked-grants.ts';
 import { handedOver } from './hand-over.ts';
 import { recallHost, rememberHost } from './host-files.ts';
 import { removeTree } from './kernel/remove-tree.ts';
@@ -72,6 +73,7 @@ class RunningAgent implements Agent {
   #peers: PeerLinks | undefined;
   #blobs: PeerBlobs | undefined;
   #processes: Processes | undefined;
+  #grants: AskedGrants | undefined;
   #replicas: Replicas | undefined;
   #saver: Saver | undefined;
   #link: GatewayLink | undefined;
@@ -119,7 +121,8 @@ class RunningAgent implements Agent {
     const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
     this.#saver = saver;
     const tell = (...said: Parameters<GatewayLink['tell']>): void => this.#link?.tell(...said);
-    const processes = new Processes(runtimes, root, orphanMs, tell, log);
+    if (options.asksGrants) this.#grants = new AskedGrants(tell);
+    const processes = new Processes(runtimes, root, orphanMs, tell, log, this.#grants);
     this.#processes = processes;
     const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits);
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
@@ -191,6 +194,7 @@ class RunningAgent implements Agent {
   #stopClocks(): void {
     this.#closed = true;
     this.#dispatcher?.close();
+    this.#grants?.close();
     for (const timer of this.#timers) clearInterval(timer);
   }
 
@@ -238,6 +242,7 @@ class RunningAgent implements Agent {
       workspace,
       reportBytes: this.#limits.reportBytes,
       ...{ replicas, processes, following, log },
+      grants: this.#grants,
       faults: this.#faults,
       answer: (answer, request) => this.#link?.answer(answer, request),
       setHosts: (known) => this.#learnHosts(known),
@@ -269,6 +274,7 @@ class RunningAgent implements Agent {
       proof: keyProof(keys, gateway.key, 'agent'),
       hasOtherGateways: (gateway.others ?? []).length > 0,
       ...(workspace === undefined ? {} : { workspace }),
+      ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
       ...capacity,
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),

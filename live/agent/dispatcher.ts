@@ -5,6 +5,7 @@ import { type Head, jupyterOf } from '../wire/codec.ts';
 import type { AgentFault, GatewayNotice, GatewayRequest } from '../wire/messages.ts';
 import { type Answer, answerError, answerOk } from '../wire/requests.ts';
 import type { HostsKnown } from './agent-options.ts';
+import type { AskedGrants } from './grants/asked-grants.ts';
 import type { LinkFaults } from './links/faults.ts';
 import type { Following } from './links/following.ts';
 import { withinSize } from './links/report-size.ts';
@@ -15,6 +16,7 @@ import { seesMark } from './workspace-sight.ts';
 export interface DispatcherOf {
   replicas: Replicas;
   processes: Processes;
+  grants?: AskedGrants | undefined;
   faults: LinkFaults;
   following: Following;
   log: Logger;
@@ -114,10 +116,21 @@ export class Dispatcher {
   }
 
   #notice(notice: GatewayNotice, frames: readonly Buffer[]): void {
-    const { replicas } = this.#of;
+    const { replicas, processes, grants, log } = this.#of;
     switch (notice.t) {
       case 'hosts':
         this.#of.setHosts({ hosts: notice.hosts, revoked: notice.revoked ?? [] });
+        grants?.greeted(notice.grants === true);
+        return;
+      case 'grant':
+        grants?.take(notice);
+        return;
+      case 'environments':
+        inBackground(
+          log,
+          'prewarmed processes did not end',
+          processes.environments.set(notice.all),
+        );
         return;
       case 'to-kernel': {
         const message = jupyterOf(frames);

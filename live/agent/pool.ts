@@ -1,15 +1,18 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { inBackground } from '../background.ts';
+import type { HostEnvironment } from '../grants/grant.ts';
 import { POOLED_HASH_SEED } from '../log/entries.ts';
 import type { AgentNotice } from '../wire/messages.ts';
+import type { AskedGrants } from './grants/asked-grants.ts';
+import { EnvironmentPools } from './grants/environment-pools.ts';
 import type {
   KernelRuntime,
   PooledKernel,
   RuntimeFactory,
   RuntimeOptions,
 } from './kernel/runtime.ts';
-import { OPERATOR, userOf } from './kernel/user-place.ts';
+import { type KernelUser, OPERATOR, userOf } from './kernel/user-place.ts';
 
 /** Between two looks whether packages were installed since processes were started ahead. */
 const REFRESH_MS = 2_000;
@@ -26,11 +29,14 @@ export class Processes {
   readonly #orphanMs: number;
   readonly #tell: (notice: AgentNotice) => void;
   readonly #log: Logger;
+  readonly #grants: AskedGrants | undefined;
+  readonly #closed = new AbortController();
+  readonly environments: EnvironmentPools;
   readonly #pooled = new Map<string, PooledKernel>();
   readonly #starting = new Set<string>();
   readonly #promised = new Set<string>();
   /** one starts after the other: kernels and their cells come first */
-  #starts: Promise<void> = Promise.resolve();
+  #starts: Promise<unknown> = Promise.resolve();
   #folders = 0;
   #looks = 0;
   readonly #timer: NodeJS.Timeout;
@@ -43,12 +49,19 @@ export class Processes {
     orphanMs: number,
     tell: (notice: AgentNotice) => void,
     log: Logger,
+    grants?: AskedGrants,
   ) {
     this.#runtimes = runtimes;
     this.#root = root;
     this.#orphanMs = orphanMs;
     this.#tell = tell;
     this.#log = log;
+    this.#grants = grants;
+    this.environments = new EnvironmentPools({
+      ...{ runtimes, log },
+      start: (environment, user, onDeath) =>
+        this.#inTurn(() => this.#prewarm(environment.spec, environment, user, onDeath)),
+    });
     const refresh = (): void => inBackground(log, 'the pool was not refreshed', this.#refresh());
     this.#timer = setInterval(refresh, REFRESH_MS);
     this.#timer.unref();
@@ -64,6 +77,7 @@ export class Processes {
       await this.stop(pooled);
       this.#tell({ t: 'pooled-failed', pooled, message: 'packages were installed since' });
     }
+    await this.environments.refresh();
   }
 
   /** Pooled processes that wait for a kernel. */
@@ -79,10 +93,16 @@ export class Processes {
 
   /** A process that is not started; `pooled` names one to take, if it is there and fits. */
   make(options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>, pooled: string): KernelRuntime {
-    const taken = this.#pooled.get(pooled);
+    const { userId: user, spec, isEnvironment = false } = options.meta;
+    const own = this.environments.take(options.meta);
+    const taken = own ?? this.#pooled.get(pooled);
+    // The scheduler has given its process away, and starts another one.
+    if (own !== undefined) inBackground(this.#log, 'a process did not end', this.stop(pooled));
     this.#pooled.delete(pooled);
     this.#user = userOf(options.meta);
-    const whole = { ...options, directory: this.#folder(), orphanMs: this.#orphanMs };
+    const grants = this.#grants;
+    const grant = grants && ((stop: AbortSignal) => grants.of({ user, spec, isEnvironment }, stop));
+    const whole = { ...options, grant, directory: this.#folder(), orphanMs: this.#orphanMs };
     return this.#runtimes.make(whole, taken);
   }
 
@@ -90,25 +110,40 @@ export class Processes {
   async start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
     if (this.#pooled.has(pooled) || this.#starting.has(pooled)) return;
     this.#starting.add(pooled);
-    this.#starts = this.#starts.then(() => this.#start(pooled, spec, argv));
-    await this.#starts;
+    await this.#inTurn(() => this.#start(pooled, spec, argv));
+  }
+
+  #inTurn<T>(start: () => Promise<T>): Promise<T> {
+    const started = this.#starts.then(start);
+    this.#starts = started.catch(() => undefined);
+    return started;
+  }
+
+  async #prewarm(
+    pooled: string,
+    { spec, argv, env }: Pick<HostEnvironment, 'spec' | 'argv' | 'env'>,
+    user: KernelUser,
+    onDeath: (exit: string) => void,
+  ): Promise<PooledKernel> {
+    const wish = { user: user.userId, spec, isPooled: true };
+    const rights = await this.#grants?.of(wish, this.#closed.signal);
+    return this.#runtimes.startPooled({
+      ...{ pooled, spec, argv, env, user, rights, onDeath },
+      language: 'python',
+      hashSeed: POOLED_HASH_SEED,
+      directory: this.#folder(),
+      niced: true,
+      orphanMs: this.#orphanMs,
+    });
   }
 
   async #start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
     // It may have been given up while it waited.
     if (!this.#starting.has(pooled)) return;
     try {
-      const kernel = await this.#runtimes.startPooled({
-        ...{ pooled, spec, argv },
-        language: 'python',
-        hashSeed: POOLED_HASH_SEED,
-        user: this.#user,
-        directory: this.#folder(),
-        niced: true,
-        orphanMs: this.#orphanMs,
-        onDeath: (message) => {
-          if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message });
-        },
+      const env = this.environments.variablesOf(spec);
+      const kernel = await this.#prewarm(pooled, { spec, argv, env }, this.#user, (message) => {
+        if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message });
       });
       // Or while it started.
       if (!this.#starting.delete(pooled)) {
@@ -119,6 +154,8 @@ export class Processes {
       this.#tell({ t: 'pooled-ready', pooled });
     } catch (error) {
       this.#starting.delete(pooled);
+      // This user may have lost their account.
+      this.#user = OPERATOR;
       this.#log.warn({ err: error, pooled }, 'a pooled process did not start');
       this.#tell({ t: 'pooled-failed', pooled, message: (error as Error).message });
     }
@@ -134,6 +171,8 @@ export class Processes {
   async close(): Promise<void> {
     clearInterval(this.#timer);
     this.#starting.clear();
+    this.#closed.abort();
+    await this.environments.set([]);
     // What is being started ends itself, once it can be ended.
     await Promise.all([this.#starts, ...this.names().map((pooled) => this.stop(pooled))]);
   }

@@ -12,6 +12,7 @@ import type {
   QuotaChange,
   RecoverAnswer,
   RecoverRequest,
+  SecretRecord,
   SleepRequest,
   SystemStatus,
   TokenRecord,
@@ -125,6 +126,18 @@ export class AdminClient {
     const all = keepsKernels ? '?keepKernels' : '';
     const which = label === undefined ? all : `?label=${encodeURIComponent(label)}`;
     await this.send(`/nbos/tokens/${encodeURIComponent(name)}${which}`, { method: 'DELETE' });
+  }
+
+  secrets(): Promise<SecretRecord[]> {
+    return this.json('/nbos/secrets');
+  }
+
+  setSecret(name: string, value: string): Promise<SecretRecord> {
+    return this.json(`/nbos/secrets/${name}`, { method: 'PUT', body: { value } });
+  }
+
+  async removeSecret(name: string): Promise<void> {
+    await this.send(`/nbos/secrets/${name}`, { method: 'DELETE' });
   }
 
   users(): Promise<UserUsage[]> {

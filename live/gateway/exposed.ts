@@ -7,7 +7,7 @@ export function exposed(users: readonly string[]): NbosError {
     'users-exposed',
     `kernels are plain processes of one user here: with them ${who} could read the keys of this ` +
       "system and the memory of others' kernels",
-    'Start it with --docker, which keeps users apart, or with --trust-users when all trust each ' +
-      'other; nbos token remove takes one out.',
+    'Start it with --docker or "accounts", which keep users apart, or with --trust-users when all ' +
+      'trust each other; nbos token remove takes one out.',
   );
 }

@@ -17,13 +17,14 @@ import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
 import { Brain, type Witness } from './brain.ts';
 import { forgottenFile } from './control/forgotten.ts';
 import { exposed } from './exposed.ts';
+import { type GrantOptions, openGrants } from './grants/open-grants.ts';
 import { rememberDrains } from './hosts/drains.ts';
 import { Enrolment } from './hosts/enrolment.ts';
 import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import type { HttpLimits } from './http/limits.ts';
-import { locateIn } from './kernels/notebook.ts';
+import type { Locate } from './kernels/notebook.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
@@ -75,6 +76,8 @@ export interface GatewayOptions {
   /** there may be several users though kernels are processes of one */
   trustUsers: boolean;
   specs: () => Promise<KernelSpecs>;
+  /** accounts, environments and data sets; left out: there are none */
+  grants?: GrantOptions;
   enableFaults: boolean;
   /** how traces are played here; left out: nobody can */
   workloads?: WorkloadParts;
@@ -149,6 +152,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder);
   const keys = await keyPair(keysFolder, 'gateway');
+  const { grants, ...ofUsers } = await openGrants(options, users, keys);
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
     endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
@@ -156,16 +160,21 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||
       brain.hosts.rivalOf(hello) ||
-      foreign(hello, options),
+      foreign(hello, options) ||
+      grants.unfit(hello),
     onHello: (host, hello) => {
       options.onJoined?.(host, hello.store);
       brain.hello(hello);
+      if (hello.grants !== undefined) links.tell(host, grants.environments());
     },
-    onNotice: (host, notice, frames) => brain.notice(host, notice, frames),
+    onNotice: (host, notice, frames) => {
+      if (notice.t !== 'want-grant') brain.notice(host, notice, frames);
+      else void grants.answer(notice).then((answer) => links.tell(host, answer));
+    },
     onHeard: (host) => brain.hosts.heard(host),
     onLost: (host) => brain.gone(host),
   });
-  const { brain, recording } = brainOf(options, config, limits, links);
+  const { brain, recording } = brainOf(options, config, limits, links, ofUsers.files.locate);
   const closeRest = async (): Promise<void> => {
     brain.close();
     links.close();
@@ -190,7 +199,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
     enrolment:
       options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
-    ...{ metrics: recording.registry, workspace: options.workspace },
+    ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },
     ...{ enableFaults: options.enableFaults, leadership: options.leadership },
     limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
   }).catch(giveUp);
@@ -200,7 +209,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     linkPort: Number(links.endpoint.slice(links.endpoint.lastIndexOf(':') + 1)),
     ...{ token: adminToken, admin },
     recovered: brain.recovery.done,
-    change: (now) => change(now, options, server, limits),
+    change: (now) => {
+      for (const host of links.hosts())
+        if (brain.hosts.get(host)?.hello?.grants) links.tell(host, grants.environments());
+      change(now, options, server, limits);
+    },
     close: async (graceful) => {
       await workloads.close(graceful);
       if (graceful) await admin.drain();
@@ -228,10 +241,12 @@ function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
 /** The system's users, with their folders. @throws NbosError as openUsers */
 async function usersOf(options: GatewayOptions, keysFolder: string) {
   const { workspace, trustUsers, token, log, http } = options;
-  const maySeveral = workspace.isContained || trustUsers;
+  const hasAccounts = options.grants?.unix !== undefined;
+  const maySeveral = workspace.isContained || trustUsers || hasAccounts;
   const others = http.jupyterhub ?? http.openid;
   if (others !== undefined && !maySeveral) throw exposed(['those who sign in']);
   const opened = await openUsers(keysFolder, token, maySeveral, options.httpLimits?.mostTokens);
+  if (hasAccounts) return opened;
   const all = opened.users.list().map(({ name: id, admin }) => ({ id, admin }));
   // Users whose folders cannot be made are told when they come.
   const told = await firstFolders(workspace, all).catch((error: Error) => error.message);
@@ -245,8 +260,9 @@ function brainOf(
   config: Config,
   limits: GatewayLimits,
   links: AgentLinks,
+  locate: Locate,
 ): { brain: Brain; recording: Recording } {
-  const { policy, hosts, specs, workspace, elastic, log } = options;
+  const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');
   let recording!: Recording;
   const witness = (parts: Brain): Recording => {
@@ -262,7 +278,7 @@ function brainOf(
     hosts,
     specs,
     witness,
-    locate: locateIn(workspace),
+    locate,
     files: {
       quotas: quotasFile(folder, log),
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),

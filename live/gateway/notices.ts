@@ -40,6 +40,7 @@ export class Notices {
     const { hosts, pools, cells, lifecycle, log } = this.#options;
     switch (notice.t) {
       case 'hello':
+      case 'want-grant':
         return; // taken by the link
       case 'agent-beat': {
         hosts.beat(host, notice.positions, notice.vitals);

@@ -28,6 +28,8 @@ export interface KernelMeta {
   kernel: string;
   /** kernelspec name */
   spec: string;
+  /** `spec` is an environment of the site, and no process may start once that is gone */
+  isEnvironment?: true;
   language: string;
   /** argv with {connection_file} */
   argv: readonly string[];

@@ -61,6 +61,7 @@ const DELTA: Shape = {
 const META: Shape = {
   kernel: isText,
   spec: isText,
+  isEnvironment: optional((is) => is === true),
   language: isText,
   argv: (argv) => areAll(argv, isText),
   userId: isText,

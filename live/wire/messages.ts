@@ -1,5 +1,6 @@
 import type { KeptCards } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
+import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
 import type { LeadershipRequest } from './leadership.ts';
@@ -146,9 +147,13 @@ export type AgentFault =
 export type GatewayNotice =
   /**
    * First word to an agent that said hello: who else there is. Sent again when that changes.
-   * `revoked`: public keys of hosts that were shut out for good.
+   * `revoked`: public keys of hosts that were shut out for good. `grants`: it answers `want-grant`.
    */
-  | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[] }
+  | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[]; grants?: true }
+  /** The answer to `want-grant`, with one of `grant` and `refusal`. It may hold secrets. */
+  | { t: 'grant'; id: number; grant?: Grant; refusal?: string }
+  /** What the host pulls and prewarms; after each hello, and when it changes. */
+  | { t: 'environments'; all: readonly HostEnvironment[] }
   /**
    * A client's message for the kernel's process. Frames: header, parent, metadata, content,
    * buffers…
@@ -215,6 +220,8 @@ export type AgentNotice =
   | { t: 'replica-failed'; kernel: string; member: number; code: string; message: string }
   /** Its process is gone; the agent starts it again and `replica-ready` follows. */
   | { t: 'process-died'; kernel: string; member: number; exit: string }
+  /** A process is about to start. Repeated until `grant` comes. */
+  | { t: 'want-grant'; id: number; wish: GrantWish }
   | { t: 'pooled-ready'; pooled: string }
   | { t: 'pooled-failed'; pooled: string; message: string }
   /**
@@ -264,6 +271,8 @@ export interface AgentHello {
   proof?: string;
   /** it may turn to another gateway */
   hasOtherGateways?: boolean;
+  /** it asks for grants, and which accounts it can run kernels as; agents of 0.1 do not */
+  grants?: 'any-account' | 'own-account';
   /** folder that its kernels work in, where that must be looked at */
   workspace?: string;
   /** the URL of its store as `sharedUrl` gives it, or 'none'; agents of 0.1 leave it out */

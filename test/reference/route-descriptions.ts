@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import * as admin from '../../live/gateway/api/admin-routes.ts';
 import * as kernels from '../../live/gateway/api/kernel-routes.ts';
+import { SECRET } from '../../live/gateway/api/secret-routes.ts';
 import * as sessions from '../../live/gateway/api/sessions.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
@@ -21,13 +22,14 @@ export interface RouteDescription {
 
 type Descriptions = Readonly<Record<string, RouteDescription>>;
 
-const READ_QUERY = ['type', 'format', 'content'];
+const READ_QUERY = ['type', 'format', 'content', 'hash'];
 const NOT_FOR_ROOT = 'Refused for the root';
 
 const JUPYTER: Descriptions = {
   'GET /api': { summary: 'API and gateway versions' },
   'GET /api/status': { summary: 'Activity of your kernels' },
   'GET /api/me': { summary: 'Your identity', query: ['permissions'] },
+  'POST /api/security/csp-report': { summary: "Take a browser's report, and drop it", status: 204 },
   'GET /api/kernelspecs': { summary: 'List kernelspecs' },
   'GET /api/kernelspecs/{name}': { summary: 'One kernelspec' },
   'GET /kernelspecs/{name}/{file}': { summary: "A kernelspec's resource, such as its logo" },
@@ -66,18 +68,24 @@ const JUPYTER: Descriptions = {
   'PUT /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
   'PATCH /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
   'DELETE /api/contents': { summary: NOT_FOR_ROOT, status: 400 },
-  'GET /api/contents/{path}': { summary: 'Read a file or list a directory', query: READ_QUERY },
+  'GET /api/contents/{path}': {
+    summary: 'Read a file, list a directory, or list `FILE/checkpoints`',
+    query: READ_QUERY,
+  },
   'POST /api/contents/{path}': {
-    summary: 'Create or copy into a directory',
+    summary: 'Create or copy into a directory; `FILE/checkpoints[/ID]`, `FILE/trust`',
     status: 201,
     body: contents.NEW,
   },
   'PUT /api/contents/{path}': {
-    summary: 'Save; 201 if new',
+    summary: 'Save, whole or in chunks; 201 if new',
     body: contents.SAVE.extend({ content: z.unknown().optional() }),
   },
   'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME },
-  'DELETE /api/contents/{path}': { summary: 'Delete', status: 204 },
+  'DELETE /api/contents/{path}': {
+    summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
+    status: 204,
+  },
 };
 
 const SYSTEM: Descriptions = {
@@ -156,6 +164,9 @@ const USERS: Descriptions = {
     returns: 'UserUsage',
     body: usage.CHANGE,
   },
+  'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },
+  'PUT /nbos/secrets/{name}': { summary: 'Set a secret', returns: 'SecretRecord', body: SECRET },
+  'DELETE /nbos/secrets/{name}': { summary: 'Remove a secret', status: 204 },
   'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
   'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
   'GET /nbos/account': { summary: 'Token form for OpenID users' },

@@ -23,6 +23,8 @@ export function registeredRoutes(): Map<string, Access> {
     service: unused,
     admin: unused,
     users: unused,
+    files: unused,
+    secrets: unused,
     admission: unused,
     receiving: unused,
     signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),

@@ -13,7 +13,8 @@ function rowsAt(path: readonly string[]): string[][] {
   return Object.entries(membersAt(siteSchema(''), path)).flatMap(([name, member]) => {
     const meaning = jsonSchemaOf(member)['description'];
     const own = meaning === undefined ? [] : [[code([...path, name].join('.')), String(meaning)]];
-    return [...own, ...rowsAt([...path, name])];
+    const isByName = jsonSchemaOf(member)['propertyNames'] !== undefined;
+    return [...own, ...rowsAt([...path, name, ...(isByName ? ['NAME'] : [])])];
   });
 }
 

@@ -36,6 +36,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/control/forgotten.ts': ['`gateway/stored-kernels.json`', 'archived kernels'],
     'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/record/usage.ts': ['`gateway/usage/YEAR.json`', 'GPU-seconds by user and day'],
+    'live/gateway/grants/secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
     'live/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],

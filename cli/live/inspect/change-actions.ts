@@ -158,7 +158,7 @@ export async function openShell(given: Arguments): Promise<void> {
   const place = placeOf(pid);
   const shell = process.env['SHELL'] || '/bin/sh';
   printNote(given, `${shell} beside process ${pid}, in ${place.cwd}`);
-  const child = spawn(shell, [], { cwd: place.cwd, env: place.env, stdio: 'inherit' });
+  const child = spawn(shell, [], { ...place, ...ownerOfProcess(pid), stdio: 'inherit' });
   // The terminal sends Ctrl-C to both; it is the shell's to answer.
   const deaf = (): void => undefined;
   process.on('SIGINT', deaf);
@@ -169,6 +169,14 @@ export async function openShell(given: Arguments): Promise<void> {
     child.once('exit', (code) => resolve(code ?? 1));
   });
   process.off('SIGINT', deaf);
+}
+
+/** The kernel's PATH holds programs of its user, which root must not run. */
+function ownerOfProcess(pid: number): { uid?: number; gid?: number } {
+  if (process.getuid?.() !== 0 || process.platform !== 'linux') return {};
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+  const idOf = (kind: string) => Number(new RegExp(`^${kind}:\\s+(\\d+)`, 'm').exec(status)?.[1]);
+  return { uid: idOf('Uid'), gid: idOf('Gid') };
 }
 
 function processOf(kernel: KernelStatus): number {

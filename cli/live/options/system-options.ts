@@ -19,6 +19,7 @@ import { ALL_OPTIONS, readSite } from '../site/site-file.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
+import { describedGrants } from './grant-options.ts';
 import { describedKernelEnv } from './kernel-env.ts';
 import { describedSecond } from './second-gateway.ts';
 
@@ -56,6 +57,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
   const second = describedSecond(given, before?.second, joins !== undefined);
   const workspace = textOf(given, 'workspace') ?? before?.workspace ?? process.cwd();
   const options = describedOptions(given);
+  const grants = describedGrants(given, before?.grants);
   return {
     v: 1,
     http: {
@@ -79,6 +81,7 @@ export async function describedCluster(given: Arguments, data: string): Promise<
     traces: describedTraces(given) ?? before?.traces ?? [],
     trustUsers: switchOf(given, 'trust-users') ?? before?.trustUsers ?? false,
     ...(docker === undefined ? {} : { docker }),
+    ...(Object.values(grants).some(Boolean) ? { grants } : {}),
     ...(elastic === undefined ? {} : { elastic }),
     ...(second === undefined ? {} : { second }),
   };

@@ -7,12 +7,14 @@ import { NbosError } from '../../../core/errors.ts';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { runningData } from '../../../live/client/running.ts';
 import { refuseNewer } from '../../../live/format-version.ts';
+import type { GrantSettings } from '../../../live/grants/settings.ts';
 import { HeldFile } from '../../../live/held-file.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { readJson } from '../../../traces/files/config.ts';
 import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
 import { DOCKER_SHAPE } from '../options/docker-options.ts';
 import { ELASTIC_SHAPE, type Elastic } from '../options/elastic-options.ts';
+import { GRANTS_SHAPE } from '../options/grant-options.ts';
 import { SECOND_SHAPE, type SecondGateway } from '../options/second-gateway.ts';
 
 const CLUSTER_FORMAT = 1;
@@ -88,6 +90,8 @@ export interface ClusterFile {
   trustUsers: boolean;
   /** how kernels run in containers; left out: they are processes */
   docker?: DockerSettings;
+  /** accounts, environments and data sets; left out: none */
+  grants?: GrantSettings;
   /** hosts come and go with the load; left out: all are in use */
   elastic?: Elastic;
   /** this gateway is one of two; left out: the only one */
@@ -137,6 +141,7 @@ const CLUSTER = z.object({
   traces: z.array(z.string()).default([]),
   trustUsers: z.boolean().default(false),
   docker: DOCKER_SHAPE.optional(),
+  grants: GRANTS_SHAPE.optional(),
   elastic: ELASTIC_SHAPE.optional(),
   second: SECOND_SHAPE.optional(),
 });

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
+import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 
 /** Kernelspecs that were read so long ago are read again. */
 const FRESH_MS = 1_000;
@@ -8,16 +8,16 @@ const FRESH_MS = 1_000;
  * Kernelspecs as they are when they are asked for, so that a new one needs no restart. When they
  * cannot be read the last ones count.
  */
-export function freshSpecs(
-  first: InstalledSpecs,
-  find: () => Promise<InstalledSpecs>,
+export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
+  first: Specs,
+  find: () => Promise<Specs>,
   log: Logger,
   now = () => performance.now(),
-): () => Promise<InstalledSpecs> {
-  let known = Promise.resolve(first);
+): () => Promise<Specs> {
+  let known: Promise<Specs> = Promise.resolve(first);
   let readAt = now();
   const told = new Set(first.problems);
-  const read = async (before: InstalledSpecs): Promise<InstalledSpecs> => {
+  const read = async (before: Specs): Promise<Specs> => {
     try {
       const found = await find();
       for (const problem of found.problems) if (!told.has(problem)) log.warn(problem);

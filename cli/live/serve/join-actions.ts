@@ -35,6 +35,7 @@ import {
 } from '../../arguments.ts';
 import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
 import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
+import { describedGrants } from '../options/grant-options.ts';
 import { checkKernelEnv, describedKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
 import {
@@ -120,6 +121,7 @@ async function startJoined(
     gateway: { endpoint, others, key: keys.gateway },
     keys: keys.pair,
     ...{ allowed, reach, runtimes, workspace, log },
+    asksGrants: true,
     onHosts: ({ hosts, revoked }, from) => {
       allowed.learn(hosts, revoked);
       if (from === 'gateway') wait.accepted();
@@ -155,7 +157,7 @@ async function runtimesOf(
   const kernelEnv = describedKernelEnv(given) ?? [];
   checkKernelEnv(kernelEnv, log);
   if (docker !== undefined) {
-    checkWorkspace(docker, workspace, log);
+    if (describedGrants(given).accounts === undefined) checkWorkspace(docker, workspace, log);
     return containersOf({
       docker,
       workspace,
@@ -176,7 +178,11 @@ async function runtimesOf(
         'this user may',
       'Add --docker, or --trust-network when all who use the system may be this user here.',
     );
-  return processesOf({ workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits }, log);
+  return processesOf(
+    { workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits },
+    join(data, 'hosts', id),
+    log,
+  );
 }
 
 /** @throws NbosError usage, gateway-unreachable when no way leads to the gateway */

@@ -3,6 +3,7 @@ import { type FileHandle, mkdir, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
+import type { GrantSettings } from '../../../live/grants/settings.ts';
 import { holdsFolders } from '../../../live/open-folder.ts';
 import type { ClusterFile } from './cluster-file.ts';
 
@@ -15,14 +16,15 @@ const PASSABLE = 0o711;
 interface Described {
   docker?: DockerSettings | undefined;
   joins?: unknown;
+  grants?: GrantSettings | undefined;
 }
 
 /**
  * Whether the gateway of a system may not stay root. Where kernels are processes of root, whoever
  * has a token is root already.
  */
-export function leavesRoot({ docker, joins }: Described): boolean {
-  return process.getuid?.() === 0 && holdsFolders && (docker !== undefined || joins !== undefined);
+export function leavesRoot({ docker, joins, grants }: Described): boolean {
+  return process.getuid?.() === 0 && holdsFolders && Boolean(docker ?? joins ?? grants?.accounts);
 }
 
 /** By which paths a gateway reaches its folders. */
@@ -32,12 +34,16 @@ export interface Reached {
 }
 
 /**
- * Becomes the user that kernels run as, for good, and gives that user what is the gateway's in the
+ * Becomes `own`, else the user that kernels run as, for good, and gives that user what is the gateway's in the
  * data directory. Folders above it and above the workspace may be closed to that user: both are
  * held open, and the answer says how they are reached.
  */
-export async function leaveRoot(data: string, cluster: ClusterFile): Promise<Reached> {
-  const { uid, gid } = ownerOf(cluster.docker?.user ?? '');
+export async function leaveRoot(
+  data: string,
+  cluster: ClusterFile,
+  own?: { uid: number; gid: number },
+): Promise<Reached> {
+  const { uid, gid } = own ?? ownerOf(cluster.docker?.user ?? '');
   const reached = { data: heldOpen(data), workspace: heldOpen(cluster.workspace) };
   const folder = await open(data, O_RDONLY | O_DIRECTORY);
   await folder.chmod(PASSABLE);

@@ -4,7 +4,8 @@ import { startAgent } from '../../../live/agent/agent.ts';
 import type { Agent } from '../../../live/agent/agent-options.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
-import { ProcessFactory } from '../../../live/agent/kernel/processes.ts';
+import { accountPlace } from '../../../live/agent/grants/account-place.ts';
+import { KernelFactory, ProcessFactory } from '../../../live/agent/kernel/processes.ts';
 import { findPython } from '../../../live/agent/kernel/python.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
@@ -54,6 +55,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     allowed: new AllowList(keysFolder),
     ...gpus,
     workspace: cluster.workspace,
+    asksGrants: true,
     runtimes: place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess)),
     limits: await withoutFailed(cluster.limits, data, log),
     openReplica: replicaOpener(cluster.limits),
@@ -70,8 +72,8 @@ function runtimesOf(
   const { cluster, data, host, log } = place;
   const { docker, workspace, limits, kernelEnv } = cluster;
   checkKernelEnv(kernelEnv, log);
-  if (docker === undefined) return processesOf(cluster, log);
   const folder = join(data, 'hosts', host.id);
+  if (docker === undefined) return processesOf(cluster, folder, log);
   const hidden = ownFolders(data, cluster.store);
   return containersOf({
     docker,
@@ -87,15 +89,16 @@ function runtimesOf(
   });
 }
 
-/** Kernels as processes of this machine. @throws NbosError python-missing, file-not-found */
+/** Kernels as processes of the host with this `folder`. @throws NbosError python-missing, file-not-found */
 export async function processesOf(
   cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits'>,
+  folder: string,
   log: Logger,
-): Promise<ProcessFactory> {
+): Promise<KernelFactory> {
   const { workspace } = cluster;
   workspaceFolder(workspace);
   const python = await findPython({ python: cluster.python, outer: process.env, cwd: workspace });
-  return new ProcessFactory({
+  const host = {
     outer: process.env,
     named: cluster.kernelEnv,
     workspace,
@@ -104,5 +107,7 @@ export async function processesOf(
     quotaBytes: 0,
     limits: cluster.limits,
     log,
-  });
+  };
+  if (process.getuid?.() !== 0) return new ProcessFactory(host);
+  return new KernelFactory({ ...host, place: accountPlace(host, folder) });
 }

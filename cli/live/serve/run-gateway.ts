@@ -9,6 +9,7 @@ import { inBackground } from '../../../live/background.ts';
 import { holdRunning } from '../../../live/client/running.ts';
 import type { GatewayOptions } from '../../../live/gateway/gateway.ts';
 import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
+import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import type { WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
@@ -21,6 +22,7 @@ import { type Arguments, printNote, textOf } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
 import { connectText } from '../inspect/connect-text.ts';
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
+import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
 import { describedSignIn } from '../options/sign-in.ts';
 import {
@@ -38,9 +40,12 @@ import { thisProgram } from './children.ts';
 import { type ClusterFile, dataFolder, holdCluster, writeCluster } from './cluster-file.ts';
 import { lockData } from './data-lock.ts';
 import { freshSpecs } from './fresh-specs.ts';
+import { unixOf } from './gateway-account.ts';
 import { labelLeadingPod } from './leading-pod.ts';
 import { leaveRoot, leavesRoot, type Reached } from './leave-root.ts';
 import { openLog } from './log.ts';
+
+type Specs = KernelSpecs & Pick<InstalledSpecs, 'problems'>;
 
 export interface RunningGateway {
   readonly url: string;
@@ -69,7 +74,9 @@ export async function runGateway(
   refuseOwnFolders(data, described);
   const { policy, config } = await liveConfig(described, load);
   const http = httpOf(described, given);
-  const { find, python } = await specsOf(described, data);
+  let grants = described.grants ?? {};
+  const { find: installed, python } = await specsOf(described, data);
+  const find = async () => withEnvironments(await installed(), described.docker?.image, grants);
   const unlock = await lockData(data);
   const keys = textOf(given, 'keys');
   let cluster = described;
@@ -79,9 +86,12 @@ export async function runGateway(
     const { joins } = described;
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;
+    const hasProcesses = described.docker === undefined && joins === undefined;
+    checkGrants(grants, hasProcesses, log);
     const specs = await kernelspecs(described, find, log);
     const site = joins && kept.site && currentSite(kept.site.path);
-    const { write, reached } = await staying(data, described, log);
+    const unix = await unixOf(data, described);
+    const { write, reached } = await staying(data, described, log, unix?.own);
     const gateway = await KeptGateway.start({
       data: reached.data,
       http,
@@ -102,6 +112,7 @@ export async function runGateway(
       ...{ config, limits: described.limits, httpLimits: described.limits },
       workspace: workspaceOf(described, data, reached),
       specs: freshSpecs(specs, find, log),
+      grants: { settings: () => grants, unix },
       ...{ trustUsers: described.trustUsers, workloads: workloadsOf(described) },
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
@@ -115,7 +126,10 @@ export async function runGateway(
     isWritten = true;
     const system = { url, token: gateway.token, data };
     const withdraw = announce({ v: 1, ...system, pid: process.pid, startedAt: Date.now() });
-    followFiles(given, log, (now) => gateway.change(now));
+    followFiles(given, log, (now) => {
+      if (now.tls === undefined) grants = changedGrants(given, grants, hasProcesses, log);
+      gateway.change(now);
+    });
     const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
     return {
       ...{ ...system, cluster, log },
@@ -165,23 +179,28 @@ function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger)
  * How the gateway reaches its folders while it serves, and how its system is written down: one that
  * may not stay root becomes another user here.
  */
-async function staying(data: string, cluster: ClusterFile, log: Logger) {
+async function staying(
+  data: string,
+  cluster: ClusterFile,
+  log: Logger,
+  own?: { uid: number; gid: number },
+) {
   const { workspace, docker, joins } = cluster;
   // Hosts that join look for themselves.
-  if (docker !== undefined && joins === undefined) checkWorkspace(docker, workspace, log);
+  if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
   if (!leavesRoot(cluster)) {
     if (joins !== undefined) await tellUnwritable(workspace, workspace, log);
     return { reached: { data, workspace }, write: (now: ClusterFile) => writeCluster(data, now) };
   }
   const write = holdCluster(data);
-  const reached = await leaveRoot(data, cluster);
+  const reached = await leaveRoot(data, cluster, own);
   for (const path of outsideFiles(cluster).filter((each) => each !== cluster.access?.openid))
     if (!(await succeeds(access(path, constants.R_OK))))
       log.error(
         `the gateway runs as user ${process.getuid?.()}, who may not read ${path}: changes of ` +
           'that file need a restart',
       );
-  if (joins !== undefined) await tellUnwritable(workspace, reached.workspace, log);
+  if (joins !== undefined && !own) await tellUnwritable(workspace, reached.workspace, log);
   return { reached, write };
 }
 
@@ -278,24 +297,26 @@ function rewrite(write: () => void, log: Logger): void {
 
 /** Where kernels' specs come from, and the Python of this machine; '' when the image has it. */
 async function specsOf(
-  { docker, joins, python: wanted, workspace }: ClusterFile,
+  { docker, joins, python: wanted, workspace, grants }: ClusterFile,
   data: string,
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
   // What Python there is on other machines is for their agents to find.
   if (docker !== undefined || (joins !== undefined && wanted === ''))
     return { find: () => Promise.resolve(plainSpecs(data)), python: wanted };
-  const python = await findPython({ python: wanted, outer: process.env, cwd: workspace });
+  // Root must run no Python that a user has put in the workspace.
+  const cwd = grants?.accounts === undefined ? workspace : '/';
+  const python = await findPython({ python: wanted, outer: process.env, cwd });
   const find = async (): Promise<InstalledSpecs> =>
-    findKernelSpecs(python, process.env, await pythonsBeside(workspace, process.env));
+    findKernelSpecs(python, process.env, await pythonsBeside(cwd, process.env));
   return { find, python: python.path };
 }
 
 /** Kernelspecs of this machine; --kernel-spec says which one clients get that name none. */
 async function kernelspecs(
   { kernelSpec }: ClusterFile,
-  find: () => Promise<InstalledSpecs>,
+  find: () => Promise<Specs>,
   log: Logger,
-): Promise<InstalledSpecs> {
+): Promise<Specs> {
   const found = await find();
   for (const problem of found.problems) log.warn(problem);
   if (kernelSpec === '') return found;

@@ -16,6 +16,7 @@ import {
 import { connectText } from '../inspect/connect-text.ts';
 import { DOCKER_FLAGS } from '../options/docker-flags.ts';
 import { describedDocker } from '../options/docker-options.ts';
+import { describedGrants } from '../options/grant-options.ts';
 import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
 import { gatewayStart } from '../site/remembered.ts';
 import { type Child, startChild } from './children.ts';
@@ -57,8 +58,9 @@ export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void
   };
   try {
     const docker = describedDocker(start, readCluster(data)?.docker);
+    const grants = describedGrants(start, readCluster(data)?.grants);
     // A gateway that may not stay root cannot be in one process with hosts that must.
-    const isApart = isSet(given, 'split') || leavesRoot({ docker });
+    const isApart = isSet(given, 'split') || leavesRoot({ docker, grants });
     await (isApart ? serveSplit : serveTogether)({ ...given, data }, load, ready);
   } catch (error) {
     // Options with which it cannot start are not those of the next start.

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
+import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 
 const WORD = z.string().min(1);
 const WORDS = z.array(WORD);
@@ -86,7 +87,7 @@ export function flagSections(folder: string) {
 
 /** Everything in a site file that is not an option. */
 export function siteSchema(folder: string) {
-  return section({ $schema: WORD, ...flagSections(folder) });
+  return section({ $schema: WORD, ...flagSections(folder), ...GRANT_SECTIONS });
 }
 
 export type SiteSettings = z.infer<ReturnType<typeof siteSchema>>;

@@ -47,6 +47,8 @@ function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): Nbos
   if (inner !== undefined && (inner.path.length > 0 || inner.code === 'unrecognized_keys'))
     return mistake(file, schema, { ...inner, path: [...issue.path, ...inner.path] });
   const place = issue.path.join('.');
+  if (issue.code === 'invalid_key')
+    return mistake(file, schema, { ...issue.issues[0]!, path: issue.path });
   if (issue.code !== 'unrecognized_keys') {
     const message = issue.message.replace(/^Invalid input: /, '');
     return new NbosError('config-bad-value', `${file}: ${place}: ${message}`, SEE_REFERENCE);

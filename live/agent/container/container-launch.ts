@@ -1,9 +1,15 @@
 import { delimiter, join, sep } from 'node:path';
-import { containerVariables, kernelEnvironment, userBase } from '../kernel/environment.ts';
+import {
+  containerVariables,
+  datasetVariables,
+  kernelEnvironment,
+  userBase,
+} from '../kernel/environment.ts';
 import { existing, historyOf } from '../kernel/launch.ts';
 import type { Launch, LaunchOptions } from '../kernel/place.ts';
 import { placeOf } from '../kernel/user-place.ts';
 import { HOME } from './container-request.ts';
+import { placeOfDataset } from './dataset-mounts.ts';
 
 /** Libraries ask for the name of a user that the image does not know. */
 const USER = 'kernel';
@@ -25,15 +31,17 @@ export interface InsideOptions {
  */
 export async function launchInside(
   { workspace, isHere, searched, outer: all, named }: InsideOptions,
-  { argv, env: kernel, hashSeed, cwd, ...user }: LaunchOptions,
+  { argv, env: own, hashSeed, cwd, rights = {}, ...user }: LaunchOptions,
 ): Promise<Launch> {
-  const { reached, packages } = placeOf(workspace, user);
+  const { account, datasets } = rights;
+  const { reached, packages } = placeOf(workspace, user, account);
+  const kernel = { ...datasetVariables(datasets, placeOfDataset), ...own };
   const programs = packages === '' ? [searched] : [searched, join(userBase(packages), 'bin')];
   const outer = containerVariables(all, named, reached);
   const env = {
-    HOME,
-    USER,
-    LOGNAME: USER,
+    HOME: account?.folder && workspace ? join(workspace, account.folder) : HOME,
+    USER: account?.name ?? USER,
+    LOGNAME: account?.name ?? USER,
     PATH: programs.join(delimiter),
     PIP_USER: '1',
     PIP_BREAK_SYSTEM_PACKAGES: '1',
@@ -43,6 +51,8 @@ export async function launchInside(
   const home = reached[0] || HOME;
   const isInside =
     workspace !== '' && reached.some((each) => `${cwd}${sep}`.startsWith(each + sep));
-  const start = isInside && isHere ? await existing(cwd, home) : home;
-  return { argv: [...argv, ...historyOf(argv)], env, cwd: start, reached };
+  const whole = { argv: [...argv, ...historyOf(argv)], env, reached, rights };
+  // The engine would enter the folder as root, whom NFS may refuse. The helper goes there later.
+  if (account !== undefined) return { ...whole, cwd: HOME };
+  return { ...whole, cwd: isInside && isHere ? await existing(cwd, home) : home };
 }

@@ -138,8 +138,9 @@ export class ContainerProcess implements StartedProcess {
     this.#hold(this.#wantsPause);
   }
 
-  give(name: string, text: string): Promise<string> {
-    return this.#parts.share.give(name, text);
+  async give(name: string, text: string): ReturnType<StartedProcess['give']> {
+    const path = await this.#parts.share.give(name, text);
+    return { path, inside: path };
   }
 
   /** A folder that containers write could be read by none of the others. */

@@ -18,6 +18,8 @@ export interface ContainerSettings {
   host: string;
   /** uid:gid */
   user: string;
+  /** supplementary gids */
+  groups?: readonly number[];
   network: string;
   limits: ContainerLimits;
   /** whether the engine has seccomp */
@@ -89,6 +91,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
   return {
     Init: true,
     NetworkMode: network,
+    ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
     // What is compiled at run time is loaded from there.
     Tmpfs: { [HOME]: `rw,exec,nosuid,nodev,mode=1777${size}` },

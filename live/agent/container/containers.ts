@@ -3,6 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
+import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelsFolder } from '../kernel/connection-file.ts';
@@ -19,6 +20,7 @@ import {
   type ContainerSettings,
   creationOf,
 } from './container-request.ts';
+import { datasetMountsOf } from './dataset-mounts.ts';
 import { type Engine, engineAt, statusOf } from './engine.ts';
 import { imageOf } from './image.ts';
 import type { EngineLimits } from './limits.ts';
@@ -81,12 +83,15 @@ export async function containerFactory(host: ContainerHost): Promise<KernelFacto
     user: `${owner.uid}:${owner.gid}`,
     seccomp: security.some((option) => option.includes('seccomp')),
   };
-  const searched =
-    image.Config.Env?.find((each) => each.startsWith('PATH='))?.slice(5) || USUAL_PATH;
+  const searched = searchedIn(image);
   const cdi = await cdiDevices(info);
   const place = new ContainerPlace({ engine, host, settings, cdi, owner, searched });
   const { quotaBytes, log } = host;
   return new KernelFactory({ place, quotaBytes, limits: host.waits ?? {}, log });
+}
+
+function searchedIn({ Config }: Docker.ImageInspectInfo): string {
+  return Config.Env?.find((each) => each.startsWith('PATH='))?.slice(5) || USUAL_PATH;
 }
 
 /**
@@ -114,7 +119,6 @@ interface PlaceParts {
 
 class ContainerPlace implements KernelPlace {
   readonly pausesPooled = true;
-  readonly isolates = true;
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor looks.';
   readonly #parts: PlaceParts;
@@ -123,8 +127,22 @@ class ContainerPlace implements KernelPlace {
     this.#parts = parts;
   }
 
-  launch(options: LaunchOptions): Promise<Launch> {
-    const { host, searched } = this.#parts;
+  isolates(): boolean {
+    return true;
+  }
+
+  async prepare({ image }: HostEnvironment): Promise<void> {
+    const { engine, host } = this.#parts;
+    if (image !== undefined) await imageOf(engine, image, host.log);
+  }
+
+  async launch(options: LaunchOptions): Promise<Launch> {
+    const { engine, host } = this.#parts;
+    const image = options.rights?.container?.image;
+    const searched =
+      image === undefined
+        ? this.#parts.searched
+        : searchedIn(await imageOf(engine, image, host.log));
     const { workspace, workspaceMount, named = [] } = host;
     const isHere = workspaceMount === '';
     return launchInside({ workspace, isHere, searched, outer: process.env, named }, options);
@@ -135,15 +153,17 @@ class ContainerPlace implements KernelPlace {
   }
 
   async start(options: ProcessOptions): Promise<ContainerProcess> {
-    const { owner, engine, host, settings } = this.#parts;
-    const { directory, niced, onExit } = options;
+    const { engine, host } = this.#parts;
+    const { directory, niced, onExit, rights = {} } = options;
+    const owner = rights.account ?? this.#parts.owner;
+    const settings = this.#settingsFor(rights);
     const folder = kernelsFolder(directory);
     for (const name of await readdir(folder)) await own(join(folder, name), owner);
     await own(folder, owner);
     const id = randomBytes(6).toString('hex');
     const share = await StateShare.make(join(this.#shares(dirname(directory)), id), owner);
     try {
-      const started = await this.#startContainer(await this.#request(options, id, share));
+      const started = await this.#startContainer(settings, await this.#request(options, id, share));
       const { log } = host;
       const { memoryMb } = settings.limits;
       return new ContainerProcess({
@@ -153,6 +173,13 @@ class ContainerPlace implements KernelPlace {
       await share.remove();
       throw error;
     }
+  }
+
+  #settingsFor({ account, container = {} }: Rights): PlaceParts['settings'] {
+    const { settings } = this.#parts;
+    const { image = settings.image, ...limits } = container;
+    const user = account && { user: `${account.uid}:${account.gid}`, groups: account.groups };
+    return { ...settings, ...user, image, limits: { ...settings.limits, ...limits } };
   }
 
   async endLeftovers(root: string): Promise<readonly number[]> {
@@ -203,13 +230,17 @@ class ContainerPlace implements KernelPlace {
         bindOf(kernelsFolder(directory)),
         ...(await workspaceMountOf(this.#parts.host, reached)),
         ...coversOf(this.#parts.host, reached),
+        ...(await datasetMountsOf(options.rights?.datasets ?? [], this.#parts.host.hidden ?? [])),
         ...share.mounts(),
       ],
     };
   }
 
-  async #startContainer(request: ContainerRequest): Promise<{ id: string; pid: number }> {
-    const { engine, settings, host, cdi } = this.#parts;
+  async #startContainer(
+    settings: PlaceParts['settings'],
+    request: ContainerRequest,
+  ): Promise<{ id: string; pid: number }> {
+    const { engine, host, cdi } = this.#parts;
     const { image } = settings;
     const gpus = host.gpus?.creation(cdi) ?? { devices: [], deviceRequests: [], env: {} };
     const creation = creationOf({ ...settings, gpus }, request);

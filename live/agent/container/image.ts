@@ -2,10 +2,11 @@ import type { ImageInspectInfo } from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import type { Log } from '../kernel/place.ts';
 import { type Engine, imageMissing } from './engine.ts';
+import { loginFor, registryOf } from './registry-login.ts';
 
 const PROGRESS_EVERY_MS = 5_000;
-/** The part before the first slash names a registry: quay.io/…, localhost:5000/…. */
-const OF_REGISTRY = /^([^/]*[.:][^/]*|localhost)\//;
+/** These are built here. On Docker Hub the name may be anybody's. */
+const OF_THIS_PROJECT = /^notebookos\//;
 
 /** What a registry says to those whom it does not know. */
 const UNKNOWN_USER = /no basic auth credentials|unauthorized|denied|authentication required/i;
@@ -20,7 +21,7 @@ interface Progress {
 }
 
 /**
- * The image of a host's kernels, pulled when it is not there and its name begins with a registry;
+ * An image of kernels, pulled with the login of Docker's configuration when it is not there;
  * `note` is told how far that is. Rejects `image-missing`, and as Engine.ask.
  */
 export async function imageOf(
@@ -35,7 +36,7 @@ export async function imageOf(
     return await look();
   } catch (error) {
     const missing = error instanceof NbosError && error.code === 'image-missing';
-    if (!missing || !OF_REGISTRY.test(image)) throw error;
+    if (!missing || OF_THIS_PROJECT.test(image)) throw error;
   }
   const key = `${engine.place} ${image}`;
   const pulling = pulls.get(key) ?? pull(engine, image, log, note).finally(() => pulls.delete(key));
@@ -58,8 +59,11 @@ async function pull(
   let saidAt = 0;
   let stalled: NodeJS.Timeout | undefined;
   let stream: NodeJS.ReadableStream | undefined;
+  const registry = registryOf(image);
+  const authconfig = await loginFor(registry, process.env);
   try {
-    const coming = await engine.ask(what, (docker) => docker.pull(image), { ms: pullStallMs });
+    const begin = (docker: Engine['docker']) => docker.pull(image, authconfig && { authconfig });
+    const coming = await engine.ask(what, begin, { ms: pullStallMs });
     stream = coming;
     await new Promise<void>((resolve, reject) => {
       const stall = (): void => reject(new Error(`nothing came for ${pullStallMs} ms`));
@@ -87,8 +91,9 @@ async function pull(
     (stream as { destroy?: () => void } | undefined)?.destroy?.();
     const { message, hint } = imageMissing(engine.place, image);
     const reason = (error as Error).message;
-    const registry = OF_REGISTRY.exec(image)?.[1];
-    const login = `Get it on the engine's machine: docker login ${registry}; docker pull ${image}.`;
+    const login =
+      `${authconfig ? 'The login was refused' : 'No login was found'}. As the agent's user, run ` +
+      `docker login ${registry}; or set DOCKER_CONFIG to a folder whose config.json has one.`;
     throw new NbosError(
       'image-missing',
       `${message}: ${reason}`,

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
+import { type Rights, refuseRoot } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull } from '../../jupyter/inbox.ts';
@@ -103,6 +104,15 @@ export class BareKernel {
     return this.#helperError;
   }
 
+  get rights(): Rights {
+    return this.#options.rights ?? {};
+  }
+
+  /** The top of what its user has, '' for none. */
+  get home(): string {
+    return this.#options.reached[0] ?? '';
+  }
+
   /** Whether a pooled process misses packages whose installation ended `quietMs` ago. */
   async isOutdated(quietMs?: number): Promise<boolean> {
     return (await this.#startedFrom?.hasChanged(quietMs)) === true;
@@ -124,16 +134,27 @@ export class BareKernel {
     const { place, argv, env, cwd, reached, directory, niced, pooled, limits } = this.#options;
     const startedAt = Date.now();
     try {
-      const connection = await writeConnection(directory);
+      const { rights } = this;
+      if (rights.account !== undefined) refuseRoot(rights.account, 1);
+      const connection = await writeConnection(directory, place.socketsOf?.(rights));
       this.#process = await place.start({
         argv: argv.map((part) => part.replaceAll('{connection_file}', connection.file)),
-        ...{ env, cwd, reached, directory, niced, pooled, logBytes: limits.processLogBytes },
+        ...{
+          env,
+          cwd,
+          reached,
+          rights,
+          directory,
+          niced,
+          pooled,
+          logBytes: limits.processLogBytes,
+        },
         onExit: (exit) => void this.#exited(exit),
       });
       if (this.#ending) throw died('it was stopped while it started');
       const until = performance.now() + limits.processStartMs;
       await this.#listens(until);
-      if (place.isolates) this.#guard = await guardSockets(connection, limits);
+      if (place.isolates?.(rights)) this.#guard = await guardSockets(connection, limits);
       this.#client = new KernelClient(
         this.#guard?.connection ?? connection,
         limits,
@@ -250,7 +271,7 @@ export class BareKernel {
     const program = await helperProgram();
     const file = await process.give('helper.json', program.archive);
     const content = {
-      code: injection(program, file, await process.cache()),
+      code: injection(program, file.inside, await process.cache()),
       silent: true,
       store_history: false,
       user_expressions: {},
@@ -258,7 +279,7 @@ export class BareKernel {
       stop_on_error: false,
     };
     const reply = await this.ask('shell', 'execute_request', content, limits.answerMs);
-    await rm(file, { force: true });
+    await rm(file.path, { force: true });
     if (reply['status'] === 'ok') return;
     this.#helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
     log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');

@@ -21,9 +21,13 @@ export interface Connection extends Readonly<Record<keyof typeof PORTS, string>>
 
 /**
  * Makes the 0700 directory, and in it the kernel's own folder with a 0600 connection file. The
- * kernel may rewrite the file, so it is the folder that a container mounts. Throws `path-too-long`.
+ * kernel may rewrite the file, so it is the folder that a container mounts. `inside` is the
+ * kernel's own path of that folder. Throws `path-too-long`.
  */
-export async function writeConnection(directory: string): Promise<Connection> {
+export async function writeConnection(
+  directory: string,
+  inside = kernelsFolder(directory),
+): Promise<Connection> {
   const folder = kernelsFolder(directory);
   const base = join(folder, 's');
   const longest = Buffer.byteLength(`${base}-5`);
@@ -39,7 +43,7 @@ export async function writeConnection(directory: string): Promise<Connection> {
   const file = join(folder, 'connection.json');
   const settings = {
     transport: 'ipc',
-    ip: base,
+    ip: join(inside, 's'),
     shell_port: PORTS.shell,
     iopub_port: PORTS.iopub,
     stdin_port: PORTS.stdin,
@@ -51,7 +55,7 @@ export async function writeConnection(directory: string): Promise<Connection> {
   await writeWhole(file, JSON.stringify(settings), { durable: false });
   const held = (port: number): string => `ipc://${join(directory, `s-${port}`)}`;
   return {
-    file,
+    file: join(inside, 'connection.json'),
     key,
     shell: held(PORTS.shell),
     iopub: held(PORTS.iopub),

@@ -1,4 +1,5 @@
 import { delimiter, join, resolve, sep } from 'node:path';
+import { type Dataset, RESERVED_VARIABLES } from '../../grants/grant.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -95,10 +96,6 @@ const ADDRESSES = /_proxy$|^(PIP|UV)_.*(_URL|_INDEX|_LINKS)$|^HF_ENDPOINT$/i;
 const LOOPBACK = /^(\w+:\/\/)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
 const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
 
-/** Names that a kernelspec or a client may not set: they decide what runs, or which GPUs are seen. */
-const RESERVED =
-  /^(NBOS_|LD_PRELOAD$|LD_AUDIT$|DYLD_INSERT|JPY_|CUDA_VISIBLE_DEVICES$|PYTHONHASHSEED$)/;
-
 /** Where a Python kernel runs and where what it installs goes. */
 export interface PackagePlace {
   /** the interpreter to start */
@@ -157,6 +154,18 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   return environment;
 }
 
+/** By which a kernel finds its data sets: DATASET_IMAGENET, and those that the operator has named. */
+export function datasetVariables(
+  datasets: readonly Dataset[] | undefined,
+  pathOf: (dataset: Dataset) => string,
+): Record<string, string> {
+  const pairs = (datasets ?? []).flatMap((dataset) => {
+    const own = `DATASET_${dataset.name.toUpperCase().replace(/\W/g, '_')}`;
+    return [own, dataset.variable ?? own].map((name) => [name, pathOf(dataset)]);
+  });
+  return Object.fromEntries(pairs);
+}
+
 /** What of `outer` any program may know that we start for a user. */
 export function inheritedEnvironment(outer: Variables): Record<string, string> {
   const environment: Record<string, string> = {};
@@ -172,7 +181,7 @@ export function userBase(packages: string): string {
 
 /** Whether NotebookOS alone decides this variable of a kernel. */
 export function isReserved(name: string): boolean {
-  return RESERVED.test(name);
+  return RESERVED_VARIABLES.test(name);
 }
 
 /**

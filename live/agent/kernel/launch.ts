@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises';
-import { kernelEnvironment, type PackagePlace } from './environment.ts';
+import { NbosError } from '../../../core/errors.ts';
+import { datasetVariables, kernelEnvironment, type PackagePlace } from './environment.ts';
 import { packagePlace } from './packages.ts';
 import type { Launch, LaunchOptions, Log } from './place.ts';
 import { OPERATOR, placeOf, type UserPlace } from './user-place.ts';
@@ -26,12 +27,23 @@ export function prepareLaunch(host: LaunchHost): void {
 }
 
 /** With what command, environment and working directory a kernel's process is started. */
-export async function launchOf(host: LaunchHost, options: LaunchOptions): Promise<Launch> {
+export async function launchOf(
+  host: LaunchHost,
+  options: LaunchOptions,
+  makePlace = packagePlace,
+): Promise<Launch> {
   const { outer, named, workspace, userSite } = host;
-  const { env: kernel, hashSeed, cwd } = options;
+  const { hashSeed, cwd, rights = {} } = options;
+  if (rights.container !== undefined)
+    throw new NbosError(
+      'kernel-failed',
+      `its environment sets ${Object.keys(rights.container).join(' and ')}, and kernels of this host are plain processes`,
+      "Start this host's agent with --docker.",
+    );
+  const kernel = { ...datasetVariables(rights.datasets, ({ path }) => path), ...options.env };
   const argv = [programOf(host, options.argv), ...options.argv.slice(1)];
-  const user = placeOf(workspace, options);
-  const place = await packagesOf(host, user, { ...options, argv });
+  const user = placeOf(workspace, options, rights.account);
+  const place = await packagesOf(host, user, { ...options, argv }, makePlace);
   const env: Record<string, string> = kernelEnvironment({
     outer,
     named,
@@ -47,8 +59,10 @@ export async function launchOf(host: LaunchHost, options: LaunchOptions): Promis
   return {
     argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
     env,
-    cwd: await existing(cwd, user.reached[0]!),
+    // Root may be unable to see a folder that the account can enter.
+    cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
+    rights,
   };
 }
 
@@ -61,11 +75,12 @@ async function packagesOf(
   { outer, workspace, log }: LaunchHost,
   user: UserPlace,
   { argv, language }: Pick<LaunchOptions, 'argv' | 'language'>,
+  makePlace = packagePlace,
 ): Promise<PackagePlace | undefined> {
   const [program] = argv;
   if (workspace === '' || language !== 'python' || program === undefined) return undefined;
   try {
-    return await packagePlace(program, user, outer);
+    return await makePlace(program, user, outer);
   } catch (error) {
     log.warn({ err: error, workspace }, 'packages that kernels install stay on their host');
     return undefined;

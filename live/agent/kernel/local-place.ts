@@ -1,15 +1,22 @@
+import { NbosError } from '../../../core/errors.ts';
 import { canPrioritize } from './cpu-share.ts';
-import { type LaunchHost, launchOf, prepareLaunch } from './launch.ts';
+import { type LaunchHost, launchOf } from './launch.ts';
 import { endLeftovers } from './leftovers.ts';
 import { KernelProcess } from './os-process.ts';
 import type { KernelPlace } from './place.ts';
 
 /** Kernels as plain processes of this machine. */
 export function localPlace(host: LaunchHost): KernelPlace {
-  prepareLaunch(host);
   return {
     launch: (options) => launchOf(host, options),
-    start: (options) => KernelProcess.start(options),
+    start: async (options) => {
+      const account = options.rights?.account;
+      if (account === undefined) return KernelProcess.start(options);
+      throw new NbosError(
+        'kernel-failed',
+        `only an agent of root can run kernels as ${account.name}`,
+      );
+    },
     canPrioritize,
     pausesPooled: false,
     advice:

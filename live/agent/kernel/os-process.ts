@@ -14,6 +14,31 @@ import { ownFolders } from './state-folders.ts';
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
 
+/** The files through which a process and its agent work together. */
+export interface ProcessFiles
+  extends Pick<StartedProcess, 'answers' | 'give' | 'cache' | 'folders'> {
+  /** folders that the process gets as its open files 3, 4, … */
+  inherited: readonly string[];
+  /** The process has ended. */
+  remove(): Promise<void>;
+}
+
+/** For a process of the agent's own user. */
+function ownFiles(directory: string): ProcessFiles {
+  return {
+    inherited: [],
+    answers: async () => {},
+    give: async (name, text) => {
+      const path = join(directory, name);
+      await writeFile(path, text, { mode: 0o600 });
+      return { path, inside: path };
+    },
+    cache: () => compiledCache(directory),
+    folders: ownFolders,
+    remove: async () => {},
+  };
+}
+
 /**
  * One operating system process in a session and process group of its own, so that an interrupt from
  * our terminal does not reach it and that all it started can be ended with it.
@@ -22,14 +47,16 @@ export class KernelProcess implements StartedProcess {
   readonly pid: number;
   readonly #child: ChildProcess;
   readonly #options: ProcessOptions;
+  readonly #files: ProcessFiles;
   readonly #share: CpuShare;
   readonly #gone: Promise<string>;
   /** how we ended it, '' while we did not */
   #killedBy = '';
   #exit: string | undefined;
 
-  private constructor(child: ChildProcess, options: ProcessOptions) {
+  private constructor(child: ChildProcess, options: ProcessOptions, files: ProcessFiles) {
     this.#child = child;
+    this.#files = files;
     this.#options = options;
     this.pid = child.pid!;
     this.#share = new CpuShare(this.pid, () => this.running);
@@ -47,7 +74,10 @@ export class KernelProcess implements StartedProcess {
   }
 
   /** Starts it. Rejects with `kernel-failed` when the program cannot be run. */
-  static async start(options: ProcessOptions): Promise<KernelProcess> {
+  static async start(
+    options: ProcessOptions,
+    files = ownFiles(options.directory),
+  ): Promise<KernelProcess> {
     const { argv, env, cwd, directory } = options;
     const folder = await stat(cwd).catch(() => undefined);
     if (!folder?.isDirectory())
@@ -57,15 +87,17 @@ export class KernelProcess implements StartedProcess {
         'Create it, or start the kernel elsewhere.',
       );
     const log = openSync(join(directory, 'kernel.log'), 'a', 0o600);
+    const opened = [log];
     let child: ChildProcess;
     try {
-      const stdio: ['ignore', number, number] = ['ignore', log, log];
+      for (const path of files.inherited) opened.push(openSync(path, 'r'));
+      const stdio = ['ignore' as const, log, ...opened];
       child = spawn(argv[0]!, argv.slice(1), { env: { ...env }, cwd, detached: true, stdio });
     } finally {
-      closeSync(log);
+      for (const each of opened) closeSync(each);
     }
     await started(child, argv[0]!);
-    const process = new KernelProcess(child, options);
+    const process = new KernelProcess(child, options, files);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
     // A stop during the start removes the folder. Nobody else knows of the process yet.
     await writePidFile(directory, child.pid!).catch(async (error: unknown) => {
@@ -113,10 +145,12 @@ export class KernelProcess implements StartedProcess {
   }
 
   async kill(): Promise<void> {
-    if (!this.running) return void (await this.#gone);
-    this.#killedBy ||= 'ended by NotebookOS';
-    this.#signalGroup('SIGKILL');
+    if (this.running) {
+      this.#killedBy ||= 'ended by NotebookOS';
+      this.#signalGroup('SIGKILL');
+    }
     await this.#gone;
+    await this.#files.remove();
   }
 
   async end(patienceMs: number): Promise<void> {
@@ -132,7 +166,9 @@ export class KernelProcess implements StartedProcess {
     return isOverWithin(this.#gone, ms);
   }
 
-  async answers(): Promise<void> {}
+  answers(): Promise<void> {
+    return this.#files.answers();
+  }
 
   /** Keeps the log of a kernel that writes without end from filling the disk. */
   async attend(): Promise<void> {
@@ -141,18 +177,16 @@ export class KernelProcess implements StartedProcess {
     if (size > this.#options.logBytes) await truncate(file, 0);
   }
 
-  async give(name: string, text: string): Promise<string> {
-    const file = join(this.#options.directory, name);
-    await writeFile(file, text, { mode: 0o600 });
-    return file;
+  give(name: string, text: string): ReturnType<ProcessFiles['give']> {
+    return this.#files.give(name, text);
   }
 
   cache(): Promise<string> {
-    return compiledCache(this.#options.directory);
+    return this.#files.cache();
   }
 
   folders(blobs: string): Promise<StateFolders> {
-    return ownFolders(blobs);
+    return this.#files.folders(blobs);
   }
 
   async #describe(code: number | null, signal: NodeJS.Signals | null): Promise<string> {

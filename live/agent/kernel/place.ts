@@ -1,3 +1,4 @@
+import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { StateUpdate } from './runtime.ts';
 import type { KernelUser } from './user-place.ts';
 
@@ -29,8 +30,12 @@ export interface KernelPlace {
   canPrioritize(): Promise<boolean>;
   /** Whether processes stand still while they wait for a kernel. */
   readonly pausesPooled: boolean;
-  /** Whether kernels are isolated from their agent, which then must not trust their sockets. */
-  readonly isolates?: boolean;
+  /** Whether such a kernel is isolated from its agent, which then must not trust its sockets. */
+  isolates?(rights: Rights): boolean;
+  /** How such a kernel reaches the folder of its sockets, if not by the agent's path. */
+  socketsOf?(rights: Rights): string | undefined;
+  /** Gets what the environment needs, such as its image. */
+  prepare?(environment: HostEnvironment): Promise<void>;
   /** what to do about a kernel that does not start */
   readonly advice: string;
   /** Ends what an agent before this one left; `root` holds one directory a process. */
@@ -45,6 +50,7 @@ export interface LaunchOptions extends KernelUser {
   hashSeed: number;
   /** '' for the top of what its user has */
   cwd: string;
+  rights?: Rights | undefined;
 }
 
 export interface Launch {
@@ -53,6 +59,7 @@ export interface Launch {
   cwd: string;
   /** folders of the workspace that it sees, where it does not see all of this machine */
   reached: readonly string[];
+  rights?: Rights | undefined;
 }
 
 /** A kernel's process with all that it has started. */
@@ -77,8 +84,8 @@ export interface StartedProcess {
   answers(): Promise<void>;
   /** Looks after it, from time to time. */
   attend(): Promise<void>;
-  /** A file that the process reads and does not write; its path. */
-  give(name: string, text: string): Promise<string>;
+  /** A file that the process reads and does not write; its path for the agent and for the process. */
+  give(name: string, text: string): Promise<{ path: string; inside: string }>;
   /** Folder for what the helper compiles to, '' for none. */
   cache(): Promise<string>;
   /** Where it and its agent exchange state; `blobs` is the host's folder of this kernel's. */
@@ -93,6 +100,8 @@ export interface StateFolders {
   readonly spool: string;
   /** where the process reads blobs */
   readonly shown: string;
+  /** the process's own paths of `home` and `shown`, where they differ */
+  readonly inside?: { home: string; shown: string };
   /** Before an update is sent: what it refers to can be read. */
   show(update: StateUpdate): Promise<void>;
   /** After a record was taken, while the process writes none: shows what is of use, no more. */

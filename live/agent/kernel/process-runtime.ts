@@ -1,7 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
+import type { Grant, Rights } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
@@ -46,6 +48,8 @@ const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_outpu
 
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 
+type Secrets = NonNullable<Grant['secrets']>;
+
 interface Running {
   msgId: string;
   reply: JupyterMessage | undefined;
@@ -63,6 +67,7 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #turns: StartTurns;
   /** aborted once the start must not wait for its turn any longer */
   readonly #hurry = new AbortController();
+  readonly #stopped = new AbortController();
   #kernel: BareKernel | undefined;
   #taken: BareKernel | undefined;
   #exchange: StateExchange | undefined;
@@ -79,7 +84,6 @@ export class ProcessRuntime implements KernelRuntime {
   );
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
-  #stopping = false;
   /** The user has called `exit()`. */
   #exits = false;
   #lastHeader: Uint8Array | undefined;
@@ -99,6 +103,10 @@ export class ProcessRuntime implements KernelRuntime {
     this.#limits = { ...KERNEL_LIMITS, ...host.limits };
     this.#turns = turns;
     this.#taken = taken;
+  }
+
+  get #stopping(): boolean {
+    return this.#stopped.signal.aborted;
   }
 
   get pid(): number {
@@ -124,18 +132,19 @@ export class ProcessRuntime implements KernelRuntime {
     if (niced && !(await this.#host.place.canPrioritize()))
       await pause(this.#limits.standbyDelayMs);
     if (!niced || this.#taken !== undefined) this.#hurry.abort();
-    await this.#turns.inTurn(this.#hurry.signal, () => this.#start());
+    const grant = (await this.#options.grant?.(this.#stopped.signal)) ?? {};
+    await this.#turns.inTurn(this.#hurry.signal, () => this.#start(grant));
   }
 
-  async #start(): Promise<void> {
+  async #start({ secrets = {}, ...rights }: Grant): Promise<void> {
     const { meta, niced } = this.#options;
     if (this.#stopping) throw died('it was stopped while it started');
-    const kernel = (await this.#takePooled()) ?? (await this.#fresh());
+    const kernel = (await this.#takePooled(rights)) ?? (await this.#fresh(rights, secrets));
     if (this.#stopping) throw died('it was stopped while it started');
     this.#kernel = kernel;
     if (kernel.pid === 0) await kernel.launch();
     else if (!niced) this.prioritize();
-    if (meta.language === 'python' && kernel.helperError === '') await this.#setUp(kernel);
+    if (meta.language === 'python' && kernel.helperError === '') await this.#setUp(kernel, secrets);
     if (kernel.dead !== '') throw died(kernel.dead);
     this.#state = 'ready';
     this.#host.log.info(
@@ -146,9 +155,10 @@ export class ProcessRuntime implements KernelRuntime {
     this.#pings.unref();
   }
 
-  async #takePooled(): Promise<BareKernel | undefined> {
+  async #takePooled(rights: Rights): Promise<BareKernel | undefined> {
     const taken = this.#taken;
-    const isOutdated = await taken?.isOutdated();
+    const isOutdated =
+      taken && (!isDeepStrictEqual(taken.rights, rights) || (await taken.isOutdated()));
     this.#taken = undefined;
     if (isOutdated) await taken?.kill();
     if (taken?.dead !== '' || isOutdated) return undefined;
@@ -156,11 +166,13 @@ export class ProcessRuntime implements KernelRuntime {
     return taken;
   }
 
-  async #fresh(): Promise<BareKernel> {
+  async #fresh(rights: Rights, secrets: Secrets): Promise<BareKernel> {
     const { meta, directory, niced } = this.#options;
+    // Python gets secrets from its helper: a container's variables are on the engine's disk.
+    const env = meta.language === 'python' ? meta.env : { ...meta.env, ...secrets };
     const options = {
       place: this.#host.place,
-      ...(await this.#host.place.launch(meta)),
+      ...(await this.#host.place.launch({ ...meta, env, rights })),
       directory,
       niced,
       pooled: false,
@@ -171,16 +183,18 @@ export class ProcessRuntime implements KernelRuntime {
     return new BareKernel(options, this.#owner);
   }
 
-  async #setUp(kernel: BareKernel): Promise<void> {
+  async #setUp(kernel: BareKernel, secrets: Secrets): Promise<void> {
     const { meta, blobs, orphanMs } = this.#options;
     const folders = await kernel.process!.folders(blobs);
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
     const content = {
       key: meta.stateKey,
-      directory: folders.home,
-      blobs: folders.shown,
+      directory: (folders.inside ?? folders).home,
+      blobs: (folders.inside ?? folders).shown,
+      home: kernel.rights.account === undefined ? '' : kernel.home,
       cwd: meta.cwd,
       env: meta.env,
+      secrets,
       hashSeed: meta.hashSeed,
       orphanMs,
       quotaBytes: this.#host.quotaBytes,
@@ -457,7 +471,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async stop(now = false): Promise<void> {
-    this.#stopping = true;
+    this.#stopped.abort();
     this.#hurry.abort();
     clearInterval(this.#pings);
     const kernel = this.#kernel ?? this.#taken;

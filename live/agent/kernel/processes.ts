@@ -1,5 +1,6 @@
+import type { HostEnvironment } from '../../grants/grant.ts';
 import { BareKernel, type BareOptions } from './bare-kernel.ts';
-import type { LaunchHost } from './launch.ts';
+import { type LaunchHost, prepareLaunch } from './launch.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
@@ -28,10 +29,10 @@ export class KernelFactory implements RuntimeFactory {
 
   async startPooled(options: PooledOptions): Promise<PooledKernel> {
     const { place, limits, log } = this.#host;
-    const { argv, hashSeed, directory, niced, language, user } = options;
+    const { argv, hashSeed, directory, niced, language, user, rights, env = {} } = options;
     const pooled = new PooledProcess(options, {
       place,
-      ...(await place.launch({ ...user, argv, language, hashSeed, env: {}, cwd: '' })),
+      ...(await place.launch({ ...user, argv, language, hashSeed, env, cwd: '', rights })),
       directory,
       niced,
       pooled: true,
@@ -43,6 +44,10 @@ export class KernelFactory implements RuntimeFactory {
     return pooled;
   }
 
+  async prepare(environment: HostEnvironment): Promise<void> {
+    await this.#host.place.prepare?.(environment);
+  }
+
   endLeftovers(root: string): Promise<readonly number[]> {
     return this.#host.place.endLeftovers(root);
   }
@@ -52,6 +57,7 @@ export class KernelFactory implements RuntimeFactory {
 export class ProcessFactory extends KernelFactory {
   constructor(host: LaunchHost & Omit<RuntimeHost, 'place'>) {
     super({ ...host, place: localPlace(host) });
+    prepareLaunch(host);
   }
 }
 
@@ -87,8 +93,10 @@ class PooledProcess implements PooledKernel {
 
   /** Its command, and what a process cannot change after its start, are those of the kernel. */
   fits({ meta }: RuntimeOptions): boolean {
-    const { argv, hashSeed, language, user } = this.#options;
+    const { argv, hashSeed, language, user, env = {} } = this.#options;
+    const hasVariables = Object.entries(env).every(([name, value]) => meta.env[name] === value);
     return (
+      hasVariables &&
       this.#kernel?.dead === '' &&
       meta.hashSeed === hashSeed &&
       meta.language === language &&

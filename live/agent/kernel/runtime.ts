@@ -1,3 +1,4 @@
+import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
@@ -58,6 +59,8 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
+  /** what the process gets from the site; left out: nothing. Rejects once `stop` is aborted. */
+  grant?: ((stop: AbortSignal) => Promise<Grant>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
   /** the host's blob directory for this kernel; spooled blobs are moved here */
@@ -141,6 +144,8 @@ export interface RuntimeFactory {
   make(options: RuntimeOptions, pooled?: PooledKernel): KernelRuntime;
   /** A process of no kernel yet, started and with the helper in. Rejects with `kernel-failed`. */
   startPooled(options: PooledOptions): Promise<PooledKernel>;
+  /** Gets what the environment needs, such as its image. */
+  prepare?(environment: HostEnvironment): Promise<void>;
   /** Ends what an agent before this one left in `root`, the parent of all `directory`s. */
   endLeftovers(root: string): Promise<readonly number[]>;
 }
@@ -154,6 +159,9 @@ export interface PooledOptions {
   hashSeed: number;
   /** whose kernels may be made from it: the packages that it has loaded are theirs */
   user: KernelUser;
+  rights?: Rights | undefined;
+  /** variables of its environment, which a process may read only when it starts */
+  env?: Readonly<Record<string, string>> | undefined;
   directory: string;
   niced: boolean;
   orphanMs: number;

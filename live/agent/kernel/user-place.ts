@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import type { Account } from '../../grants/grant.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 
 /** Whose a kernel is, and what of the workspace that user may reach. */
@@ -21,8 +22,15 @@ export interface UserPlace {
   readonly earlierPackages?: string;
 }
 
-export function placeOf(workspace: string, { userId, folders }: KernelUser): UserPlace {
+export function placeOf(
+  workspace: string,
+  { userId, folders }: KernelUser,
+  account?: Account,
+): UserPlace {
   if (workspace === '') return { reached: [''], packages: '' };
+  // Who has all of the workspace may still be unable to write at its top.
+  if (folders === undefined && account?.folder)
+    return { reached: [workspace], packages: join(workspace, account.folder, '.nbos') };
   if (folders === undefined) {
     const ours = join(workspace, '.nbos');
     return { reached: [workspace], packages: join(ours, userId), earlierPackages: ours };

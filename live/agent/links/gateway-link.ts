@@ -38,7 +38,7 @@ interface Held {
 
 /**
  * The agent's link to its gateway. What is told while there is none is kept in order and follows
- * the next hello, but for beats, and for outputs, which the gateway asks for again by number.
+ * the next hello, but for what is repeated anyway: beats, wishes for grants, and outputs.
  */
 export class GatewayLink {
   readonly #options: GatewayLinkOptions;
@@ -161,7 +161,7 @@ export class GatewayLink {
       for (const each of notice.notices) this.#hold(each, frames);
       return;
     }
-    if (notice.t === 'output' || notice.t === 'agent-beat') return;
+    if (notice.t === 'output' || notice.t === 'agent-beat' || notice.t === 'want-grant') return;
     const bytes = frames.reduce((sum, frame) => sum + frame.byteLength, 0);
     this.#held.push({ notice, frames, bytes });
     this.#heldBytes += bytes;

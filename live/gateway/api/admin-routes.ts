@@ -1,14 +1,14 @@
-import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import { within } from '../../within.ts';
 import type { AdminService } from '../admin.ts';
+import type { UserFiles } from '../contents/user-files.ts';
+import type { Accounts } from '../grants/accounts.ts';
+import type { Secrets } from '../grants/secrets.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
-import { foldersOf, makeFolders, type WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
 import { tooLate } from './client-gone.ts';
 import { ownKernel } from './kernel-routes.ts';
@@ -54,7 +54,9 @@ export interface AdminParts {
   admin: AdminService;
   service: KernelService;
   users: Users;
-  workspace: WorkspaceSettings;
+  files: UserFiles;
+  accounts?: Accounts | undefined;
+  secrets?: Secrets | undefined;
   limits: HttpLimits;
   enableFaults: boolean;
   /** ends the connections of a user whose token is no more */
@@ -212,7 +214,7 @@ export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDa
 }
 
 function tokenRoutes(parts: AdminParts): Route[] {
-  const { users, limits, workspace } = parts;
+  const { users, limits, files, accounts } = parts;
   const wish = tokenRequest(limits);
   return [
     {
@@ -227,14 +229,9 @@ function tokenRoutes(parts: AdminParts): Route[] {
       admin: true,
       handle: async (context) => {
         const { name, admin, days, label } = await readJson(context, wish, limits.bodyBytes);
+        await accounts?.of(name);
         const record = await users.add(name, admin, days, label);
-        const folders = foldersOf({ id: name, admin }, workspace.isShared);
-        if (folders === undefined) return context.json(record, 201);
-        const isFolderFound =
-          (await readdir(join(workspace.reached, name)).catch(() => [])).length > 0;
-        // If it cannot be done, the user is told with the first request.
-        await makeFolders(workspace, folders).catch(() => undefined);
-        return context.json({ ...record, folders, isFolderFound }, 201);
+        return context.json({ ...record, ...(await files.welcome({ id: name, admin })) }, 201);
       },
     },
     {
@@ -253,7 +250,7 @@ function tokenRoutes(parts: AdminParts): Route[] {
 
 /** Kernels end as by a shutdown: their variables are retained for as long as others' are. */
 async function revokeTokens(
-  { admin, service, users, dropUser, whenReady }: AdminParts,
+  { admin, service, users, accounts, secrets, dropUser, whenReady }: AdminParts,
   name: string,
   label: string | undefined,
   endsKernels: boolean,
@@ -263,6 +260,9 @@ async function revokeTokens(
   if (!hasOnlyKernels) await users.remove(name, label);
   dropUser(name);
   if (!endsKernels) return;
+  // The name may be given to somebody else.
+  accounts?.forget(name);
+  await secrets?.remove(name);
   await whenReady();
   await Promise.all(admin.kernelsOf(name).map((kernel) => service.remove(kernel)));
 }

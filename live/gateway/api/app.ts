@@ -2,7 +2,9 @@ import { Hono } from 'hono';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../admin.ts';
-import { contentsRoutes } from '../contents/routes.ts';
+import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
+import type { Accounts } from '../grants/accounts.ts';
+import type { Secrets } from '../grants/secrets.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
@@ -32,13 +34,20 @@ import { openJoinRoute } from './join-route.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
 import { pageRoutes } from './page.ts';
+import { secretRoutes } from './secret-routes.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
 import type { Streams } from './stream.ts';
 
 type App = Hono<ApiEnvironment>;
 
-export interface AppParts {
+function apiPolicy(basePath: string): string {
+  return `frame-ancestors 'self'; report-uri ${basePath}/api/security/csp-report; default-src 'none'`;
+}
+
+export interface AppParts extends ContentsParts {
+  accounts?: Accounts | undefined;
+  secrets?: Secrets | undefined;
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -91,6 +100,7 @@ export function guardedRoutes(parts: AppParts): Route[] {
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...contentsRoutes(parts),
     ...adminRoutes(parts),
+    ...secretRoutes(parts.secrets, parts.limits),
     ...parts.streams.routes(),
     ...workloadRoutes(parts.workloads, parts.limits),
   ];
@@ -122,6 +132,9 @@ function guard(app: App, parts: AppParts): void {
     if (location?.startsWith('/')) context.header('location', basePath + location);
     context.header('referrer-policy', 'same-origin');
     context.header('x-content-type-options', 'nosniff');
+    // As Jupyter's server has it: no answer of the API may load anything, or be framed elsewhere.
+    if (context.req.path.startsWith('/api'))
+      context.header('content-security-policy', apiPolicy(basePath));
     observe(context, parts);
   });
   app.use(async (context, next) => {

@@ -4,7 +4,7 @@ import { within } from '../../within.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, noSuchKernel, Refusal, type Route } from '../http/responses.ts';
-import type { KernelModel, KernelService } from '../kernels/service.ts';
+import { KERNEL_ID, type KernelModel, type KernelService } from '../kernels/service.ts';
 import { isIn, type WorkspaceSettings } from '../user-folders.ts';
 import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
@@ -44,6 +44,7 @@ export const CREATE = z.object({
   name: z.string().max(256).nullish(),
   path: z.string().max(4096).nullish(),
   env: ENV.nullish(),
+  kernel_id: z.string().regex(KERNEL_ID, 'expected a UUID in lower case').nullish(),
 });
 
 export interface KernelParts {
@@ -71,7 +72,12 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
         takesWork();
         const spec = wanted.name || (await service.specs()).default;
         const { [NOTEBOOK]: notebook = '', ...env } = wanted.env ?? {};
-        const about = { spec, user: context.get('user'), env };
+        const about = {
+          spec,
+          user: context.get('user'),
+          env,
+          kernel: wanted.kernel_id ?? undefined,
+        };
         const path = wanted.path || pathInside(notebook, workspace.folder);
         const session = { path, name: '', type: '', id: '' };
         const model = await kernelFor(clientGone(context), limits.createMs, (signal) =>

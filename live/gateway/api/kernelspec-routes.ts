@@ -57,7 +57,7 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
 }
 
 async function specOf(service: KernelService, context: ApiContext): Promise<Spec> {
-  const name = context.req.param('name') ?? '';
+  const name = (context.req.param('name') ?? '').toLowerCase();
   const { specs } = await service.specs();
   const spec = Object.hasOwn(specs, name) ? specs[name] : undefined;
   if (spec === undefined) throw new Refusal(404, `Kernel spec not found: ${name}`);

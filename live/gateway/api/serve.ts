@@ -8,6 +8,7 @@ import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
 import { bracketed } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
+import { UserFiles } from '../contents/user-files.ts';
 import { Admission } from '../http/admission.ts';
 import { basePathOf, withoutBase, withSlash } from '../http/base-path.ts';
 import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
@@ -27,7 +28,8 @@ import type { Workloads } from '../workloads/workloads.ts';
 import { type AppParts, httpApp } from './app.ts';
 import { Streams } from './stream.ts';
 
-export interface HttpOptions {
+export interface HttpOptions
+  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'trustFile'>> {
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -99,7 +101,9 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const streams = new Streams(() => admin.parts, limits);
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
-    signIn: settings && new SignIn({ settings, users, admission, limits }),
+    files: options.files ?? new UserFiles(options.workspace, (name) => users.has(name)),
+    signIn:
+      settings && new SignIn({ settings, users, accounts: options.accounts, admission, limits }),
     dropUser: (user) => {
       channels.connections.dropUser(user);
       streams.drop(user);

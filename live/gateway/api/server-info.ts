@@ -24,6 +24,11 @@ export function serverRoutes(
       handle: (context) => context.json({ version: JUPYTER_API, gateway_version: version }),
     },
     {
+      method: 'POST',
+      path: '/api/security/csp-report',
+      handle: (context) => context.body(null, 204),
+    },
+    {
       method: 'GET',
       path: '/api/status',
       handle: (context) => {

@@ -3,7 +3,13 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { readJson } from '../http/bodies.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import type { KernelModel, KernelService, SessionFields, User } from '../kernels/service.ts';
+import {
+  KERNEL_ID,
+  type KernelModel,
+  type KernelService,
+  type SessionFields,
+  type User,
+} from '../kernels/service.ts';
 import { clientGone, kernelFor } from './client-gone.ts';
 import type { KernelParts } from './kernel-routes.ts';
 
@@ -210,15 +216,14 @@ async function post(
       name: wanted.name ?? '',
       type: wanted.type,
     };
-    const id = wanted.kernel?.id;
-    if (!id) {
-      const kernel = await makeKernel(parts, user, wanted.kernel?.name, fields, signal);
-      return sessionModel({ fields, kernel });
+    const id = wanted.kernel?.id || undefined;
+    const kernel = id === undefined ? undefined : parts.service.get(id, owner);
+    if (kernel === undefined) {
+      if (id !== undefined && !KERNEL_ID.test(id)) throw notThere(id);
+      const made = await makeKernel(parts, user, wanted.kernel?.name, fields, signal, id);
+      return sessionModel({ fields, kernel: made });
     }
-    const kernel = parts.service.get(id, owner);
-    // Jupyter has this status for it, too.
-    if (kernel === undefined) throw new Refusal(501, `Kernel does not exist: ${id}`);
-    await sessions.store(id, fields);
+    await sessions.store(kernel.id, fields);
     return sessionModel({ fields, kernel });
   });
   const { id } = model as { id: string };
@@ -249,16 +254,24 @@ async function makeKernel(
   spec: string | null | undefined,
   fields: SessionFields,
   gone: AbortSignal,
+  kernel?: string,
 ): Promise<KernelModel> {
   takesWork();
   const name = spec || (await service.specs()).default;
   try {
     return await kernelFor(gone, limits.createMs, (signal) =>
-      service.create({ spec: name, user, env: {}, ...fields, signal }),
+      service.create({ spec: name, user, env: {}, ...fields, kernel, signal }),
     );
   } catch (error) {
-    throw error instanceof NbosError && error.code === 'spec-unknown' ? noKernel(name) : error;
+    const code = error instanceof NbosError ? error.code : '';
+    if (code === 'kernel-exists') throw notThere(kernel ?? '');
+    throw code === 'spec-unknown' ? noKernel(name) : error;
   }
+}
+
+/** No new kernel can have this id: it is no UUID, another user's, or that of one that has ended. */
+function notThere(id: string): Refusal {
+  return new Refusal(501, `Kernel does not exist: ${id}`);
 }
 
 function noKernel(name: string): Refusal {

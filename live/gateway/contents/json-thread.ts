@@ -7,6 +7,7 @@ import { Refusal } from '../http/responses.ts';
  */
 const SOURCE = `
 const { parentPort } = require('node:worker_threads');
+const { createHash } = require('node:crypto');
 const SPARE_CHARS = 1024 * 1024;
 
 // Keys in order, as Jupyter writes notebooks, so that versions compare.
@@ -25,12 +26,64 @@ const asText = (bytes) => {
   }
 };
 
-const shown = (bytes, as, format) => {
-  if (as === 'notebook') {
-    const text = new TextDecoder().decode(bytes);
-    JSON.parse(text);
-    return { format: 'json', mimetype: null, json: text };
+const isObject = (value) => typeof value === 'object' && value !== null && !Array.isArray(value);
+const objectsIn = (list) => (Array.isArray(list) ? list.filter(isObject) : []);
+const codeCells = ({ cells }) =>
+  objectsIn(cells).filter((cell) => cell.cell_type === 'code' && isObject(cell.metadata));
+
+// The start of nbformat's schema: the mistakes for which clients cannot show a notebook.
+const faultOf = ({ nbformat, metadata, cells }) => {
+  if (nbformat !== 4) return 'nbformat is not 4';
+  if (!isObject(metadata) || !Array.isArray(cells)) return 'it needs metadata and a list of cells';
+  const at = cells.findIndex((cell) =>
+    !isObject(cell) || !['code', 'markdown', 'raw'].includes(cell.cell_type) ||
+    !isObject(cell.metadata) || ![cell.source].flat().every((line) => typeof line === 'string') ||
+    (cell.cell_type === 'code' && !Array.isArray(cell.outputs)));
+  return at === -1 ? '' : 'cell ' + (at + 1) + ' lacks a known cell_type, metadata, source or outputs';
+};
+
+// A cell is safe when it is marked so, or has no output that could run in a browser.
+const isSafe = ({ metadata, outputs }) =>
+  metadata.trusted === true ||
+  objectsIn(outputs).every(({ output_type: type }) => type === 'stream' || type === 'error');
+
+const shownNotebook = (bytes, trusted) => {
+  const notebook = JSON.parse(new TextDecoder().decode(bytes));
+  if (!isObject(notebook)) return { error: 'it is no JSON object' };
+  eachText(notebook, (text) => (Array.isArray(text) ? text.join('') : text));
+  for (const cell of codeCells(notebook)) cell.metadata.trusted = trusted;
+  const json = JSON.stringify(notebook);
+  return { format: 'json', mimetype: null, json, fault: faultOf(notebook) };
+};
+
+// Texts are lists of lines in a file, and one string in a model.
+const eachText = ({ cells }, change) => {
+  const changeIn = (holder, key) => {
+    if (key in holder) holder[key] = change(holder[key]);
+  };
+  const isText = /^(text\\/.*|application\\/javascript|image\\/svg\\+xml)$/;
+  for (const cell of objectsIn(cells)) {
+    changeIn(cell, 'source');
+    const outputs = objectsIn(cell.outputs);
+    for (const output of outputs) changeIn(output, 'text');
+    const bundles = [...outputs.map(({ data }) => data), ...Object.values(cell.attachments ?? {})];
+    for (const bundle of objectsIn(bundles))
+      for (const type of Object.keys(bundle)) if (isText.test(type)) changeIn(bundle, type);
   }
+};
+
+const savedNotebook = (notebook) => {
+  const isTrusted = codeCells(notebook).every(isSafe);
+  for (const cell of codeCells(notebook)) delete cell.metadata.trusted;
+  eachText(notebook, (text) =>
+    (typeof text === 'string' ? text.match(/[^\\n]*\\n|[^\\n]+/g) ?? [] : text));
+  const file = JSON.stringify(sorted(notebook), null, 1) + '\\n';
+  const trusted = isTrusted ? createHash('sha256').update(file).digest('hex') : undefined;
+  return { file, trusted, fault: faultOf(notebook) };
+};
+
+const shown = (bytes, { as, format, trusted }) => {
+  if (as === 'notebook') return shownNotebook(bytes, trusted);
   const text = format === 'base64' ? undefined : asText(bytes);
   const written = text === undefined ? undefined : JSON.stringify(text);
   // JSON writes a control character as six: a large file of those is no text.
@@ -42,28 +95,26 @@ const shown = (bytes, as, format) => {
 };
 
 const fileOf = ({ type, format, content }) => {
-  if (type === 'notebook')
-    return typeof content === 'object' && content !== null && !Array.isArray(content)
-      ? JSON.stringify(sorted(content), null, 1) + '\\n'
-      : null;
-  return typeof content === 'string' && (format === 'text' || format === 'base64')
-    ? Buffer.from(content, format === 'text' ? 'utf8' : 'base64')
-    : null;
+  if (type === 'notebook') return isObject(content) ? savedNotebook(content) : {};
+  if (typeof content !== 'string' || (format !== 'text' && format !== 'base64')) return {};
+  // Node would leave out what is no base64, and save the rest.
+  if (format === 'base64' && /[^\\w+/=\\s-]/.test(content)) return {};
+  return { file: Buffer.from(content, format === 'text' ? 'utf8' : 'base64') };
 };
 
-const saved = (bytes) => {
+const saved = (bytes, { usual }) => {
   const body = JSON.parse(new TextDecoder().decode(bytes));
-  if (typeof body !== 'object' || body === null) return { fields: body, file: null };
-  const { content, ...fields } = body;
-  return { fields, file: fileOf(body) };
+  if (!isObject(body)) return { fields: body };
+  const { content, ...fields } = { type: usual, ...body };
+  return { fields, hasContent: content !== undefined, ...fileOf({ ...fields, content }) };
 };
 
 const plain = (data) => (data === null ? null : new Uint8Array(Buffer.from(data)));
 
-parentPort.on('message', ({ id, task, bytes, as, format }) => {
+parentPort.on('message', ({ id, task, bytes, ...how }) => {
   let answer;
   try {
-    const { json, file, ...rest } = task === 'show' ? shown(bytes, as, format) : saved(bytes);
+    const { json, file, ...rest } = task === 'show' ? shown(bytes, how) : saved(bytes, how);
     answer = { ...rest, data: plain((task === 'show' ? json : file) ?? null) };
   } catch (error) {
     answer = { error: error.message };
@@ -78,6 +129,15 @@ export interface ShownContent {
   mimetype: string | null;
   /** UTF-8 JSON of the field `content` */
   data: Uint8Array;
+  /** why a notebook is not valid */
+  fault?: string;
+}
+
+export interface Showing {
+  as: string;
+  format: string | undefined;
+  /** a notebook's outputs may run in the browser */
+  trusted: boolean;
 }
 
 /** The body of a PUT. */
@@ -86,6 +146,10 @@ export interface SavedContent {
   fields: unknown;
   /** the file's bytes; null when `content` does not fit `type` and `format` */
   data: Uint8Array | null;
+  hasContent?: boolean;
+  /** SHA-256 of a notebook's `data`, if its client trusts all its outputs */
+  trusted?: string;
+  fault?: string;
 }
 
 interface Waiting {
@@ -100,13 +164,13 @@ export class ContentsThread {
   readonly #waiting = new Map<number, Waiting>();
 
   /** @throws Refusal 400 when the file is not what it is asked for as */
-  show(bytes: Uint8Array, as: string, format: string | undefined): Promise<ShownContent> {
-    return this.#ask({ task: 'show', bytes, as, format });
+  show(bytes: Uint8Array, how: Showing): Promise<ShownContent> {
+    return this.#ask({ task: 'show', bytes, ...how });
   }
 
-  /** @throws Refusal 400 for a body that is no JSON */
-  save(bytes: Uint8Array): Promise<SavedContent> {
-    return this.#ask({ task: 'save', bytes });
+  /** `usual`: the type where the body names none. @throws Refusal 400 for a body that is no JSON */
+  save(bytes: Uint8Array, usual: string): Promise<SavedContent> {
+    return this.#ask({ task: 'save', bytes, usual });
   }
 
   #ask<Answer>(order: object): Promise<Answer> {

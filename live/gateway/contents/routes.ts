@@ -1,233 +1,246 @@
+import { subtle } from 'node:crypto';
 import { posix } from 'node:path';
 import { z } from 'zod';
-import { holdsFolders } from '../../open-folder.ts';
 import { readBody, readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../user-folders.ts';
-import type { Users } from '../users.ts';
-import { ContentsThread, type ShownContent } from './json-thread.ts';
+import { CHECKPOINT_ID } from './checkpoints.ts';
+import { ContentsThread } from './json-thread.ts';
+import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
+import { TrustedNotebooks } from './trust.ts';
 import { FileTurns } from './turns.ts';
-import { type Entry, Workspace } from './workspace.ts';
+import { Uploads } from './uploads.ts';
+import type { Files, UserFiles } from './user-files.ts';
+import { isHidden, partsOf } from './walk.ts';
+import type { Entry } from './workspace.ts';
 
 const TYPE = z.enum(['notebook', 'file', 'directory']);
+const FORMAT = z.enum(['json', 'text', 'base64']);
 export const SAVE = z.object({
   type: TYPE,
-  format: z.enum(['json', 'text', 'base64']).nullish(),
-  chunk: z.number().nullish(),
+  format: FORMAT.nullish(),
+  chunk: z.int().nullish(),
+  path: z.string().nullish(),
+  copy_from: z.null('Cannot copy with PUT, only POST').optional(),
 });
 export const NEW = z.object({
-  type: TYPE.nullish(),
-  ext: z.string().max(32).nullish(),
+  type: TYPE.or(z.literal('')).nullish(),
+  ext: z
+    .string()
+    .regex(/^[^/]{0,32}$/)
+    .nullish(),
   copy_from: z.string().nullish(),
 });
 export const RENAME = z.object({ path: z.string() });
 const QUERY = z.object({
   type: TYPE.optional(),
-  format: z.enum(['json', 'text', 'base64']).optional(),
+  format: FORMAT.optional(),
   content: z.string().optional(),
+  hash: z.enum(['0', '1']).optional(),
 });
 
-const EMPTY_NOTEBOOK = { cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 };
+const EMPTY_NOTEBOOK = Buffer.from(
+  `${JSON.stringify({ cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 }, null, 1)}\n`,
+);
+/** What follows the path of a file. */
+const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 
-/** What the routes work with. */
-interface Parts {
-  workspace: WorkspaceSettings;
-  users: Users;
-  thread: ContentsThread;
+export interface ContentsParts {
+  files: UserFiles;
   limits: HttpLimits;
+  /** where it is kept which notebooks users trust */
+  trustFile?: string | undefined;
+}
+
+/** One request, with what its route works with. */
+interface Asked {
+  context: ApiContext;
+  user: string;
+  path: string;
+  files: Files;
+  limits: HttpLimits;
+  thread: ContentsThread;
+  trust: TrustedNotebooks;
+  uploads: Uploads;
 }
 
 /** /api/contents on the workspace folder, for clients that connect directly. */
-export function contentsRoutes(shared: Omit<Parts, 'thread'>): Route[] {
-  const parts = { ...shared, thread: new ContentsThread() };
-  const { limits } = parts;
+export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Route[] {
+  const thread = new ContentsThread();
+  const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
+  const shared = { limits, thread, trust, uploads: new Uploads(limits.uploads) };
   const turns = new FileTurns(limits);
-  const paths = ['/api/contents', '/api/contents/:path{.+}'];
-  const handlers = [
-    { method: 'GET', handle: (context) => turns.take(context, () => get(parts, context)) },
-    { method: 'PUT', handle: (context) => turns.take(context, () => save(parts, context)) },
-    { method: 'POST', handle: (context) => make(parts, context) },
-    {
-      method: 'PATCH',
-      handle: async (context) => {
-        const { path } = await readJson(context, RENAME, limits.bodyBytes);
-        const workspace = await workspaceOf(parts, context);
-        await workspace.move(pathOf(context), path);
-        return context.json(modelOf(await workspace.entry(path)));
-      },
-    },
-    {
-      method: 'DELETE',
-      handle: async (context) => {
-        await (await workspaceOf(parts, context)).remove(pathOf(context));
-        return context.body(null, 204);
-      },
-    },
-  ] satisfies Omit<Route, 'path'>[];
-  return paths.flatMap((path) => handlers.map((handler) => ({ ...handler, path })));
+  const handlers = { GET: get, PUT: save, POST: make, PATCH: rename, DELETE: remove };
+  const methods = Object.keys(handlers) as (keyof typeof handlers)[];
+  const answer = async (method: keyof typeof handlers, context: ApiContext): Promise<Response> => {
+    const user = context.get('user');
+    const path = context.req.param('path') ?? '';
+    const asked = { ...shared, context, path, user: user.id, files: await files.of(user) };
+    return (await answerOfFile(asked)) ?? handlers[method](asked);
+  };
+  return ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
+    methods.map((method) => ({
+      ...{ method, path },
+      handle: (context: ApiContext) => turns.take(context, () => answer(method, context)),
+    })),
+  );
 }
 
-/**
- * Where folders cannot be held open, a kernel in a container could lead the gateway to files that
- * the kernel does not reach itself. One that is a plain process gains nothing.
- * @throws Refusal 501
- */
-export function refuseUnheld({ isContained }: WorkspaceSettings, holds = holdsFolders): void {
-  if (holds || !isContained) return;
-  throw new Refusal(501, 'Files are not served: this system cannot hold folders open', {
-    reason: 'Run the gateway on Linux, or use the files of a Jupyter server in gateway mode.',
-  });
+/** Checkpoints and trust. Behind a folder the same words name what is in the folder. */
+async function answerOfFile(asked: Asked): Promise<Response | undefined> {
+  const { context, files, trust, user } = asked;
+  const [, path, trusts, id] = OF_FILE.exec(asked.path) ?? [];
+  if (path === undefined) return undefined;
+  const entry = await files.entry(path).catch(() => undefined);
+  if (entry?.directory !== false) return undefined;
+  const modelsOf = (made: Date | undefined) =>
+    made === undefined ? [] : [{ id: CHECKPOINT_ID, last_modified: stamp(made) }];
+  const action = `${context.req.method} ${trusts ?? (id === undefined ? 'all' : 'one')}`;
+  if (action === 'GET all') return context.json(modelsOf(await files.checkpoint(path)));
+  if (action === 'POST all') {
+    const [model] = modelsOf(await files.makeCheckpoint(path));
+    return context.json(model ?? {}, 201, locationOf(`${entry.path}/checkpoints/${CHECKPOINT_ID}`));
+  }
+  if (action === 'POST trust') {
+    await trust.add(user, await files.hash(path));
+    return context.body(null, 201);
+  }
+  if (action !== 'POST one' && action !== 'DELETE one') return undefined;
+  if (id !== CHECKPOINT_ID || (await files.checkpoint(path)) === undefined)
+    throw new Refusal(404, `Checkpoint does not exist: ${path}@${id}`);
+  await (action === 'POST one' ? files.restoreCheckpoint(path) : files.removeCheckpoint(path));
+  return context.body(null, 204);
 }
 
-/** The workspace as far as whoever asks may see it. */
-async function workspaceOf(parts: Parts, context: ApiContext): Promise<Workspace> {
-  refuseUnheld(parts.workspace);
-  const { reached, isShared, hidden } = parts.workspace;
-  const user = context.get('user');
-  const folders = foldersOf(user, isShared);
-  if (folders !== undefined) await makeFolders(parts.workspace, folders);
-  const isOfOthers = (top: string): boolean =>
-    !isShared && top !== user.id && (top === SHARED_FOLDER || parts.users.has(top));
-  return new Workspace(reached, { folders, hidden, isOfOthers });
-}
-
-/** No checkpoints are kept: a client is told so, and saves all the same. */
-function checkpointed(path: string): string | undefined {
-  return /^(.+)\/checkpoints$/.exec(path)?.[1];
-}
-
-function pathOf(context: ApiContext): string {
-  return context.req.param('path') ?? '';
-}
-
-async function get(parts: Parts, context: ApiContext): Promise<Response> {
-  const { thread, limits } = parts;
-  if (checkpointed(pathOf(context)) !== undefined) return context.json([]);
+async function get(asked: Asked): Promise<Response> {
+  const { context, files, limits, thread, trust } = asked;
   const query = QUERY.safeParse(context.req.query());
   if (!query.success) throw new Refusal(400, `Wrong query: ${query.error.issues[0]?.message}`);
   const { type, format, content } = query.data;
-  const workspace = await workspaceOf(parts, context);
-  const entry = await workspace.entry(pathOf(context));
-  if (entry.directory && type !== undefined && type !== 'directory')
-    throw new Refusal(400, `${entry.path} is a directory, not a ${type}`);
-  if (!entry.directory && type === 'directory')
-    throw new Refusal(400, `${entry.path} is not a directory`);
+  const entry = await files.entry(asked.path);
+  const { path, directory } = entry;
+  if (directory && type !== undefined && type !== 'directory')
+    throw new Refusal(400, `${path} is a directory, not a ${type}`);
+  if (!directory && type === 'directory') throw new Refusal(400, `${path} is not a directory`);
   const as = type ?? typeOf(entry);
-  if (content === '0') return context.json(modelOf(entry, as));
-  if (entry.directory) {
-    const entries = await workspace.list(entry.path, limits.folderEntries);
+  const wantsHash = query.data.hash === '1' && !directory;
+  if (content === '0')
+    return context.json(modelOf(entry, as, wantsHash ? await files.hash(path) : null));
+  if (directory) {
+    const entries = await files.list(path, limits.folderEntries);
     const content = entries.map((each) => modelOf(each));
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
-  const bytes = await workspace.read(entry.path, limits.contentsBytes);
-  const shown = await thread.show(bytes, as, format).catch((error: Error) => {
+  const bytes = await files.read(path, limits.contentsBytes);
+  const hash = wantsHash || as === 'notebook' ? await sha256(bytes) : '';
+  const trusted = as === 'notebook' && (await trust.has(asked.user, hash));
+  const shown = await thread.show(bytes, { as, format, trusted }).catch((error: Error) => {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
     const what = as === 'notebook' ? 'Unreadable Notebook' : 'Unreadable file';
-    throw new Refusal(400, `${what}: ${entry.path} ${error.message}`);
+    throw new Refusal(400, `${what}: ${path} ${error.message}`);
   });
-  return withContent(context, modelOf(entry, as), shown);
+  return withContent(context, modelOf(entry, as, wantsHash ? hash : null), shown);
 }
 
-/** The model with a content that is JSON already. */
-function withContent(context: ApiContext, model: object, shown: ShownContent): Response {
-  const { format, mimetype, data } = shown;
-  const { content: _, ...fields } = { content: null, ...model, format, mimetype };
-  const head = `${JSON.stringify(fields).slice(0, -1)},"content":`;
-  const body = Buffer.concat([Buffer.from(head), data, Buffer.from('}')]);
-  return context.body(new Uint8Array(body), 200, { 'content-type': 'application/json' });
+/** Off the gateway's loop. */
+async function sha256(bytes: Uint8Array): Promise<string> {
+  return Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex');
 }
 
-async function save(parts: Parts, context: ApiContext): Promise<Response> {
-  const { thread, limits } = parts;
-  const path = pathOf(context);
+async function save(asked: Asked): Promise<Response> {
+  const { context, path, files, limits, thread, trust, user } = asked;
   const body = await readBody(context, limits.contentsBytes);
-  const { fields, data } = await thread.save(body).catch((error: Error) => {
+  const usual = typeOf({ name: path, directory: false });
+  const saved = await thread.save(body, usual).catch((error: Error) => {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
     throw new Refusal(400, 'Invalid JSON in body of request');
   });
-  const { type, chunk } = shaped(fields, SAVE);
-  if (chunk != null) throw new Refusal(400, 'Files are saved whole here, not in chunks');
-  const workspace = await workspaceOf(parts, context);
+  const { type, chunk, path: named } = shaped(saved.fields, SAVE);
+  refuseHidden('create', path, named ?? '');
   if (type === 'directory')
-    return created(context, await workspace.makeFolder(path), await workspace.entry(path), type);
+    return created(context, await files.makeFolder(path), await files.entry(path));
+  const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
+  const isEmpty = !saved.hasContent && (await entryOrNone(files, path)) === undefined;
+  const data = isEmpty ? empty : saved.data;
   if (data === null)
     throw new Refusal(
       400,
       type === 'notebook'
         ? 'Wrong field in JSON data: content: a notebook is an object'
-        : "Must specify format of file contents as 'text' or 'base64'",
+        : "Must specify format of file contents as 'text' or 'base64', and content in that format",
     );
-  const isNew = await workspace.write(path, Buffer.from(data.buffer));
-  return created(context, isNew, await workspace.entry(path), type);
+  if (chunk != null) return saveChunk(asked, type, chunk, data);
+  const isNew = await files.write(path, data);
+  if (saved.trusted !== undefined) await trust.add(user, saved.trusted);
+  const model = { ...modelOf(await files.entry(path), type), ...messageOf(saved.fault) };
+  return context.json(model, isNew ? 201 : 200, locationOf(model.path));
 }
 
-async function make(parts: Parts, context: ApiContext): Promise<Response> {
-  const workspace = await workspaceOf(parts, context);
-  const folder = pathOf(context) || workspace.home;
-  const saved = checkpointed(folder);
-  if (saved !== undefined) {
-    const { modifiedAt } = await workspace.entry(saved);
-    return context.json({ id: 'saved', last_modified: stamp(modifiedAt) }, 201);
+async function saveChunk(asked: Asked, type: string, number: number, data: Uint8Array) {
+  const { context, files, limits, uploads, user } = asked;
+  if (type !== 'file')
+    throw new Refusal(400, `File type "${type}" is not supported for large file transfer`);
+  const path = partsOf(asked.path).join('/');
+  const { entry, isNew } = await uploads.take(user, path, { number, bytes: data.length }, (chunk) =>
+    files.upload(path, data, chunk, limits.folderEntries),
+  );
+  return context.json(modelOf(entry, 'file'), isNew ? 201 : 200, locationOf(path));
+}
+
+async function make({ context, path, files, limits }: Asked): Promise<Response> {
+  const { bodyBytes, folderEntries: entries, copyBytes } = limits;
+  const { type, ext, copy_from: from } = await readJson(context, NEW, bodyBytes);
+  if (from) refuseHidden('copy', path, from);
+  const folder = path || files.home;
+  const there = from ? await entryOrNone(files, folder) : await files.entry(folder);
+  if (there?.directory === false)
+    throw new Refusal(400, `${folder} is not a directory: cannot POST to files, use PUT instead`);
+  let made: string;
+  if (from) {
+    const name = posix.basename(from).replace(/-Copy\d*\./, '.');
+    // As in Jupyter, a path that does not exist is the copy of a file, or the parent of a folder's.
+    const isCopyPath = there === undefined && !(await files.entry(from)).directory;
+    if (there === undefined && !isCopyPath) await files.makeFolder(folder);
+    made = isCopyPath ? folder : await files.unusedName(folder, name, '-Copy', entries);
+    await files.copy(from, made, { entries, bytes: copyBytes });
+  } else if (type === 'directory') {
+    made = await files.unusedName(folder, 'Untitled Folder', ' ', entries);
+    await files.makeFolder(made);
+  } else {
+    const isNotebook = type === 'notebook' || ext === '.ipynb';
+    const name = isNotebook ? 'Untitled.ipynb' : `untitled${ext ?? ''}`;
+    made = await files.unusedName(folder, name, '', entries);
+    await files.write(made, isNotebook ? EMPTY_NOTEBOOK : Buffer.alloc(0));
   }
-  const { bodyBytes, folderEntries } = parts.limits;
-  const { type, ext, copy_from } = await readJson(context, NEW, bodyBytes);
-  if (!(await workspace.entry(folder)).directory)
-    throw new Refusal(400, `${folder} is not a directory`);
-  if (copy_from) {
-    const { name, ext: extension } = posix.parse(copy_from);
-    const path = await workspace.unusedName(folder, `${name}-Copy`, extension, folderEntries);
-    await workspace.copy(copy_from, path);
-    return created(context, true, await workspace.entry(path));
-  }
-  if (type === 'directory') {
-    const path = await workspace.unusedName(folder, 'Untitled Folder', '', folderEntries);
-    await workspace.makeFolder(path);
-    return created(context, true, await workspace.entry(path));
-  }
-  const notebook = type === 'notebook' || ext === '.ipynb';
-  const path = notebook
-    ? await workspace.unusedName(folder, 'Untitled', '.ipynb', folderEntries)
-    : await workspace.unusedName(folder, 'untitled', ext ?? '.txt', folderEntries);
-  const text = notebook ? `${JSON.stringify(EMPTY_NOTEBOOK, null, 1)}\n` : '';
-  await workspace.write(path, Buffer.from(text));
-  return created(context, true, await workspace.entry(path));
+  return created(context, true, await files.entry(made));
 }
 
-function created(
-  context: ApiContext,
-  isNew: boolean,
-  entry: Entry,
-  type: z.output<typeof TYPE> = typeOf(entry),
-): Response {
-  const location = `/api/contents/${entry.path.split('/').map(encodeURIComponent).join('/')}`;
-  return context.json(modelOf(entry, type), isNew ? 201 : 200, { location });
+async function rename({ context, path, files, limits }: Asked): Promise<Response> {
+  const { path: to } = await readJson(context, RENAME, limits.bodyBytes);
+  refuseHidden('rename', path, to);
+  await files.move(path, to);
+  return created(context, false, await files.entry(to));
 }
 
-function typeOf({ directory, name }: Entry): z.output<typeof TYPE> {
-  if (directory) return 'directory';
-  return name.endsWith('.ipynb') ? 'notebook' : 'file';
+async function remove({ context, path, files, limits }: Asked): Promise<Response> {
+  refuseHidden('delete', path);
+  await files.remove(path, limits.folderEntries);
+  return context.body(null, 204);
 }
 
-/** Jupyter's model of a file, without its content. */
-function modelOf(entry: Entry, type: z.output<typeof TYPE> = typeOf(entry)) {
-  return {
-    name: entry.name,
-    path: entry.path,
-    last_modified: stamp(entry.modifiedAt),
-    created: stamp(entry.createdAt),
-    content: null,
-    format: null,
-    mimetype: null,
-    size: entry.directory ? null : entry.size,
-    writable: entry.writable,
-    hash: null,
-    hash_algorithm: null,
-    type,
-  };
+function entryOrNone(files: Files, path: string): Promise<Entry | undefined> {
+  return files.entry(path).catch((error: unknown) => {
+    if (error instanceof Refusal && error.status === 404) return undefined;
+    throw error;
+  });
 }
 
-/** With microseconds, as Jupyter's clients expect. */
-function stamp(date: Date): string {
-  return date.toISOString().replace('Z', '000Z');
+function refuseHidden(verb: string, ...paths: string[]): void {
+  const hidden = paths.find(isHidden);
+  if (hidden !== undefined)
+    throw new Refusal(400, `Cannot ${verb} hidden file or directory ${hidden.slice(0, 200)}`);
+}
+
+function created(context: ApiContext, isNew: boolean, entry: Entry): Response {
+  return context.json(modelOf(entry), isNew ? 201 : 200, locationOf(entry.path));
 }

@@ -46,8 +46,12 @@ export class Walk {
     this.#isOfOthers = isOfOthers;
   }
 
-  mayReach([top]: readonly string[]): boolean {
+  #mayReach([top]: readonly string[]): boolean {
     return top === undefined || this.#folders === undefined || this.#folders.includes(top);
+  }
+
+  async hides(found: Stats): Promise<boolean> {
+    return (await this.#hidden).has(identityOf(found));
   }
 
   /**
@@ -61,7 +65,7 @@ export class Walk {
   ): Promise<T> {
     let parts = wanted;
     for (let links = 0; links <= MOST_LINKS; links++) {
-      if (!this.mayReach(parts)) throw missing(wanted);
+      if (!this.#mayReach(parts)) throw missing(wanted);
       const root = await OpenFolder.open(this.#root).catch(() => {
         throw missing(wanted);
       });
@@ -101,11 +105,11 @@ export class Walk {
   ): Promise<Stats | undefined> {
     const found = await lstat(folder.at(name)).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
-      throw missing(wanted);
+      throw error.code === 'EACCES' ? denied(wanted.join('/')) : missing(wanted);
     });
     if (found === undefined || found.isSymbolicLink()) return found;
     const isShown = found.isFile() || found.isDirectory();
-    if (isShown && !(await this.#hidden).has(identityOf(found))) return found;
+    if (isShown && !(await this.hides(found))) return found;
     throw missing(wanted);
   }
 
@@ -114,7 +118,7 @@ export class Walk {
     const next = await folder.enter(name).catch(() => {
       throw missing(wanted);
     });
-    if (!(await this.#hidden).has(identityOf(await next.stat()))) return next;
+    if (!(await this.hides(await next.stat()))) return next;
     await next.close();
     throw missing(wanted);
   }
@@ -145,6 +149,11 @@ function inside(
   return parts.filter((part) => part !== '');
 }
 
+/** Whether a path names a hidden file or leads through a hidden folder. */
+export function isHidden(path: string): boolean {
+  return !/[\0\\]/.test(path) && path.split('/').some((part) => /^\.(?!\.?$)/.test(part));
+}
+
 /** @throws Refusal 404 for a path that leaves the folder, is hidden, or is no path */
 export function partsOf(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');
@@ -155,4 +164,8 @@ export function partsOf(path: string): string[] {
 
 export function missing(parts: readonly string[]): Refusal {
   return new Refusal(404, `No such file or directory: ${parts.join('/').slice(0, 200)}`);
+}
+
+export function denied(path: string, hint = ''): Refusal {
+  return new Refusal(403, `Permission denied: ${path.slice(0, 200) || '/'}${hint}`);
 }

@@ -6,6 +6,7 @@ import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
+import { specForImage } from '../grants/environments.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import type { Locate } from '../kernels/notebook.ts';
@@ -20,6 +21,7 @@ import type {
   SessionFields,
   User,
 } from '../kernels/service.ts';
+import { KERNEL_ID } from '../kernels/service.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
@@ -65,7 +67,6 @@ const BACK =
 const CLAIM_MS = 60_000;
 /** How long a shutdown or reopening waits for the kernel's log. */
 const NOTE_MS = 2_000;
-const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 /** The kernels that clients see; what the Jupyter API asks for. */
 export class Kernels implements KernelService {
@@ -89,7 +90,9 @@ export class Kernels implements KernelService {
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const meta = { ...(await this.#metaOf(request, place)), ...file };
-    const known = notebook && kernelToReopen(table, meta, notebook);
+    if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
+      throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
+    const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
     if (known !== undefined) return this.#reopen(known, meta);
     quotas.admit(meta);
     this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
@@ -151,9 +154,10 @@ export class Kernels implements KernelService {
   ): Promise<KernelMeta> {
     const { table, replicas, defaultGpus, isVisiting } = this.#options;
     const { user, env } = request;
-    const { specs, default: usual } = await this.#options.specs();
-    const name = request.spec === '' ? usual : request.spec;
-    const found = specs[name];
+    const offered = await this.#options.specs();
+    const { specs, default: usual } = offered;
+    const name = specForImage(offered, request.spec || usual, env['KERNEL_IMAGE']);
+    const found = Object.hasOwn(specs, name) ? specs[name] : undefined;
     if (found === undefined) {
       throw new NbosError(
         'spec-unknown',
@@ -166,10 +170,12 @@ export class Kernels implements KernelService {
     const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, defaultGpus);
     const wished = env['KERNEL_ID'] ?? '';
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
-    const isFree = UUID.test(wished) && !isKnown;
+    const isFree = KERNEL_ID.test(wished) && !isKnown;
+    const isPooled = (this.#options.isPooled && name === usual) || found.environment?.prewarm;
     return {
-      kernel: isFree ? wished : randomUUID(),
+      kernel: request.kernel ?? (isFree ? wished : randomUUID()),
       spec: name,
+      ...(found.environment && { isEnvironment: true as const }),
       language: typeof language === 'string' ? language : '',
       argv: Array.isArray(argv) ? (argv as string[]) : [],
       userId: user.id,
@@ -183,8 +189,7 @@ export class Kernels implements KernelService {
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
       // State of other languages cannot be carried.
       replicas: language === 'python' && !isVisiting ? replicas : 1,
-      hashSeed:
-        this.#options.isPooled && name === usual ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
+      hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
       createdAt: Date.now(),
       session: table.newSession(),

@@ -369,6 +369,6 @@ export class Hosts {
     const inUse = new Set(this.all().map(({ linked, hello }) => linked && hello?.key));
     const revoked = this.#options.revoked().filter((key) => !inUse.has(key));
     for (const { id, linked } of this.#hosts.values())
-      if (linked) this.#options.links.tell(id, { t: 'hosts', hosts, revoked });
+      if (linked) this.#options.links.tell(id, { t: 'hosts', hosts, revoked, grants: true });
   }
 }

@@ -17,15 +17,16 @@ export interface KernelFolder {
  * mode does), else the folder of the session's path below the workspace. One that is not on this
  * machine is looked for in the workspace, as the part of its path behind the workspace's own name;
  * when it is not there either, or is another user's, the kernel starts at the top of what its user
- * has, who is told.
+ * has, who is told. `ofAccount`: the folders of a user with an account, which are there already.
  */
 export async function kernelFolder(
   { user, env, path }: Pick<CreateKernel, 'user' | 'env' | 'path'>,
   settings: WorkspaceSettings,
+  ofAccount?: readonly string[],
 ): Promise<KernelFolder> {
   const { folder: workspace, isShared, isContained } = settings;
-  const folders = foldersOf(user, isShared);
-  if (folders !== undefined) await makeFolders(settings, folders);
+  const folders = ofAccount ?? foldersOf(user, isShared);
+  if (folders !== undefined && ofAccount === undefined) await makeFolders(settings, folders);
   const own = folders?.map((name) => join(workspace, name)) ?? [workspace];
   const home = own[0]!;
   const wished = env['KERNEL_WORKING_DIR'] ?? '';

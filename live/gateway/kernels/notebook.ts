@@ -21,9 +21,9 @@ export type Locate = (
   request: CreateKernel,
 ) => Promise<{ folder: KernelFolder; notebook: Notebook | undefined }>;
 
-export function locateIn(workspace: WorkspaceSettings): Locate {
+export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly string[]): Locate {
   return async (request) => {
-    const folder = await kernelFolder(request, workspace);
+    const folder = await kernelFolder(request, workspace, ofAccount);
     return { folder, notebook: await notebookOf(request, folder, workspace) };
   };
 }

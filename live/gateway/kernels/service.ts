@@ -28,6 +28,8 @@ export interface KernelService {
   outputsOf(kernel: string, msgId: string): readonly unknown[] | undefined;
 }
 
+export const KERNEL_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+
 export interface User {
   id: string;
   admin: boolean;
@@ -35,7 +37,18 @@ export interface User {
 
 export interface KernelSpecs {
   default: string;
-  specs: Record<string, { name: string; spec: Record<string, unknown>; folder: string }>;
+  specs: Record<string, KernelSpec>;
+}
+
+export interface KernelSpec {
+  name: string;
+  spec: Record<string, unknown>;
+  /** of its logos, '' for none */
+  folder: string;
+  /** of its containers, where the gateway knows that */
+  image?: string | undefined;
+  /** the operator has named it in the site's file */
+  environment?: { prewarm: number };
 }
 
 export interface CreateKernel extends SessionFields {
@@ -43,6 +56,8 @@ export interface CreateKernel extends SessionFields {
   user: User;
   /** KERNEL_* as sent */
   env: Record<string, string>;
+  /** the UUID that the client has chosen; NbosError `kernel-exists` when it is taken */
+  kernel?: string | undefined;
   /** aborted when nobody waits for the kernel any more: then it is removed */
   signal?: AbortSignal;
 }

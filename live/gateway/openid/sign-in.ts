@@ -2,6 +2,7 @@ import type { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import type { Accounts } from '../grants/accounts.ts';
 import { type Admission, cookieName, isPageOpened } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import {
@@ -26,6 +27,8 @@ const WISH = z.object({
 interface SignInParts {
   settings: OpenIdSettings;
   users: Users;
+  /** where users have Unix accounts */
+  accounts?: Pick<Accounts, 'signedIn'> | undefined;
   admission: Admission;
   limits: HttpLimits;
 }
@@ -81,13 +84,15 @@ export class SignIn {
       throw forbidden('This browser has not begun to sign in, or too long ago', 'Sign in anew.');
     // One attempt, one answer.
     this.#keep(context);
-    const { name, subject } = await this.#provider.end(new URL(context.req.url).search, {
+    const { name, subject, claims } = await this.#provider.end(new URL(context.req.url).search, {
       state,
       nonce,
       verifier,
     });
     const { signInMs } = limits;
     const pass = await users.vouched(name, false, LABEL, (2 * signInMs) / DAY_MS, subject);
+    // Only now is it known that the name is this person's.
+    await this.#parts.accounts?.signedIn(name, claims);
     const cookie = admission.cookie(context.env.incoming, {
       ...pass,
       endsAt: Date.now() + signInMs,

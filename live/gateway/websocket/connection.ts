@@ -84,6 +84,8 @@ export class Connection implements KernelClient {
       share.release(CONTROL_BYTES + data.length);
     });
     ws.on('error', (error) => this.#failed(error));
+    // A client that has said goodbye may leave its end of the socket open for long.
+    socket.once('finish', () => this.#detach());
     ws.on('close', () => {
       share.release();
       this.#detach();

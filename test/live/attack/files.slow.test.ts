@@ -3,7 +3,7 @@ import { link, mkdir, readdir, readFile, symlink, truncate, writeFile } from 'no
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { refuseUnheld } from '../../../live/gateway/contents/routes.ts';
+import { refuseUnheld } from '../../../live/gateway/contents/user-files.ts';
 import { HIDDEN, type Served, served } from '../gateway/http-server.ts';
 
 /** Ann tries to reach files that are not hers, by the address and by what her kernel can make. */

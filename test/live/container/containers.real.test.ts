@@ -189,7 +189,7 @@ containerTest('an agent that is not root has kernels of its own user', async () 
 containerTest('what is wrong with an engine is said before anything is started', async () => {
   assert.is(await codeOf(factoryOf({ engine: 'unix:///nowhere/docker.sock' })), 'engine-absent');
   assert.is(await codeOf(factoryOf({ engine: 'docker.sock' })), 'usage');
-  assert.is(await codeOf(factoryOf({ image: 'nobody/has:this' })), 'image-missing');
+  assert.is(await codeOf(factoryOf({ image: 'notebookos/none:1' })), 'image-missing');
   assert.is(await codeOf(factoryOf({ user: '0:0' })), 'usage');
   const registry = '127.0.0.1:1/nobody/has:this';
   const failure = await factoryOf({ image: registry }).catch((error: NbosError) => error);

@@ -1,7 +1,7 @@
 // time-limit: 540 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { suite } from 'uvu';
@@ -106,6 +106,11 @@ testWithPart(test, missingEngines, 'a registry that wants to know who asks', () 
     if (refused instanceof System) await refused.stop();
     const said = /image-missing: .*no basic auth credentials\..*docker login 127\.0\.0\.1:5000;/;
     assert.match((refused as Error).message, said);
+    const auths = { [`127.0.0.1:${PORT}`]: { auth: btoa('ann:hers') } };
+    writeFileSync(join(engines.folder, 'config.json'), JSON.stringify({ auths }));
+    process.env['DOCKER_CONFIG'] = engines.folder;
+    const log = { info: () => {}, warn: () => {} };
+    assert.equal((await imageOf(engineAt(machine.engine, {}), IMAGE, log)).RepoTags, [IMAGE]);
   }),
 );
 

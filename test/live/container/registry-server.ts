@@ -2,7 +2,7 @@
  * A registry of one image, for engines of the tests: the part of its HTTP API by which they pull.
  * `node registry-server.js FOLDER PORT WAY`: FOLDER has what `docker save` wrote. WAY is `cut`,
  * which breaks off each blob in the middle the first time; `dead`, which always does; or `private`,
- * which lets in nobody without a password. Prints `ready` once it listens.
+ * which lets in only ann, with the password `hers`. Prints `ready` once it listens.
  */
 import { createHash } from 'node:crypto';
 import { createReadStream, readFileSync, statSync } from 'node:fs';
@@ -38,7 +38,7 @@ async function manifestText(): Promise<string> {
 
 function answer({ url = '', method, headers }: IncomingMessage, response: ServerResponse): void {
   const [, kind, name = ''] = /\/(manifests|blobs)\/([^/]+)$/.exec(url) ?? [];
-  if (way === 'private') {
+  if (way === 'private' && headers.authorization !== `Basic ${btoa('ann:hers')}`) {
     response.writeHead(401, { 'WWW-Authenticate': 'Basic realm="of the tests"' }).end();
   } else if (kind === 'manifests') {
     const digest = `sha256:${createHash('sha256').update(manifest).digest('hex')}`;

@@ -94,7 +94,7 @@ async function looksAtImages({ all, folder }: TestEngines): Promise<void> {
   const idle = await importImage(machine, folder, 'idle', { text: elf, mode: 0o644 });
   assert.match((await one({ image: idle })).found, /exit code 126: .*cannot be run/);
   assert.match((await one({ memoryMb: 6 })).found, /memory/);
-  assert.match((await one({ image: 'none:1' })).found, /image-missing/);
+  assert.match((await one({ image: 'notebookos/none:1' })).found, /image-missing/);
   assert.match((await one({ network: 'nowhere' })).found, /nowhere/);
   assert.equal(await machine.docker.listContainers({ all: true }), [], 'nothing is left');
 }

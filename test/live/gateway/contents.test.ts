@@ -1,4 +1,5 @@
-import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { createHash } from 'node:crypto';
+import { lstat, mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -7,7 +8,7 @@ import { type Served, served } from './http-server.ts';
 
 let http: Served;
 test.before.each(async () => {
-  http = await served({ limits: { contentsBytes: 100_000, folderEntries: 50 } });
+  http = await served({ limits: { contentsBytes: 100_000, folderEntries: 50, copyBytes: 1_000 } });
 });
 test.after.each(() => http.stop());
 
@@ -89,7 +90,7 @@ test('files are saved whole, notebooks as Jupyter writes them', async () => {
   assert.is((await put('d', text)).status, 400);
   assert.is((await put('x', { type: 'file', content: 'a' })).status, 400);
   assert.is((await put('x', { type: 'file', format: 'text', content: 7 })).status, 400);
-  assert.is((await put('x', { ...text, chunk: 1 })).status, 400);
+  assert.is((await put('x', { ...text, format: 'base64' })).status, 400);
   assert.is((await put('x', { ...text, content: 'x'.repeat(200_000) })).status, 413);
   assert.equal((await readdir(http.folder)).sort(), ['d', 'n.ipynb']);
 });
@@ -102,7 +103,7 @@ test('new files get unused names; they are renamed, copied and deleted', async (
   assert.is(await post('', { type: 'directory' }), 'Untitled Folder');
   assert.is(await post('Untitled%20Folder', { ext: '.py' }), 'Untitled Folder/untitled.py');
   const copied = await post('', { copy_from: 'Untitled.ipynb' });
-  assert.is(copied, 'Untitled-Copy.ipynb');
+  assert.is(copied, 'Untitled-Copy1.ipynb');
   const patch = async (from: string, path: string) =>
     (await http.ask(`/api/contents/${from}`, { method: 'PATCH', json: { path } })).status;
   assert.is(await patch('Untitled1.ipynb', 'b.ipynb'), 200);
@@ -112,11 +113,82 @@ test('new files get unused names; they are renamed, copied and deleted', async (
     (await http.ask(`/api/contents/${path}`, { method: 'DELETE' })).status;
   assert.is(await remove('b.ipynb'), 204);
   assert.is(await remove('b.ipynb'), 404);
-  assert.is(await remove('Untitled%20Folder'), 400);
+  assert.is(await remove('Untitled%20Folder'), 204);
   assert.is(await remove(''), 400);
-  const saved = await http.ask('/api/contents/Untitled.ipynb/checkpoints', { method: 'POST' });
-  assert.is(saved.status, 201);
-  assert.equal(await (await get('Untitled.ipynb/checkpoints')).json(), []);
+});
+
+const ask = (method: string, path: string, json?: unknown) =>
+  http.ask(`/api/contents/${path}`, { method, json });
+
+test('an upload changes its file with the last chunk, and only if none is missing', async () => {
+  const chunk = async (number: number, content: string, name = 'big') =>
+    (await put(name, { type: 'file', format: 'text', content, chunk: number })).status;
+  await writeFile(at('big'), 'old', { mode: 0o600 });
+  assert.equal([await chunk(1, 'a'), await chunk(3, 'c'), await chunk(-1, 'd')], [200, 400, 400]);
+  const large = 'x'.repeat(90_000);
+  assert.equal([await chunk(1, large), await chunk(2, large)], [200, 200]);
+  assert.is(await readFile(at('big'), 'utf8'), 'old');
+  assert.equal([await chunk(-1, 'end'), await chunk(-1, 'end')], [200, 400]);
+  const { hash, size } = await (await get('big?content=0&hash=1')).json();
+  assert.equal(
+    [hash, size],
+    [createHash('sha256').update(`${large}${large}end`).digest('hex'), 180_003],
+  );
+  assert.is((await stat(at('big'))).mode & 0o777, 0o600);
+  assert.is(await chunk(-1, 'whole', 'small'), 201);
+  assert.equal((await readdir(http.folder)).sort(), ['big', 'small']);
+});
+
+test('a checkpoint goes where its file goes, and a folder may be called checkpoints', async () => {
+  await mkdir(at('run/checkpoints'), { recursive: true });
+  await writeFile(at('run/checkpoints/last'), 'first');
+  assert.is((await (await get('run/checkpoints')).json()).content[0].name, 'last');
+  assert.is((await ask('POST', 'run/checkpoints/last/checkpoints')).status, 201);
+  await ask('PATCH', 'run/checkpoints/last', { path: 'a.txt' });
+  await writeFile(at('a.txt'), 'second');
+  assert.is((await ask('POST', 'a.txt/checkpoints/other')).status, 404);
+  assert.is((await ask('POST', 'a.txt/checkpoints/checkpoint')).status, 204);
+  assert.is(await readFile(at('a.txt'), 'utf8'), 'first');
+  await ask('DELETE', 'a.txt');
+  assert.equal(await readdir(at('.ipynb_checkpoints')), []);
+});
+
+test('folders are copied and deleted within limits, and no link in them is followed', async () => {
+  await mkdir(at('a/b'), { recursive: true });
+  await writeFile(join(http.folder, '..', 'secret'), 'secret');
+  await symlink(join(http.folder, '..'), at('a/b/up'));
+  await symlink(join(http.folder, '..'), at('a/b/.ipynb_checkpoints'));
+  await writeFile(at('a/b/text'), 'text');
+  assert.is((await ask('POST', 'a/b/text/checkpoints')).status, 404);
+  assert.is((await (await ask('POST', 'a/b', { copy_from: 'a' })).json()).path, 'a/b/a');
+  assert.equal((await readdir(at('a/b/a/b'))).sort(), ['.ipynb_checkpoints', 'text', 'up']);
+  assert.ok((await lstat(at('a/b/a/b/up'))).isSymbolicLink());
+  assert.is((await ask('DELETE', 'a/b')).status, 204);
+  assert.equal((await readdir(join(http.folder, '..'))).sort(), ['keys', 'secret', 'work']);
+  await writeFile(at('a/large'), 'x'.repeat(2_000));
+  assert.is((await ask('POST', '', { copy_from: 'a' })).status, 400);
+  for (let name = 0; name < 50; name++) await writeFile(at(`a/${name}`), '');
+  assert.is((await ask('DELETE', 'a')).status, 413);
+  assert.equal([(await readdir(at('a'))).length, await readdir(http.folder)], [51, ['a']]);
+});
+
+test('only the version of a notebook that its user has saved or trusted is trusted', async () => {
+  const outputs = [
+    { output_type: 'display_data', metadata: {}, data: { 'text/html': '<b>\n</b>' } },
+  ];
+  const cell = { cell_type: 'code', source: 'a\nb', metadata: { trusted: true }, outputs };
+  const content = { nbformat: 4, metadata: {}, cells: [cell] };
+  const opened = async () => (await (await get('n.ipynb')).json()).content;
+  await writeFile(at('n.ipynb'), JSON.stringify(content));
+  assert.is((await opened()).cells[0].metadata.trusted, false, 'a file cannot vouch for itself');
+  await put('n.ipynb', { content: await opened() });
+  assert.is((await opened()).cells[0].metadata.trusted, false);
+  await ask('POST', 'n.ipynb/trust');
+  assert.equal(await opened(), content);
+  await put('n.ipynb', { content: { ...content, nbformat_minor: 5 } });
+  assert.is((await opened()).cells[0].metadata.trusted, true);
+  const [{ source, metadata }] = JSON.parse(await readFile(at('n.ipynb'), 'utf8')).cells;
+  assert.equal([source, metadata], [['a\n', 'b'], {}]);
 });
 
 test('nothing outside the workspace is reached', async () => {
@@ -143,8 +215,9 @@ test('nothing outside the workspace is reached', async () => {
   for (const path of outside) {
     assert.is((await get(path)).status, 404, path);
     if (path === '%2Fetc%2Fpasswd') continue;
-    assert.is((await put(path, file)).status, 404, path);
-    assert.is((await http.ask(`/api/contents/${path}`, { method: 'DELETE' })).status, 404, path);
+    const refused = path === '.hidden' ? 400 : 404;
+    assert.is((await put(path, file)).status, refused, path);
+    assert.is((await ask('DELETE', path)).status, refused, path);
   }
   assert.is((await put('dangling', file)).status, 404);
   assert.is((await put('up/new', file)).status, 404);

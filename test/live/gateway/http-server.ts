@@ -54,11 +54,12 @@ export class FakeKernels implements KernelService {
     const { spec, user, env, path, name, type, id, signal } = request;
     if (signal !== undefined) this.signals.push(signal);
     if (spec !== 'python3') throw new NbosError('spec-unknown', `no kernelspec ${spec}`);
+    if (this.kernels.has(request.kernel ?? '')) throw new NbosError('kernel-exists', 'it is there');
     this.creating++;
     if (this.createMs > 0) await new Promise((resolve) => setTimeout(resolve, this.createMs));
     this.creating--;
     const model: KernelModel = {
-      id: randomUUID(),
+      id: request.kernel ?? randomUUID(),
       name: spec,
       last_activity: '2026-11-23T13:09:56.416462Z',
       execution_state: 'idle',

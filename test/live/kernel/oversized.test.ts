@@ -21,7 +21,7 @@ function kernelTest(
 ): void {
   testWithPart(test, MISSING_PYTHON, name, async () => {
     const host = quietHost('');
-    const place = { ...host.place, isolates };
+    const place = { ...host.place, isolates: () => isolates };
     const kernel = new TestKernel({}, {}, '', new KernelFactory({ ...host, place, limits }));
     try {
       await kernel.runtime.start();

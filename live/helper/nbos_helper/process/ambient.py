@@ -16,6 +16,7 @@ from ..buffers.maps import LIBC
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..packages import packages_at_rest
+from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
 OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')
@@ -177,7 +178,8 @@ class Environment:
     @staticmethod
     def changed():
         start = START['environment']
-        changed = {k: v for k, v in os.environ.items() if start.get(k) != v and is_users(k)}
+        changed = {k: without_secrets(v) for k, v in os.environ.items()
+                   if start.get(k) != v and is_users(k)}
         changed.update((k, None) for k in start if k not in os.environ and is_users(k))
         return changed
 
@@ -187,7 +189,7 @@ class Environment:
             if key not in value:
                 put_variable(key, START['environment'].get(key))
         for key, text in value.items():
-            put_variable(key, text)
+            put_variable(key, text and with_secrets(text))
 
 
 def is_users(key):

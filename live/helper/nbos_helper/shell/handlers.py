@@ -11,6 +11,7 @@ import sys
 from .ahead import Loaded, loaded_record, tell_imports
 from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
+from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, no_interrupts, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
@@ -61,9 +62,10 @@ def handle_setup(content):
     os.makedirs(os.path.join(HELPER.directory, 'spool'), mode=0o700, exist_ok=True)
     for name, value in (content.get('env') or {}).items():
         os.environ[name] = value
-    if content.get('cwd'):
+    take_secrets(content.get('secrets') or {})
+    for folder in (content.get('home'), content.get('cwd')):
         with contextlib.suppress(OSError):
-            os.chdir(content['cwd'])
+            os.chdir(folder or '.')
     if not START['cwd']:
         guard_environment()
         search_user_site()

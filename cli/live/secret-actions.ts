@@ -1,0 +1,58 @@
+import { createInterface } from 'node:readline/promises';
+import { Writable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { NbosError } from '../../core/errors.ts';
+import { VARIABLE_NAME } from '../../live/grants/grant.ts';
+import { textTable } from '../../traces/files/text-table.ts';
+import { type Arguments, demandedText, printResult } from '../arguments.ts';
+import { connect } from './inspect/inspect-actions.ts';
+
+const APPLIES = 'kernels that run see the change after a restart, or after nbos sleep';
+
+/** `nbos secret set NAME`. The value comes on stdin, since others can read a command line. */
+export async function setSecret(given: Arguments): Promise<void> {
+  const name = nameOf(given);
+  const client = connect();
+  const value = process.stdin.isTTY ? await typed(name) : await text(process.stdin);
+  const record = await client.setSecret(name, value.replace(/\r?\n$/, ''));
+  printResult(given, `${name}: set; ${APPLIES}`, record);
+}
+
+export async function listSecrets(given: Arguments): Promise<void> {
+  const records = await connect().secrets();
+  const rows = records.map(({ name, changedAt }) => [name, changedAt]);
+  printResult(given, textTable(['name', 'changed'], rows), records);
+}
+
+export async function removeSecret(given: Arguments): Promise<void> {
+  const name = nameOf(given);
+  await connect().removeSecret(name);
+  printResult(given, `${name}: removed; ${APPLIES}`, { name });
+}
+
+/** A wrong word is not repeated or sent: it may be NAME=VALUE. @throws NbosError usage */
+function nameOf(given: Arguments): string {
+  const name = demandedText(given, 'name');
+  if (VARIABLE_NAME.test(name)) return name;
+  throw new NbosError(
+    'usage',
+    'expected the name of an environment variable, without its value',
+    'nbos secret set HF_TOKEN asks for the value, or reads it from a pipe.',
+  );
+}
+
+/** Without echo. */
+async function typed(name: string): Promise<string> {
+  const output = new Writable({ write: (_piece, _encoding, done) => done() });
+  const reader = createInterface({ input: process.stdin, output, terminal: true });
+  process.stderr.write(`Value of ${name}: `);
+  try {
+    return await new Promise((resolve, reject) => {
+      reader.once('line', resolve);
+      reader.once('close', () => reject(new NbosError('interrupted', 'nothing was set')));
+    });
+  } finally {
+    reader.close();
+    process.stderr.write('\n');
+  }
+}

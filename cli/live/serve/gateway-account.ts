@@ -1,0 +1,32 @@
+import { NbosError } from '../../../core/errors.ts';
+import { AccountProcesses } from '../../../live/gateway/contents/accounts/processes.ts';
+import { gatewayAccount } from '../../../live/gateway/grants/accounts.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/gateway/grants/directory.ts';
+import type { GrantOptions } from '../../../live/gateway/grants/open-grants.ts';
+import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import { ownFolders } from '../options/own-folders.ts';
+import type { ClusterFile } from './cluster-file.ts';
+import { leavesRoot } from './leave-root.ts';
+
+/**
+ * Where users have Unix accounts: the gateway's own, and the processes that will work on files for
+ * it once it is root no more. @throws NbosError account-refused
+ */
+export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantOptions['unix']> {
+  const { workspace, docker, joins, store, sharedWorkspace: isShared, limits } = cluster;
+  const accounts = cluster.grants?.accounts;
+  if (accounts === undefined) return undefined;
+  if (!leavesRoot(cluster))
+    throw new NbosError(
+      'account-refused',
+      '"accounts" needs a gateway that is started as root, on Linux',
+      'Start it as root: it gives root up before it serves.',
+    );
+  const own = await gatewayAccount(accounts, SYSTEM_DIRECTORY);
+  const settings = {
+    ...{ workspace, isShared, own, minUid: accounts.minUid },
+    isContained: docker !== undefined || joins !== undefined,
+    hidden: ownFolders(data, store),
+  };
+  return { own, processes: await AccountProcesses.start(settings, { ...HTTP_LIMITS, ...limits }) };
+}

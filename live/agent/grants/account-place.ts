@@ -1,0 +1,151 @@
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { chmod, readdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import { forkBeside } from '../../grants/as-account.ts';
+import { type Account, VARIABLE_NAME } from '../../grants/grant.ts';
+import { within } from '../../within.ts';
+import { own, StateShare, takeBack } from '../container/state-share.ts';
+import { kernelsFolder } from '../kernel/connection-file.ts';
+import { inheritedEnvironment, type PackagePlace } from '../kernel/environment.ts';
+import { type LaunchHost, launchOf } from '../kernel/launch.ts';
+import { localPlace } from '../kernel/local-place.ts';
+import { KernelProcess, type ProcessFiles } from '../kernel/os-process.ts';
+import type { packagePlace } from '../kernel/packages.ts';
+import type { KernelPlace, ProcessOptions } from '../kernel/place.ts';
+import type { PackagesOrder } from './make-packages.ts';
+
+const SETPRIV = ['/usr/bin/setpriv', '/bin/setpriv'];
+const PACKAGES_MS = 45_000;
+/** Variables of the agent that name what is root's. */
+const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISPLAY$)/;
+/**
+ * The process inherits the folders of its sockets and of its state as open files. So every folder
+ * above them stays closed to all accounts.
+ */
+const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
+
+/**
+ * Kernels as processes of an agent that is root: each as the account of its grant, or as root where
+ * the site has no accounts. `data` is the host's folder, through which state goes.
+ */
+export function accountPlace(host: LaunchHost, data: string): KernelPlace {
+  const plain = localPlace(host);
+  const places = new Map<string, Promise<PackagePlace | undefined>>();
+  const packagesAs = (account: Account): typeof packagePlace => {
+    return (...args) => {
+      const key = JSON.stringify([account, args[0], args[1]]);
+      const place = places.get(key) ?? makePackages({ account, args });
+      places.set(key, place);
+      place.then(
+        (found) => found ?? places.delete(key),
+        () => places.delete(key),
+      );
+      return place;
+    };
+  };
+  return {
+    ...plain,
+    launch: (options) => {
+      const account = options.rights?.account;
+      if (account === undefined) return plain.launch(options);
+      const outer = variablesOf(account, host);
+      return launchOf({ ...host, outer, userSite: '' }, options, packagesAs(account));
+    },
+    socketsOf: ({ account }) => account && SOCKETS,
+    isolates: ({ account }) => account !== undefined,
+    start: (options) => {
+      const account = options.rights?.account;
+      return account === undefined ? plain.start(options) : startAs(account, options, data);
+    },
+  };
+}
+
+function variablesOf(account: Account, { outer, workspace, named = [] }: LaunchHost) {
+  const { name, home, folder } = account;
+  const isKept = ([each]: [string, unknown]) => named.includes(each) || !OF_ROOT.test(each);
+  const HOME = home || (folder === '' ? '/nonexistent' : join(workspace, folder));
+  const kept = Object.fromEntries(Object.entries(outer).filter(isKept));
+  return { ...kept, HOME, USER: name, LOGNAME: name };
+}
+
+async function makePackages({ account, args }: PackagesOrder): Promise<PackagePlace | undefined> {
+  const [program, user, outer] = args;
+  const child = forkBeside(import.meta.url, 'make-packages', ['ignore', 'ignore', 'ignore', 'ipc']);
+  const answer = new Promise<{ place?: PackagePlace; failure?: string }>((resolve) => {
+    child.once('message', resolve);
+    child.on('error', ({ message }) => resolve({ failure: message }));
+    child.once('disconnect', () => setImmediate(resolve, { failure: 'its process has ended' }));
+  });
+  child.send({ account, args: [program, user, inheritedEnvironment(outer)] });
+  const { place, failure } = await within(answer, PACKAGES_MS, () => ({ failure: 'no answer' }));
+  child.kill('SIGKILL');
+  if (failure === undefined) return place;
+  throw new NbosError('file-unwritable', `packages of ${account.name}: ${failure}`);
+}
+
+async function startAs(account: Account, options: ProcessOptions, data: string) {
+  const command = commandOf(account, options);
+  const sockets = kernelsFolder(options.directory);
+  for (const name of await readdir(sockets)) await own(join(sockets, name), account);
+  await own(sockets, account);
+  const home = join(data, 'spool', randomBytes(6).toString('hex'));
+  const share = await StateShare.make(home, account);
+  const inside = (path: string): string => STATE + path.slice(home.length);
+  const files: ProcessFiles = {
+    inherited: [sockets, home],
+    answers: () => takeBack(sockets),
+    give: async (name, text) => {
+      const path = await share.give(name, text);
+      return { path, inside: inside(path) };
+    },
+    cache: async () => '',
+    folders: async (blobs) => ({
+      ...share.folders(blobs),
+      inside: { home: STATE, shown: inside(share.shown) },
+    }),
+    remove: () => share.remove(),
+  };
+  try {
+    await chmod(dirname(home), 0o700);
+    await chmod(home, 0o711);
+    return await KernelProcess.start({ ...options, ...command, cwd: '/' }, files);
+  } catch (error) {
+    await share.remove();
+    throw error;
+  }
+}
+
+/**
+ * Node cannot give a child supplementary groups, so `setpriv` does. It runs as root, and must not
+ * see the kernel's variables: they travel under other names, and a shell of the account sets them.
+ */
+function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: ProcessOptions) {
+  const setpriv = SETPRIV.find(existsSync);
+  if (setpriv === undefined)
+    throw new NbosError(
+      'kernel-failed',
+      'this host has no setpriv, which starts kernels as their accounts',
+      'Install util-linux, or run kernels in containers.',
+    );
+  const names = Object.keys(env);
+  const odd = names.find((name) => !VARIABLE_NAME.test(name));
+  if (odd !== undefined)
+    throw new NbosError('kernel-failed', `the kernelspec's variable "${odd}" has no usable name`);
+  const script = [
+    ...names.map((name, at) => `export ${name}="$NBOS_${at}"; unset NBOS_${at}`),
+    'cd "$1" 2>/dev/null || cd "$2" 2>/dev/null; shift 2; exec "$@"',
+  ];
+  const ids = [
+    `--reuid=${uid}`,
+    `--regid=${gid}`,
+    `--groups=${[...new Set([gid, ...groups])].join(',')}`,
+  ];
+  const limited = ['--inh-caps=-all', '--no-new-privs'];
+  const shell = ['/bin/sh', '-c', script.join('; '), 'sh', cwd, reached[0] || '/'];
+  return {
+    argv: [setpriv, ...ids, ...limited, '--', ...shell, ...argv],
+    env: Object.fromEntries(names.map((name, at) => [`NBOS_${at}`, env[name]!])),
+  };
+}

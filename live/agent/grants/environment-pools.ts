@@ -1,0 +1,109 @@
+import type { Logger } from 'pino';
+import type { HostEnvironment } from '../../grants/grant.ts';
+import type { KernelMeta } from '../../log/entries.ts';
+import type { PooledKernel, RuntimeFactory } from '../kernel/runtime.ts';
+import { type KernelUser, OPERATOR, userOf } from '../kernel/user-place.ts';
+
+/** After a failure, an environment is tried again so much later. */
+const AGAIN_MS = 60_000;
+
+interface Pool {
+  environment: HostEnvironment;
+  ready: PooledKernel[];
+  /** who used the environment here last, and is the most likely to use it next */
+  user: KernelUser;
+  isPrepared: boolean;
+  isFilling: boolean;
+  failedAt: number;
+}
+
+export interface PoolParts {
+  runtimes: RuntimeFactory;
+  /** starts a process for no kernel yet */
+  start(environment: HostEnvironment, user: KernelUser, onDeath: () => void): Promise<PooledKernel>;
+  log: Logger;
+}
+
+/**
+ * Pulls the images of the site's environments, and keeps prewarmed processes of each. The scheduler
+ * does not count these: its pool is that of the default kernelspec.
+ */
+export class EnvironmentPools {
+  readonly #parts: PoolParts;
+  /** by kernelspec */
+  #pools = new Map<string, Pool>();
+
+  constructor(parts: PoolParts) {
+    this.#parts = parts;
+  }
+
+  /** Resolves once the processes of environments that are gone or changed have ended. */
+  async set(all: readonly HostEnvironment[]): Promise<void> {
+    const before = this.#pools;
+    const poolOf = (environment: HostEnvironment): Pool => {
+      const known = before.get(environment.spec);
+      if (known && JSON.stringify(known.environment) === JSON.stringify(environment)) return known;
+      const unused = { isPrepared: false, isFilling: false, failedAt: Number.NEGATIVE_INFINITY };
+      return { environment, ready: [], user: known?.user ?? OPERATOR, ...unused };
+    };
+    this.#pools = new Map(all.map((each) => [each.spec, poolOf(each)]));
+    for (const pool of this.#pools.values()) void this.#fill(pool);
+    const gone = [...before.values()].filter((pool) => !this.#isWanted(pool));
+    await Promise.all(gone.flatMap(({ ready }) => ready.splice(0)).map((each) => each.stop()));
+  }
+
+  variablesOf(spec: string): HostEnvironment['env'] {
+    return this.#pools.get(spec)?.environment.env ?? {};
+  }
+
+  /** The next `refresh` replaces it. */
+  take(meta: KernelMeta): PooledKernel | undefined {
+    const pool = this.#pools.get(meta.spec);
+    if (pool !== undefined) pool.user = userOf(meta);
+    return pool?.ready.shift();
+  }
+
+  /** Replaces processes that were taken, have died, or do not know of new packages. */
+  async refresh(): Promise<void> {
+    for (const pool of this.#pools.values()) {
+      for (const kernel of [...pool.ready])
+        if ((await kernel.isOutdated()) && remove(pool, kernel)) await kernel.stop();
+      void this.#fill(pool);
+    }
+  }
+
+  #isWanted(pool: Pool): boolean {
+    return this.#pools.get(pool.environment.spec) === pool;
+  }
+
+  /** Never rejects. */
+  async #fill(pool: Pool): Promise<void> {
+    const { runtimes, start, log } = this.#parts;
+    const { environment, ready } = pool;
+    if (pool.isFilling || performance.now() < pool.failedAt + AGAIN_MS) return;
+    pool.isFilling = true;
+    try {
+      if (!pool.isPrepared) await runtimes.prepare?.(environment);
+      pool.isPrepared = true;
+      while (this.#isWanted(pool) && ready.length < environment.prewarm) {
+        const kernel: PooledKernel = await start(environment, pool.user, () =>
+          remove(pool, kernel),
+        );
+        if (this.#isWanted(pool)) ready.push(kernel);
+        else await kernel.stop();
+      }
+    } catch (error) {
+      pool.failedAt = performance.now();
+      pool.user = OPERATOR;
+      if (this.#isWanted(pool))
+        log.error({ err: error }, `the environment ${environment.spec} cannot be started here`);
+    } finally {
+      pool.isFilling = false;
+    }
+  }
+}
+
+function remove({ ready }: Pool, kernel: PooledKernel): boolean {
+  const at = ready.indexOf(kernel);
+  return at !== -1 && ready.splice(at, 1).length > 0;
+}

@@ -1,0 +1,20 @@
+import { become } from '../../grants/as-account.ts';
+import type { Account } from '../../grants/grant.ts';
+import { packagePlace } from '../kernel/packages.ts';
+
+/** The program that makes a place for packages as an account: root must not write in a home. */
+
+export interface PackagesOrder {
+  account: Account;
+  args: Parameters<typeof packagePlace>;
+}
+
+process.once('message', ({ account, args }: PackagesOrder) => {
+  become(account);
+  process.chdir('/');
+  const answer = (message: object): void => void process.send!(message, () => process.exit(0));
+  packagePlace(...args).then(
+    (place) => answer({ place }),
+    (error: Error) => answer({ failure: error.message }),
+  );
+});

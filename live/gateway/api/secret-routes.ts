@@ -1,0 +1,39 @@
+import { z } from 'zod';
+import type { Secrets } from '../grants/secrets.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { Refusal, type Route } from '../http/responses.ts';
+
+export const SECRET = z.strictObject({ value: z.string() });
+
+/** /nbos/secrets: each user's own. No route gives a value back, not even to an administrator. */
+export function secretRoutes(secrets: Secrets | undefined, limits: HttpLimits): Route[] {
+  if (secrets === undefined) return [];
+  return [
+    {
+      method: 'GET',
+      path: '/nbos/secrets',
+      handle: (context) => context.json(secrets.list(context.get('user').id)),
+    },
+    {
+      method: 'PUT',
+      path: '/nbos/secrets/:name',
+      handle: async (context) => {
+        const { value } = await readJson(context, SECRET, limits.bodyBytes);
+        const name = context.req.param('name') ?? '';
+        return context.json(await secrets.set(context.get('user').id, name, value));
+      },
+    },
+    {
+      method: 'DELETE',
+      path: '/nbos/secrets/:name',
+      handle: async (context) => {
+        if (await secrets.remove(context.get('user').id, context.req.param('name') ?? ''))
+          return context.body(null, 204);
+        throw new Refusal(404, 'You have no secret of this name', {
+          reason: 'nbos secret list shows your secrets.',
+        });
+      },
+    },
+  ];
+}

@@ -1,0 +1,63 @@
+import type { Socket } from 'node:net';
+import { deserialize, serialize } from 'node:v8';
+import type { ContentfulStatusCode } from 'hono/utils/http-status';
+import type { Account } from '../../../grants/grant.ts';
+
+/** What the gateway, the broker and the processes of accounts say to each other. */
+
+/** Given to the broker while the gateway is still root, and never changed. */
+export interface BrokerSettings {
+  workspace: string;
+  isShared: boolean;
+  isContained: boolean;
+  hidden: readonly string[];
+  minUid: number;
+  /** the gateway's own, which is the only one that may lie below `minUid` */
+  own: Account;
+}
+
+/** A method of Workspace, or `locate`. */
+export interface Call {
+  name: string;
+  args: unknown[];
+  /** the user is not kept to the account's folder and the shared one */
+  seesAll: boolean;
+}
+
+export interface Outcome {
+  id: number;
+  value?: unknown;
+  refusal?: { status: ContentfulStatusCode; message: string };
+}
+
+const HEAD_BYTES = 4;
+
+export function send(socket: Socket, message: object): void {
+  const body = serialize(message);
+  const head = Buffer.alloc(HEAD_BYTES);
+  head.writeUInt32LE(body.length);
+  socket.write(head);
+  socket.write(body);
+}
+
+export function receive<Message>(socket: Socket, take: (message: Message) => void): void {
+  let pieces: Buffer[] = [];
+  let held = 0;
+  /** undefined while a head is expected */
+  let wanted: number | undefined;
+  socket.on('data', (piece: Buffer) => {
+    pieces.push(piece);
+    held += piece.length;
+    while (held >= (wanted ?? HEAD_BYTES)) {
+      const all = pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces);
+      const next = all.subarray(0, wanted ?? HEAD_BYTES);
+      pieces = [all.subarray(next.length)];
+      held -= next.length;
+      if (wanted === undefined) wanted = next.readUInt32LE();
+      else {
+        wanted = undefined;
+        take(deserialize(next) as Message);
+      }
+    }
+  });
+}

@@ -1,0 +1,32 @@
+import { chmod, lstat, mkdir } from 'node:fs/promises';
+import { extname } from 'node:path';
+import { succeeds } from '../../succeeds.ts';
+import { inFolder, type Named } from './held-files.ts';
+
+/** A file has one checkpoint, in the place where Jupyter Server keeps it and finds it too. */
+
+export const CHECKPOINT_ID = 'checkpoint';
+const FOLDER = '.ipynb_checkpoints';
+
+/** Has `use` done at the checkpoint's place. Rejects ENOENT when its folder is missing. */
+export function atCheckpoint<T>(file: Named, use: (place: Named) => Promise<T>): Promise<T> {
+  const extension = extname(file.name);
+  const stem = file.name.slice(0, file.name.length - extension.length);
+  const name = `${stem}-${CHECKPOINT_ID}${extension}`;
+  return inFolder({ folder: file.folder, name: FOLDER }, (folder) => use({ folder, name }));
+}
+
+/** When the checkpoint was made; undefined when there is none. */
+export async function checkpointTime(file: Named): Promise<Date | undefined> {
+  const found = await atCheckpoint(file, ({ folder, name }) => lstat(folder.at(name))).catch(
+    () => undefined,
+  );
+  return found?.isFile() ? found.mtime : undefined;
+}
+
+/** With the mode of the folder above it, so that all who save there can make checkpoints. */
+export async function makeCheckpointFolder({ folder }: Named): Promise<void> {
+  if (!(await succeeds(mkdir(folder.at(FOLDER), 0o700)))) return;
+  const { mode } = await folder.stat();
+  await inFolder({ folder, name: FOLDER }, (made) => chmod(made.here, mode & 0o7777));
+}

@@ -1,0 +1,65 @@
+import { getMimeType } from 'hono/utils/mime';
+import type { ApiContext } from '../http/responses.ts';
+import type { ShownContent } from './json-thread.ts';
+import type { Entry } from './workspace.ts';
+
+export type ContentType = 'notebook' | 'file' | 'directory';
+
+/** Types of files that people edit and that hono's table of the web's types lacks. */
+const MORE_TYPES = { py: 'text/x-python', md: 'text/markdown', tsv: 'text/tab-separated-values' };
+
+export function typeOf({ directory, name }: Pick<Entry, 'directory' | 'name'>): ContentType {
+  if (directory) return 'directory';
+  return name.endsWith('.ipynb') ? 'notebook' : 'file';
+}
+
+function mimetypeOf(name: string): string | null {
+  // To hono, .ts is a video.
+  if (name.endsWith('.ts')) return null;
+  const found = getMimeType(name, MORE_TYPES) ?? getMimeType(name);
+  return typeof found === 'string' ? found.split(';')[0]! : null;
+}
+
+/** Jupyter's model of a file, without its content. */
+export function modelOf(entry: Entry, type = typeOf(entry), hash: string | null = null) {
+  return {
+    name: entry.name,
+    path: entry.path,
+    last_modified: stamp(entry.modifiedAt),
+    created: stamp(entry.createdAt),
+    content: null,
+    format: null,
+    mimetype: type === 'file' ? mimetypeOf(entry.name) : null,
+    size: entry.directory ? null : entry.size,
+    writable: entry.writable,
+    hash,
+    hash_algorithm: hash === null ? null : 'sha256',
+    type,
+  };
+}
+
+export type Model = ReturnType<typeof modelOf>;
+
+/** The field by which Jupyter tells of a notebook that is not valid. */
+export function messageOf(fault: string | undefined): { message?: string } {
+  return fault ? { message: `Notebook validation failed: ${fault}` } : {};
+}
+
+/** The model with a content that is JSON already. */
+export function withContent(context: ApiContext, model: Model, shown: ShownContent): Response {
+  const { format, data, fault } = shown;
+  const mimetype = model.mimetype ?? shown.mimetype;
+  const { content: _, ...fields } = { ...model, format, mimetype, ...messageOf(fault) };
+  const head = `${JSON.stringify(fields).slice(0, -1)},"content":`;
+  const body = Buffer.concat([Buffer.from(head), data, Buffer.from('}')]);
+  return context.body(new Uint8Array(body), 200, { 'content-type': 'application/json' });
+}
+
+export function locationOf(path: string): { location: string } {
+  return { location: `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}` };
+}
+
+/** With microseconds, as Jupyter's clients expect. */
+export function stamp(date: Date): string {
+  return date.toISOString().replace('Z', '000Z');
+}

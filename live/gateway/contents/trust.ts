@@ -1,0 +1,48 @@
+import { createHash } from 'node:crypto';
+import { appendFile, readFile } from 'node:fs/promises';
+import pLimit from 'p-limit';
+import { writeWhole } from '../../write-whole.ts';
+
+/**
+ * Which versions of notebooks each user trusts. Clients run the HTML and JavaScript in the outputs
+ * of those only, so a notebook that somebody else has written or changed cannot act as its reader.
+ */
+export class TrustedNotebooks {
+  readonly #file: string | undefined;
+  readonly #most: number;
+  /** the oldest first */
+  readonly #marks: Promise<Set<string>>;
+  readonly #inTurn = pLimit(1);
+
+  /** Without a `file`, trust ends with the gateway. */
+  constructor(file: string | undefined, most: number) {
+    this.#file = file;
+    this.#most = most;
+    const text = file === undefined ? Promise.resolve('') : readFile(file, 'utf8').catch(() => '');
+    this.#marks = text.then((lines) => new Set(lines.match(/[0-9a-f]{32}(?=\n)/g)));
+  }
+
+  /** `hash`: of the notebook's file */
+  async has(user: string, hash: string): Promise<boolean> {
+    return (await this.#marks).has(markOf(user, hash));
+  }
+
+  /** Never rejects: a mark that is not written only makes the user trust the notebook again. */
+  async add(user: string, hash: string): Promise<void> {
+    const [marks, mark, file] = [await this.#marks, markOf(user, hash), this.#file];
+    if (marks.has(mark)) return;
+    const isFull = marks.add(mark).size > this.#most;
+    // A quarter at once, so that the file is seldom written anew.
+    if (isFull) for (const old of [...marks].slice(0, Math.ceil(this.#most / 4))) marks.delete(old);
+    if (file === undefined) return;
+    await this.#inTurn(() =>
+      isFull
+        ? writeWhole(file, `${[...marks].join('\n')}\n`, { durable: false })
+        : appendFile(file, `${mark}\n`, { mode: 0o600 }),
+    ).catch(() => undefined);
+  }
+}
+
+function markOf(user: string, hash: string): string {
+  return createHash('sha256').update(`${hash} ${user}`).digest('hex').slice(0, 32);
+}

@@ -1,0 +1,33 @@
+import { brokenUpload, type Chunk } from './workspace.ts';
+
+const LAST = -1;
+
+/** How far each upload in chunks has come. Jupyter numbers chunks 1, 2, … and the last one -1. */
+export class Uploads {
+  readonly #most: number;
+  /** by user and path, the oldest first */
+  readonly #open = new Map<string, { next: number; offset: number }>();
+
+  constructor(most: number) {
+    this.#most = most;
+  }
+
+  /** Has `write` done if the chunk is the next one. @throws Refusal 400 */
+  async take<T>(
+    user: string,
+    path: string,
+    { number, bytes }: { number: number; bytes: number },
+    write: (chunk: Chunk) => Promise<T>,
+  ): Promise<T> {
+    const key = `${user}\0${path}`;
+    const isAlone = number === LAST && !this.#open.has(key);
+    const known = number === 1 || isAlone ? { next: 1, offset: 0 } : this.#open.get(key);
+    // After a failure, or while this chunk is written, no other one is taken.
+    this.#open.delete(key);
+    if (known === undefined || (number !== LAST && number !== known.next)) throw brokenUpload(path);
+    const written = await write({ offset: known.offset, isLast: number === LAST, isAlone });
+    if (number !== LAST) this.#open.set(key, { next: number + 1, offset: known.offset + bytes });
+    if (this.#open.size > this.#most) this.#open.delete(this.#open.keys().next().value!);
+    return written;
+  }
+}

@@ -1,0 +1,59 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { ContainerChoice, HostEnvironment } from '../../grants/grant.ts';
+import type { EnvironmentSettings, GrantSettings } from '../../grants/settings.ts';
+import type { KernelSpecs } from '../kernels/service.ts';
+
+type Environments = NonNullable<GrantSettings['environments']>;
+
+function argvOf({ python = 'python3' }: EnvironmentSettings): string[] {
+  return [python, '-m', 'ipykernel_launcher', '-f', '{connection_file}'];
+}
+
+/** What only a container can give; undefined when the environment asks for nothing of that. */
+export function containerOf(environment: EnvironmentSettings): ContainerChoice | undefined {
+  const { image, cpus, memoryMb, shmMb, pids } = environment;
+  const given = Object.entries({ image, cpus, memoryMb, shmMb, pids }).filter(
+    ([, value]) => value !== undefined,
+  );
+  return given.length === 0 ? undefined : Object.fromEntries(given);
+}
+
+/** Each environment as a kernelspec. One that is called python3 takes the place of the usual one. */
+export function specsOf(environments: Environments): KernelSpecs['specs'] {
+  const specs = Object.entries(environments).map(([name, environment]) => {
+    const { displayName = name, env, gpus, gpuType, image, prewarm } = environment;
+    const spec = {
+      ...{ argv: argvOf(environment), env, display_name: displayName, language: 'python' },
+      interrupt_mode: 'message',
+      metadata: { debugger: true, nbos: { gpus, gpuType, image } },
+    };
+    return [name, { name, spec, folder: '', ...(image && { image }), environment: { prewarm } }];
+  });
+  return Object.fromEntries(specs);
+}
+
+export function forHosts(environments: Environments): HostEnvironment[] {
+  return Object.entries(environments).map(([spec, environment]) => {
+    const { image, prewarm, env } = environment;
+    return { spec, argv: argvOf(environment), env, prewarm, ...(image && { image }) };
+  });
+}
+
+/**
+ * The kernelspec for a client that has asked for `name` and for KERNEL_IMAGE, as clients of Jupyter
+ * Enterprise Gateway do. Only the operator's images are started. @throws NbosError request-invalid
+ */
+export function specForImage({ specs, default: usual }: KernelSpecs, name: string, image = '') {
+  if (image === '' || !Object.hasOwn(specs, name) || specs[name]!.image === image) return name;
+  const all = Object.values(specs);
+  const found = all.find((each) => each.image === image);
+  // Clients name the default kernelspec when their user has chosen none.
+  if (found !== undefined && (name === usual || name === 'python3')) return found.name;
+  const images = [...new Set(all.flatMap((each) => each.image ?? []))];
+  const offered = images.length === 0 ? 'Leave it out.' : `Offered are: ${images.join(', ')}.`;
+  throw new NbosError(
+    'request-invalid',
+    `KERNEL_IMAGE: ${image.slice(0, 200)} is not the image of ${found ? name : 'any kernelspec'}`,
+    found ? `Ask for the kernelspec ${found.name}.` : offered,
+  );
+}

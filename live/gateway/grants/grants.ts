@@ -1,0 +1,83 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { Account, Dataset, Grant, GrantWish } from '../../grants/grant.ts';
+import type { DatasetSettings, GrantSettings } from '../../grants/settings.ts';
+import type { AgentHello, AgentNotice, GatewayNotice } from '../../wire/messages.ts';
+import type { Accounts } from './accounts.ts';
+import { containerOf, forHosts } from './environments.ts';
+import type { Secrets } from './secrets.ts';
+
+export interface GrantsParts {
+  settings: () => GrantSettings;
+  /** undefined where all kernels run as one user */
+  accounts: Accounts | undefined;
+  secrets: Secrets;
+}
+
+/** Decides what the process of a kernel gets, each time that a host is about to start one. */
+export class Grants {
+  readonly #parts: GrantsParts;
+
+  constructor(parts: GrantsParts) {
+    this.#parts = parts;
+  }
+
+  /** @throws NbosError account-refused, spec-unknown */
+  async of({ user, spec, isEnvironment, isPooled }: GrantWish): Promise<Grant> {
+    const { settings, accounts, secrets } = this.#parts;
+    const { environments = {}, datasets: all = {} } = settings();
+    const environment = Object.hasOwn(environments, spec) ? environments[spec] : undefined;
+    if (isEnvironment && environment === undefined)
+      throw new NbosError(
+        'spec-unknown',
+        `the environment ${spec} is not offered any more`,
+        'Choose another kernelspec, or have the operator put it back.',
+      );
+    const container = environment && containerOf(environment);
+    const account = await accounts?.of(user);
+    const datasets: Dataset[] = [];
+    for (const [name, dataset] of Object.entries(all)) {
+      const { path, writable, variable } = dataset;
+      if (await this.#isFor(dataset, user, account))
+        datasets.push({ name, path, writable, ...(variable && { variable }) });
+    }
+    return {
+      ...(account && { account }),
+      ...(container && { container }),
+      ...(datasets.length > 0 && { datasets }),
+      ...(!isPooled && { secrets: secrets.valuesOf(user) }),
+    };
+  }
+
+  async #isFor({ users, groups }: DatasetSettings, user: string, account: Account | undefined) {
+    if ((users === undefined && groups === undefined) || users?.includes(user)) return true;
+    for (const group of groups ?? [])
+      if (account?.groups.includes((await this.#parts.accounts?.gidOf(group)) ?? -1)) return true;
+    return false;
+  }
+
+  /** Never rejects. */
+  async answer({ id, wish }: Extract<AgentNotice, { t: 'want-grant' }>): Promise<GatewayNotice> {
+    try {
+      return { t: 'grant', id, grant: await this.of(wish) };
+    } catch (error) {
+      const { message, hint = '' } = error as NbosError;
+      return { t: 'grant', id, refusal: `${message}. ${hint}`.trim() };
+    }
+  }
+
+  /** What hosts pull and prewarm. */
+  environments(): GatewayNotice {
+    return { t: 'environments', all: forHosts(this.#parts.settings().environments ?? {}) };
+  }
+
+  /** Why a host would start kernels with other rights than the site says; '' when it would not. */
+  unfit({ grants }: AgentHello): string {
+    const { accounts, environments = {}, datasets = {} } = this.#parts.settings();
+    const isAsked = accounts || Object.keys({ ...environments, ...datasets }).length > 0;
+    if (isAsked && grants === undefined)
+      return 'its agent is too old for the accounts, environments or data sets of this site: upgrade it';
+    if (accounts && grants !== 'any-account')
+      return "kernels run as their users' accounts here, and its agent is not root: start it as root";
+    return '';
+  }
+}

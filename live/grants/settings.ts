@@ -1,0 +1,124 @@
+import { isAbsolute, normalize } from 'node:path';
+import { z } from 'zod';
+import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME } from './grant.ts';
+
+/** The sections of a site's file that say what kernels get: see docs/users.md. */
+
+const ID = z.int().min(1).max(HIGHEST_ID);
+const TEXT = z.string().regex(/^[^\0]+$/, 'expected a text that is not empty');
+const NAME = z
+  .string()
+  .regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/, 'expected a name of a-z, 0-9, "_", "." and "-"');
+/** Also the name of a folder, and a word on the command line of `getent`. */
+export const ACCOUNT_NAME = /^[^\s\0/\\:.-][^\s\0/\\:]{0,254}$/;
+const ACCOUNT = z.string().regex(ACCOUNT_NAME, 'expected the name of a Unix account');
+const VARIABLE = z
+  .string()
+  .regex(VARIABLE_NAME, 'expected the name of an environment variable')
+  .refine((name) => !RESERVED_VARIABLES.test(name), 'this variable is reserved for NotebookOS');
+const PATH = TEXT.refine(isAbsolute, 'expected an absolute path').overwrite((path) =>
+  normalize(path).replace(/(?<=.)\/$/, ''),
+);
+
+const NUMBERS = z.strictObject({
+  name: ACCOUNT.optional(),
+  uid: ID,
+  gid: ID,
+  groups: z.array(ID).default([]),
+});
+
+export const ACCOUNTS = z.strictObject({
+  from: z
+    .enum(['system', 'claims', 'table'])
+    .default('system')
+    .describe(
+      'for users who are not in `users`: `system` (default), `claims`, or `table` for none',
+    ),
+  domain: TEXT.optional().describe('with `example.org`, ann@example.org has the account `ann`'),
+  claims: z
+    .strictObject({
+      uid: TEXT.default('uidNumber'),
+      gid: TEXT.default('gidNumber'),
+      groups: TEXT.optional(),
+    })
+    .prefault({})
+    .describe('names of the claims `uid` (`uidNumber`), `gid` (`gidNumber`) and `groups` (none)'),
+  users: z
+    .record(TEXT, z.union([ACCOUNT, NUMBERS]))
+    .default({})
+    .describe('by user: the name of an account, or `{"uid", "gid", "groups", "name"}`'),
+  minUid: ID.min(LOWEST_UID).default(1000).describe('lower uids are refused (default 1000)'),
+  minGid: ID.default(1000).describe('lower groups are dropped (default 1000)'),
+  systemGroups: z
+    .array(ID)
+    .default([100])
+    .describe('gids below `minGid` that users keep (default: 100, `users`)'),
+  gatewayUser: ACCOUNT.optional().describe(
+    'whom the gateway runs as (default `nbos`, else `nobody`)',
+  ),
+});
+
+const ENVIRONMENT = z
+  .strictObject({
+    displayName: TEXT.optional().describe('the name that users see'),
+    image: z
+      .string()
+      .regex(/^\w[\w.:/@[\]-]*$/, 'expected the name of an image')
+      .optional()
+      .describe('image of its containers'),
+    python: PATH.optional().describe('the interpreter on the hosts, or in the image'),
+    env: z
+      .record(VARIABLE, z.string().regex(/^[^\0]*$/))
+      .default({})
+      .describe('environment variables, which every user can read'),
+    gpus: z.number().min(0).max(1024).optional().describe('GPUs of a cell that names no number'),
+    gpuType: TEXT.optional().describe('type of those GPUs'),
+    cpus: z.number().positive().optional().describe('CPUs of a kernel'),
+    memoryMb: z.int().min(16).optional().describe('memory of a kernel'),
+    shmMb: z.int().min(1).optional().describe('shared memory of a kernel'),
+    pids: z.int().min(16).optional().describe('processes and threads of a kernel'),
+    prewarm: z
+      .int()
+      .min(0)
+      .max(32)
+      .default(1)
+      .describe('processes that each host keeps ready (default 1)'),
+  })
+  .refine(({ image, python }) => (image ?? python) !== undefined, 'expected "image" or "python"');
+
+const DATASET = z.strictObject({
+  path: PATH.describe('its directory, the same on all hosts'),
+  writable: z.boolean().default(false).describe('containers may write in it'),
+  users: z.array(TEXT).optional().describe('who gets it; with no `groups` either, everybody'),
+  groups: z
+    .array(z.union([ID, TEXT]))
+    .optional()
+    .describe('Unix groups whose members get it'),
+  variable: VARIABLE.optional().describe('a variable that is set to its place, such as `HF_HOME`'),
+});
+
+export const GRANT_SECTIONS = {
+  accounts: z
+    .union([z.literal(false), ACCOUNTS])
+    .optional()
+    .describe('kernels run as [Unix accounts](../users.md#unix-accounts); `false` ends that'),
+  environments: z
+    .record(NAME, ENVIRONMENT)
+    .optional()
+    .describe('[images and Pythons](../users.md#environments) that users choose, by name'),
+  datasets: z
+    .record(NAME, DATASET)
+    .optional()
+    .describe('[directories that kernels get](../users.md#data-sets-and-caches), by name'),
+};
+
+export type AccountSettings = z.output<typeof ACCOUNTS>;
+export type EnvironmentSettings = z.output<typeof ENVIRONMENT>;
+export type DatasetSettings = z.output<typeof DATASET>;
+
+export interface GrantSettings {
+  /** left out: all kernels run as one user */
+  accounts?: AccountSettings | undefined;
+  environments?: Record<string, EnvironmentSettings> | undefined;
+  datasets?: Record<string, DatasetSettings> | undefined;
+}

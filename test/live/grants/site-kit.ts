@@ -1,0 +1,127 @@
+import { spawnSync } from 'node:child_process';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import * as assert from 'uvu/assert';
+import { NotebookClient } from '../e2e/notebook-client.ts';
+import { PATIENT, System } from '../e2e/system.ts';
+import { fetched } from '../gateway/http-server.ts';
+
+export const [ANN, BOB, LAB] = [61_001, 61_002, 61_100];
+/** A system group of Ann's, which her kernels must not get. */
+const DISK = 6;
+
+export const missingRoot =
+  spawnSync('unshare', ['--mount', 'true']).status === 0 ? '' : 'accounts need root and unshare';
+
+/**
+ * A site with the Unix users ann and bob, whose homes have mode 700. They exist only in the mount
+ * namespace of the system under test.
+ */
+export class Site {
+  readonly folder = mkdtempSync(join(tmpdir(), 'nbs-'));
+  readonly homes = join(this.folder, 'home');
+  readonly system = System.on(join(this.folder, 'data'));
+  readonly #tokens = new Map<string, string>();
+  readonly #clients: NotebookClient[] = [];
+
+  constructor() {
+    chmodSync(this.folder, 0o755);
+    this.make('home', 0, 0, 0o711);
+    this.make('home/ann', ANN, ANN, 0o700);
+    this.make('home/bob', BOB, BOB, 0o700);
+    this.make('home/shared', 0, LAB, 0o2775);
+    const user = (name: string, id: number) => `${name}:x:${id}:${id}::${this.homes}/${name}:\n`;
+    const added = {
+      passwd: user('ann', ANN) + user('bob', BOB),
+      group: `ann:x:${ANN}:\nbob:x:${BOB}:\nlab:x:${LAB}:ann\nraw:x:${DISK}:ann\n`,
+    };
+    for (const [name, lines] of Object.entries(added))
+      writeFileSync(join(this.folder, name), readFileSync(`/etc/${name}`, 'utf8') + lines);
+  }
+
+  /** A folder; with `text`, a file. */
+  make(path: string, uid: number, gid: number, mode: number, text?: string): string {
+    const whole = join(this.folder, path);
+    if (text === undefined) mkdirSync(whole);
+    else writeFileSync(whole, text);
+    chownSync(whole, uid, gid);
+    chmodSync(whole, mode);
+    return whole;
+  }
+
+  describe(settings: object): string {
+    return this.make('site.json', 0, 0, 0o644, JSON.stringify(settings));
+  }
+
+  async start(words: readonly string[]): Promise<void> {
+    const binds = ['passwd', 'group'].map((name) => `mount --bind "$0/${name}" /etc/${name}`);
+    const script = `${binds.join(' && ')} && exec "$@"`;
+    const up = ['up', '--port', '0', '--workspace', this.homes, ...words, ...PATIENT];
+    await this.system.start(up, ['unshare', '--mount', 'sh', '-c', script, this.folder]);
+  }
+
+  async admit(name: string): Promise<void> {
+    const added = await this.ask('admin', 'POST', '/nbos/tokens', { name });
+    assert.is(added.status, 201, JSON.stringify(added.body));
+    this.#tokens.set(name, added.body.token);
+  }
+
+  tokenOf(user: string): string {
+    return this.#tokens.get(user) ?? this.system.token;
+  }
+
+  async ask(user: string, method: string, path: string, json?: object) {
+    const headers = { authorization: `token ${this.tokenOf(user)}` };
+    const body = json && JSON.stringify(json);
+    const answer = await fetched(this.system.url + path, {
+      method,
+      headers,
+      ...(body && { body }),
+    });
+    return { status: answer.status, body: JSON.parse((await answer.text()) || '{}') };
+  }
+
+  /** `value` gives what a Python expression is, by way of JSON. */
+  async kernel(user: string, wanted: { name?: string; path?: string; env?: object } = {}) {
+    const env = { KERNEL_GPUS: '0', ...wanted.env };
+    const { status, body } = await this.ask(user, 'POST', '/api/kernels', { ...wanted, env });
+    assert.is(status, 201, JSON.stringify(body));
+    const client = await NotebookClient.open(this.system.url, this.tokenOf(user), body.id);
+    this.#clients.push(client);
+    const run = async (code: string): Promise<string> => {
+      const { reply, text } = await client.run(`import json, os\n${code}`);
+      return reply['status'] === 'ok' ? text : `${reply['ename']}: ${reply['evalue']}`;
+    };
+    const value = async (expression: string): Promise<unknown> => {
+      const text = await run(`print(json.dumps(${expression}))`);
+      return /^\w+Error: /.test(text) ? text : JSON.parse(text);
+    };
+    const sleep = async (): Promise<void> => {
+      const slept = await this.ask(user, 'POST', `/nbos/kernels/${body.id}/sleep`);
+      assert.is(slept.status, 204, JSON.stringify(slept.body));
+    };
+    return { id: body.id as string, spec: body.name as string, run, value, sleep };
+  }
+
+  /** Files below the data directory that hold this text. */
+  filesWith(text: string): string[] {
+    const found = spawnSync('grep', ['-rlF', '-D', 'skip', text, this.system.data]);
+    return found.stdout.toString().split('\n').filter(Boolean);
+  }
+
+  async stop(): Promise<void> {
+    for (const client of this.#clients) client.close(true);
+    const left = await this.system.stop();
+    if (process.env['NBOS_KEEP'] === undefined) rmSync(this.folder, { recursive: true });
+    assert.equal(left, [], 'processes left behind');
+  }
+}
