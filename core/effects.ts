@@ -17,6 +17,8 @@ export type Effect =
   | Execute
   | SetRate
   | Suspend
+  | ParkExecution
+  | ResumeExecution
   | Abort
   | SetTimer
   | WriteCheckpoint
@@ -122,6 +124,30 @@ export interface Suspend {
   execution: number;
   ticket: number;
 }
+/**
+ * The cell's process is parked and paused where it is. Outcome: `execution-parked` or
+ * `suspension-refused`, unless the cell ends first.
+ */
+export interface ParkExecution {
+  kind: 'park-execution';
+  execution: number;
+  ticket: number;
+  session: number;
+  cell: number;
+  /** the host refuses if the process has more GPU memory than this, without contexts */
+  mostMb: number;
+}
+/** The cell has its cards again. Outcome: `execution-resumed`, unless the cell ends first. */
+export interface ResumeExecution {
+  kind: 'resume-execution';
+  execution: number;
+  ticket: number;
+  session: number;
+  cell: number;
+  gpuMillis: number;
+  rate: number;
+  cards: CardPlan | undefined;
+}
 /** The execution under this ticket is void: its executor is lost. No outcome. */
 export interface Abort {
   kind: 'abort';
@@ -180,4 +206,5 @@ export type FactKind =
   | 'migrate'
   | 'replica-lost'
   | 'suspend'
+  | 'resume'
   | 'reject';

@@ -41,6 +41,11 @@ export type Event =
   | ExecutionReleased
   | ExecutionReplied
   | ExecutionSuspended
+  | ExecutionParked
+  | SuspensionRefused
+  | ExecutionResumed
+  | CellInterrupted
+  | UserShared
   | BatchEnded
   | TimerFired;
 
@@ -122,7 +127,7 @@ export interface SessionOpened {
   gpuType: string;
   /** for a kernel whose state cannot be replicated: 1; else the configured number */
   replicas?: number;
-  /** a number that the sessions of one user share; only policies read it */
+  /** a number that the sessions of one user share; only policies and fair turns read it */
   user?: number | undefined;
   /** its kernel is stored elsewhere, as after `kernel-stored` */
   isStored?: boolean;
@@ -148,6 +153,8 @@ export interface CellSubmitted {
    * for trying failovers
    */
   moves?: boolean;
+  /** it takes only GPUs that would idle, where users take turns */
+  background?: boolean;
   job?: JobFacts | undefined;
 }
 export interface ContainerStarted {
@@ -223,6 +230,9 @@ export interface ExecutionAdopted {
   attempt: number;
   /** the device ids that it holds, as a bit set; 0 with `deviceIds` off */
   devices: number;
+  background?: boolean;
+  /** it is suspended in place: it holds nothing, and needs `devices` to go on */
+  isSuspended?: boolean;
 }
 /** The run ended without a result and must not run again: its executor's process is gone. */
 export interface ExecutionFailed {
@@ -331,6 +341,52 @@ export interface ExecutionSuspended {
   /** from there until now */
   suspendMs: number;
 }
+/** The cell's process stands still on its host, and its cards are free. */
+export interface ExecutionParked {
+  kind: 'execution-parked';
+  at: number;
+  execution: number;
+  ticket: number;
+  /** GPU memory that is in host memory now, without contexts; left out: CUDA has not started */
+  usedMb?: number | undefined;
+  /** the cards that it had, as a bit set, where its host may have chosen others than the books */
+  devices?: number | undefined;
+}
+/** The cell was not suspended, and goes on. */
+export interface SuspensionRefused {
+  kind: 'suspension-refused';
+  at: number;
+  execution: number;
+  ticket: number;
+  /** `busy`: its code has not begun or is ending; `large`: it has `usedMb`, which is too much */
+  why: 'busy' | 'large' | 'unparkable';
+  usedMb?: number | undefined;
+}
+/** The code of a cell that was suspended in place runs again. */
+export interface ExecutionResumed {
+  kind: 'execution-resumed';
+  at: number;
+  execution: number;
+  ticket: number;
+  cards?: CardWork | undefined;
+}
+/** The user has interrupted the session's cell. If that is suspended, it needs its GPUs to stop. */
+export interface CellInterrupted {
+  kind: 'cell-interrupted';
+  at: number;
+  session: number;
+}
+/** What the operator has set for a user, whose sessions have this number. */
+export interface UserShared {
+  kind: 'user-shared';
+  at: number;
+  user: number;
+  /** above 0 */
+  weight: number;
+  priority: number;
+  /** mean GPUs that the user has had lately under an earlier scheduler, in thousandths */
+  latelyGpuMillis?: number | undefined;
+}
 /** Ends a batch whose last event had `more` after all: see `Core.step`. */
 export interface BatchEnded {
   kind: 'batch-ended';
@@ -347,5 +403,14 @@ export interface TimerFired {
 /**
  * Timers by what they drive; those of 'scaling' fire after all other events of their millisecond.
  */
-export const TIMER_KINDS = ['scaling', 'empty-host', 'reclaim', 'policy', 'pin', 'retry'] as const;
+export const TIMER_KINDS = [
+  'scaling',
+  'empty-host',
+  'reclaim',
+  'policy',
+  'pin',
+  'retry',
+  'turns',
+  'resume',
+] as const;
 export type TimerKind = (typeof TIMER_KINDS)[number];

@@ -1,4 +1,4 @@
-import { partsOf } from './books/execution-book.ts';
+import { type Execution, partsOf } from './books/execution-book.ts';
 import { countBits, excludedGpuMillis, type Host } from './books/host-book.ts';
 import {
   addInto,
@@ -86,10 +86,12 @@ function sumExecutions(
       isActive || session.queue.includes(execution.slot),
       `execution ${execution.id}: its session does not know it`,
     );
-    if (execution.state === 'gpu-wait') waiting++;
+    const isQueued = execution.state === 'gpu-wait' || execution.state === 'suspended';
+    if (isQueued) waiting++;
+    if (execution.state === 'suspended') checkSuspended(state, execution);
     assert(execution.state !== 'new', `execution ${execution.id}: nothing will start it`);
     assert(
-      (execution.state === 'gpu-wait') === (execution.waitingSince !== -1),
+      isQueued === (execution.waitingSince !== -1),
       `execution ${execution.id}: waits without being in the queue`,
     );
     const runs = execution.state === 'running' || execution.state === 'suspending';
@@ -109,6 +111,15 @@ function sumExecutions(
     assert(gpuMillis === execution.need.gpuMillis, `execution ${execution.id}: lacks a part`);
   }
   assert(waiting === state.queue.size, 'the queue holds other executions than those that wait');
+}
+
+function checkSuspended(state: State, execution: Execution): void {
+  const { id, host, ticket, turn, container, ranOn } = execution;
+  assert(host === -1 && turn?.charged === 0, `execution ${id}: is suspended, and holds GPUs`);
+  const isThere = ticket !== 0 && state.containers.get(container)?.host === ranOn;
+  assert(isThere, `execution ${id}: is suspended in a container that is gone`);
+  const failed = turn.devices & state.hosts[ranOn]!.excludedDevices;
+  assert(failed === 0, `execution ${id}: waits for a card that is excluded`);
 }
 
 function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devices: number[]) {

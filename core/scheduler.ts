@@ -1,4 +1,5 @@
 import { armPolicyTimer, runPolicyTimer } from './asking/timer.ts';
+import { markHost } from './books/marks.ts';
 import { ZERO } from './books/resources.ts';
 import { newSession } from './books/session-book.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './books/snapshot.ts';
@@ -8,6 +9,7 @@ import { adoptExecution, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
 import { failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
 import { cancel, submit } from './cells/submit.ts';
+import { hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
 import type { Config } from './config/options.ts';
 import type { Effect } from './effects.ts';
 import { NbosError } from './errors.ts';
@@ -33,6 +35,7 @@ import { PLACEMENTS } from './policies/placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { advanceTotals } from './record/totals.ts';
 import { settle } from './settle.ts';
+import { armTurnTimer, setShare } from './turns/ranks.ts';
 
 type EventOf<K extends EventKind> = Extract<Event, { kind: K }>;
 type Handlers = { readonly [K in EventKind]: (state: State, event: EventOf<K>) => void };
@@ -108,6 +111,11 @@ const HANDLERS: Handlers = {
   'execution-released': (state, event) => released(state, event),
   'execution-replied': (state, event) => replied(state, event),
   'execution-suspended': (state, event) => suspended(state, event),
+  'execution-parked': (state, event) => parked(state, event),
+  'suspension-refused': (state, event) => suspensionRefused(state, event),
+  'execution-resumed': (state, event) => resumed(state, event),
+  'cell-interrupted': (state, { session }) => hurry(state, session),
+  'user-shared': (state, event) => setShare(state, event),
   'batch-ended': () => undefined,
   timer: (state, { timer, key }) => {
     if (timer === 'scaling') beginRound(state);
@@ -115,6 +123,8 @@ const HANDLERS: Handlers = {
     else if (timer === 'reclaim') reclaim(state, key);
     else if (timer === 'pin') markActive(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
+    else if (timer === 'turns') state.turnTimerArmed = false;
+    else if (timer === 'resume') markHost(state, key);
     else runPolicyTimer(state);
   },
 };
@@ -198,6 +208,7 @@ export class Core {
     if (more) return state.effects;
     settle(state);
     armPolicyTimer(state);
+    if (state.takesTurns) armTurnTimer(state);
     return state.effects;
   }
 

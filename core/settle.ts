@@ -5,6 +5,8 @@ import { fillPools } from './hosts/pool.ts';
 import { emptyHosts } from './kernels/drains.ts';
 import { placeReplicas } from './kernels/placing.ts';
 import { scale } from './kernels/scaling.ts';
+import { makeWay } from './turns/claims.ts';
+import { rankCells } from './turns/ranks.ts';
 
 /** Each round answers, places or starts something: no step comes near it. */
 const MOST_ROUNDS = 1_000_000;
@@ -20,8 +22,12 @@ export function settle(state: State): void {
     marks.any = false;
     // Kernels get the replicas that they lack, on hosts that can take them.
     placeReplicas(state);
+    // Where users take turns, what they have had lately orders their cells.
+    if (state.takesTurns) rankCells(state);
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
+    // Running cells are suspended for those whose turn it is.
+    if (state.takesTurns) makeWay(state);
     // Prewarmed containers that were taken are replaced.
     fillPools(state);
     // Hosts on their way out lose their replicas to others, and are given back once empty.

@@ -182,6 +182,9 @@ export interface UserUsage {
   gpuHours: Used;
   /** variables of all kernels, MB */
   stateMb: Used;
+  /** under policy `fair`: the user's share among those who all want more, and who comes first */
+  weight: number;
+  priority: number;
 }
 
 /** One row of GET /nbos/usage. */

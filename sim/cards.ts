@@ -40,11 +40,7 @@ export class CardCosts {
   loadMs({ session, cell, container }: Execute, plan: CardPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
-    let ms = 0;
-    // Processes on different cards give way at the same time.
-    for (const other of plan.parked) ms = Math.max(ms, this.#parkMs(other, now));
-    for (const other of plan.restarted)
-      ms = Math.max(ms, this.untilSavedMs(other, now) + config.processEndMs);
+    let ms = this.#clearMs(plan, now);
     const { start } = plan;
     if (start === 'kept' && isCurrent) return Math.round(ms);
     if (start === 'restored') ms += config.unparkMs + this.#modelMb(session) / config.unparkGbPerS;
@@ -56,6 +52,34 @@ export class CardCosts {
     const readMs = (1000 * this.#modelMb(session)) / config.stateLoadMbPerS;
     const loadMs = readMs + this.#latencies.deviceLoadMs(model) - startedMs;
     return Math.round(Math.max(ms, ownMs) + Math.max(0, loadMs));
+  }
+
+  /** Processes on different cards give way at the same time. */
+  #clearMs({ parked, restarted }: CardPlan, now: number): number {
+    let ms = 0;
+    for (const other of parked) ms = Math.max(ms, this.#parkMs(other, now));
+    for (const other of restarted)
+      ms = Math.max(ms, this.untilSavedMs(other, now) + this.#config.processEndMs);
+    return ms;
+  }
+
+  canPark(session: number): boolean {
+    return this.#config.parking && this.#latencies.canPark(session);
+  }
+
+  /** GPU memory of a cell that runs, without contexts. */
+  runningMb({ session, cell }: Run): number {
+    return this.#latencies.modelMb(this.#traits.model(session, cell));
+  }
+
+  suspendMs(run: Run): number {
+    return Math.round(this.#config.parkMs + this.runningMb(run) / this.#config.parkGbPerS);
+  }
+
+  resumeMs(run: Run, plan: CardPlan | undefined, now: number): number {
+    const { unparkMs, unparkGbPerS } = this.#config;
+    const clearMs = plan === undefined ? 0 : this.#clearMs(plan, now);
+    return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 
   /** What is unsaved is copied off the card first, and written while the process is parked. */
@@ -98,7 +122,7 @@ export class CardCosts {
     this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
     return {
       usedMb: this.#modelMb(session),
-      canPark: this.#config.parking && this.#latencies.canPark(session),
+      canPark: this.canPark(session),
       canRestart: !this.#latencies.isPinned(session),
     };
   }

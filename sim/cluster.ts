@@ -3,7 +3,9 @@ import type {
   Effect,
   Execute,
   JoinReplica,
+  ParkExecution,
   ProvisionHost,
+  ResumeExecution,
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
@@ -105,6 +107,12 @@ export class SimCluster {
         break;
       case 'suspend':
         this.suspend(effect.execution, effect.ticket, now);
+        break;
+      case 'park-execution':
+        this.park(effect, now);
+        break;
+      case 'resume-execution':
+        this.resume(effect, now);
         break;
       case 'hibernate': {
         const savedAt = now + this.cards.untilSavedMs(effect.session, now);
@@ -344,6 +352,35 @@ export class SimCluster {
     run.releaseAt = -1;
     const writeMs = this.writeMs(run, now + run.deviceUnloadMs);
     this.push(now + run.deviceUnloadMs + writeMs, KIND.suspended, execution, ticket);
+  }
+
+  /** The cell's code stops at once, and its cards are free once its process is parked. */
+  private park({ execution, ticket, mostMb }: ParkExecution, now: number): void {
+    const run = this.runs[execution]!;
+    const usedMb = this.cards.runningMb(run);
+    const kind = 'suspension-refused';
+    let ms = 0;
+    if (now < run.startAt || now >= run.endAt) run.turn = { kind, why: 'busy' };
+    else if (!this.cards.canPark(run.session)) run.turn = { kind, why: 'unparkable' };
+    else if (usedMb > mostMb) run.turn = { kind, why: 'large', usedMb };
+    else {
+      run.doneMs += (now - run.rateSince) * run.rate;
+      run.rateSince = now;
+      run.endAt = Number.POSITIVE_INFINITY;
+      run.releaseAt = -1;
+      run.turn = { kind: 'execution-parked', usedMb };
+      ms = this.cards.suspendMs(run);
+    }
+    this.push(now + ms, KIND.turn, execution, ticket);
+  }
+
+  private resume({ execution, ticket, rate, cards }: ResumeExecution, now: number): void {
+    const run = this.runs[execution]!;
+    run.rate = rate;
+    run.rateSince = now + this.cards.resumeMs(run, cards, now);
+    run.turn = { kind: 'execution-resumed', cards: cards && workOf(cards) };
+    this.push(run.rateSince, KIND.turn, execution, ticket);
+    this.scheduleEnd(execution, run);
   }
 
   /** A host is gone, with the data sets on it. */

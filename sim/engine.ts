@@ -1,5 +1,5 @@
 import type { JobFacts } from '../core/books/execution-book.ts';
-import { type CoreOptions, seesCluster } from '../core/books/state.ts';
+import { type CoreOptions, knowsUsers } from '../core/books/state.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect } from '../core/effects.ts';
 import { type Event, TIMER_KINDS } from '../core/events.ts';
@@ -11,6 +11,7 @@ import { Latencies } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
 import { EventHeap } from './heap.ts';
+import { sharesOf } from './shares.ts';
 import { Workload } from './workload.ts';
 
 /** Sees everything that happens in a run, in order. */
@@ -67,7 +68,7 @@ export class Engine {
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
     this.core = Core.create(config, policy, { ...options, spreads: true });
-    this.readsJobs = seesCluster(policy) || Boolean(policy.order ?? policy.rate);
+    this.readsJobs = knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate);
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(config, trace, this.heap, latencies, this.faults);
@@ -79,6 +80,7 @@ export class Engine {
       this.heap.push(fault.atMs, PRIORITY.fault, KIND.fault, index, 0);
     });
     this.dispatch({ kind: 'cluster-started', at: 0 });
+    for (const event of sharesOf(trace, config)) this.dispatch(event);
     this.workload = new Workload(trace, config, this.heap, latencies);
   }
 
@@ -169,6 +171,11 @@ export class Engine {
       case KIND.suspended:
         this.suspended(a, b, at);
         break;
+      case KIND.turn: {
+        const { ticket, turn } = this.cluster.runs[a]!;
+        if (ticket === b) this.dispatch({ ...turn!, at, execution: a, ticket });
+        break;
+      }
       case KIND.hibernated:
         this.hibernate(a, at);
         break;

@@ -18,12 +18,13 @@ export const KIND = {
   sessionClose: 12, // a: session
   cell: 13, // a: session, b: cell
   hibernated: 14, // a: session
-  fault: 15, // a: index in the fault plan
+  turn: 15, // a: execution, b: ticket
+  fault: 16, // a: index in the fault plan
   // random faults, and what ends them, come last
-  hostLoss: 16, // a: host
-  deviceFault: 17, // a: host, b: how many it had before
-  deviceBack: 18, // a: host, b: device
-  crash: 19, // a: session, b: how many it had before
+  hostLoss: 17, // a: host
+  deviceFault: 18, // a: host, b: how many it had before
+  deviceBack: 19, // a: host, b: device
+  crash: 20, // a: session, b: how many it had before
 } as const;
 
 export const PRIORITY = {

@@ -1,4 +1,7 @@
 import type { CardWork, ProcessFacts } from '../core/cards/kept.ts';
+import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../core/events.ts';
+
+type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 
 /** One run of an execution on its host: what was drawn for it and how far it is. Reused by slot. */
 export interface Run {
@@ -36,6 +39,8 @@ export interface Run {
   releaseAt: number;
   commitMs: number;
   replyMs: number;
+  /** what comes of the suspension in place, or of the resumption, that is under way */
+  turn: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
 }
 
 export function newRun(): Run {
@@ -66,5 +71,6 @@ export function newRun(): Run {
     releaseAt: -1,
     commitMs: 0,
     replyMs: 0,
+    turn: undefined,
   };
 }

@@ -1,4 +1,5 @@
 import type { State } from '../core/books/state.ts';
+import { stoodStillMs } from '../core/cells/suspension.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
@@ -213,7 +214,8 @@ function closeRun(engine: Engine, recorder: Recorder, config: Config, cutAt: num
   recorder.cut(cutAt, (execution) => {
     const run = engine.cluster.runs[execution.slot];
     if (run === undefined || run.ticket !== execution.ticket) return 0;
-    return Math.min(cutAt, run.endAt) - Math.min(cutAt, run.startAt);
+    const ms = Math.min(cutAt, run.endAt) - Math.min(cutAt, run.startAt);
+    return ms - stoodStillMs(execution, cutAt);
   });
   const stuck = recorder.unfinished - before;
   if (stuck === 0 || config.untilMs > 0) return [];

@@ -1,6 +1,7 @@
 import { type ResourceVector, vector, vectorForGpus } from '../core/books/resources.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 import { hash4 } from '../core/hash.ts';
+import { fair } from '../core/policies/fair.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { PLACEMENTS } from '../core/policies/placements/index.ts';
 import type { Policy, PolicyAction } from '../core/policies/policy.ts';
@@ -48,7 +49,7 @@ export class Dice {
  */
 export function randomRun(seed: number): RandomRun {
   const dice = new Dice(seed);
-  const policy = dice.of([...Object.values(POLICIES), RESTLESS]);
+  const policy = dice.of([...Object.values(POLICIES).filter((each) => each !== fair), RESTLESS]);
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
   const hostTypes = randomHostTypes(dice, replicas);
   const faulty = dice.chance(60);
@@ -90,6 +91,44 @@ export function randomCardRun(seed: number): RandomRun {
       // The first cell is the largest: a pinned process cannot get more cards.
       const shape = vectorForGpus(1000 * (submitMs === times[0] ? gpus : dice.between(0, gpus)));
       builder.addCell({ session, submitMs, durationMs: dice.between(1, MINUTE_MS), shape });
+    }
+  }
+  return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
+}
+
+/** Users who crowd a few hosts and take turns, with short slices and all faults. */
+export function randomTurnRun(seed: number): RandomRun {
+  const dice = new Dice(seed);
+  const policy = dice.of([fair, fair, fair, RESTLESS]);
+  const replicas = dice.of([1, 3]);
+  const gpusPerHost = dice.of([1, 2, 4, 8]);
+  const users = ['ann', 'bob', 'cy'];
+  const numbers = (values: number[]) => Object.fromEntries(users.map((u) => [u, dice.of(values)]));
+  const config = configFor(policy, {
+    ...randomScheduling(dice, policy),
+    ...randomLatencies(dice),
+    ...(dice.chance(50) ? randomFaults(dice) : {}),
+    ...(dice.chance(50) ? randomCards(dice) : {}),
+    ...{ hosts: replicas + dice.between(0, 1), fixed: dice.chance(80), replicas, gpusPerHost },
+    queueOrder: 'fair',
+    strictOrder: false,
+    timeSliceMs: dice.of([0, 5_000, 20_000, MINUTE_MS]),
+    suspendShare: dice.of([0.1, 1]),
+    usageMemoryMs: dice.of([MINUTE_MS, HOUR_MS]),
+    userWeights: numbers([1, 1, 3]),
+    userPriorities: numbers([0, 0, 0, 1]),
+    seed,
+  });
+  const builder = new TraceBuilder();
+  for (let count = dice.between(3, 10); count > 0; count--) {
+    const user = count <= 3 ? users[count - 1]! : dice.of([...users, '']);
+    const session = builder.addSession({ id: `s${count}`, user, startMs: 0, endMs: HOUR_MS });
+    const usual = gpuMillis(dice, gpusPerHost);
+    const times = Array.from({ length: dice.between(1, 5) }, () => dice.between(0, 20 * MINUTE_MS));
+    for (const submitMs of times.sort((a, b) => a - b)) {
+      const durationMs = dice.between(0, dice.of([10_000, 15 * MINUTE_MS]));
+      const shape = dice.chance(70) ? usual : gpuMillis(dice, gpusPerHost);
+      builder.addCell({ session, submitMs, durationMs, shape });
     }
   }
   return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };

@@ -1,17 +1,28 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { STEP } from '../core/books/execution-book.ts';
 import type { State } from '../core/books/state.ts';
 import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { tctOf } from '../core/record/cell-row.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
 import { AgentBooks } from './agent-books.ts';
-import { type RandomRun, randomCardRun, randomGangRun, randomRun } from './random-run.ts';
+import {
+  Dice,
+  type RandomRun,
+  randomCardRun,
+  randomGangRun,
+  randomRun,
+  randomTurnRun,
+} from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
+import { markBackground } from './sim/turns-kit.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
 const MOST_EVENTS = 200_000;
+
+let suspensions = 0;
 
 /** Checks what a client sees: each cell answered once, and its delays add up. */
 class Client implements Observer {
@@ -52,6 +63,48 @@ function runWithAgents({ trace, policy, config }: RandomRun): void {
   checkDrained(engine.core.state);
 }
 
+/** Some cells are background ones, and users interrupt and drain. No work is lost or done twice. */
+function runWithTurns({ trace, policy, config }: RandomRun): void {
+  const client = new Client();
+  const after = (event: Event, effects: readonly Effect[]): void => {
+    client.after(event, effects);
+    for (const effect of effects) {
+      if (effect.kind !== 'reply' || effect.status !== 'completed') continue;
+      const durationMs =
+        trace.cells.durationMs[trace.sessions.firstCell[effect.session]! + effect.cell];
+      assert.is(
+        effect.execution.steps[STEP.run],
+        durationMs,
+        `session ${effect.session}: run time`,
+      );
+      suspensions += effect.execution.suspensions;
+    }
+  };
+  const engine = new Engine(
+    trace,
+    policy,
+    config,
+    { before() {}, after },
+    { check: true, facts: true },
+  );
+  markBackground(engine, (session, cell) => (session + cell + config.seed) % 5 === 0);
+  const dice = new Dice(config.seed);
+  const { state } = engine.core;
+  while (engine.advance(dice.between(1, 40), Number.POSITIVE_INFINITY)) {
+    assert.ok(engine.events < MOST_EVENTS, `still going on after ${engine.events} events`);
+    const waiting = state.executions.slots.find((each) => each.state === 'suspended');
+    if (waiting === undefined || state.inBatch || !dice.chance(10)) continue;
+    const { now: at } = state;
+    const { session, ranOn: host } = waiting;
+    if (dice.chance(70)) engine.dispatch({ kind: 'cell-interrupted', at, session });
+    else for (const on of [true, false]) engine.dispatch({ kind: 'drain-requested', at, host, on });
+    if (state.inBatch) engine.dispatch({ kind: 'batch-ended', at });
+  }
+  checkDrained(state);
+  assert.is(client.answered.size, trace.cells.count, 'a cell was never answered');
+  for (const { charged } of state.shares.values()) assert.ok(charged < 1e-6, 'a user is charged');
+}
+
 function checkDrained(state: State): void {
   const { totals } = state;
   assert.is(state.queue.size, 0, 'executions wait for GPUs');
@@ -78,6 +131,7 @@ for (const [kind, draw, play, count] of [
   ['runs', randomRun, run, seedCount(500)],
   ['runs with jobs over several hosts', randomGangRun, run, seedCount(200)],
   ['runs with pinned kernels on crowded cards', randomCardRun, runWithAgents, seedCount(200)],
+  ['runs in which users take turns', randomTurnRun, runWithTurns, seedCount(200)],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];
@@ -94,5 +148,9 @@ for (const [kind, draw, play, count] of [
     }
     assert.is(failures.join('\n'), '');
   });
+
+test('the runs with turns have suspended cells', () => {
+  assert.ok(suspensions > 0 || process.env['NBOS_SEED'] !== undefined);
+});
 
 test.run();

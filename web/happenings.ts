@@ -24,6 +24,7 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   start: 'cells',
   reply: 'cells',
   suspend: 'cells',
+  resume: 'cells',
 };
 
 /** One line of the list. */
@@ -80,6 +81,8 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
       return `runs a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
     case 'suspend':
       return 'was stopped for a while in favour of others';
+    case 'resume':
+      return `goes on with its cell on ${host}`;
     case 'reply':
       if (detail === 'completed') return 'has finished a cell';
       return `has a cell that ${detail === 'aborted' ? 'ended without a result' : 'was refused'}`;

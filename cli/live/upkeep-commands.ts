@@ -97,6 +97,8 @@ function addUserCommands(program: Program): void {
       gpus: word('most GPUs that the kernels may bind, together'),
       'gpu-hours': word('most GPU-hours in seven days'),
       'state-mb': word('most MB of variables'),
+      weight: word('under policy fair: share of the GPUs when all want more (others have 1)'),
+      priority: word('under policy fair: a higher number comes first (others have 0)'),
     },
     users('changeQuota'),
     { name: { type: 'string', describe: 'name of the user', demandOption: true } },

@@ -25,6 +25,10 @@ export async function changeQuota(given: Arguments): Promise<void> {
     const text = textOf(given, option);
     if (text !== undefined) change[kind] = text === 'default' ? null : numberIn(option, text);
   }
+  for (const kind of ['weight', 'priority'] as const) {
+    const text = textOf(given, kind);
+    if (text !== undefined) change[kind] = text === 'default' ? null : shareIn(kind, text);
+  }
   const user = await connect().setQuota(demandedText(given, 'name'), change);
   printResult(given, usersText([user]), user);
 }
@@ -60,9 +64,25 @@ function numberIn(option: string, text: string): number {
   throw new NbosError('usage', `--${option}: expected a number from 0 or default, found "${text}"`);
 }
 
+function shareIn(option: 'weight' | 'priority', text: string): number {
+  const value = text.trim() === '' ? Number.NaN : Number(text);
+  if (Number.isFinite(value) && (option === 'priority' || value > 0)) return value;
+  const expected = option === 'weight' ? 'a number above 0' : 'a number';
+  throw new NbosError('usage', `--${option}: expected ${expected} or default, found "${text}"`);
+}
+
 function usersText(users: readonly UserUsage[]): string {
   const rows = users.map((user) => [user.name, ...KINDS.map(([, kind]) => usedText(user[kind]))]);
-  return textTable(['user', 'kernels', 'GPUs', 'GPU-hours in 7 days', 'variables, MB'], rows);
+  const header = ['user', 'kernels', 'GPUs', 'GPU-hours in 7 days', 'variables, MB'];
+  // An older gateway tells neither.
+  if (users.every(({ weight = 1, priority = 0 }) => weight === 1 && priority === 0))
+    return textTable(header, rows);
+  const shares = users.map(({ weight, priority }, at) => [
+    ...rows[at]!,
+    `${weight}`,
+    `${priority}`,
+  ]);
+  return textTable([...header, 'weight', 'priority'], shares);
 }
 
 function usedText({ used, most }: Used): string {

@@ -6,6 +6,7 @@ import {
   count,
   duration,
   flag,
+  isSet,
   type Program,
   tcpPort,
   wholeNumber,
@@ -97,21 +98,30 @@ function addPlan(program: Program): void {
   addCommand(
     program,
     'plan',
-    'estimate the hosts and cost that each policy needs for a recorded workload',
+    'estimate the hosts that a recorded workload needs, or the users that fit on given hosts',
     {
       from: word('journal or run folder (default: the journal of the running system)'),
-      target: word("what is to be achieved, such as 'delay.p95<30s'", { demandOption: true }),
-      policies: word('names or files, joined by commas', {
-        default: 'reservation,notebookos,batch-fcfs',
-      }),
+      target: word("what is to be achieved, such as 'delay.p95<30s'; needed without --users"),
+      users: flag('answer how many users fit on --hosts'),
+      wait: word('with --users: the most that a user may wait in a week (default 2h)'),
+      policies: word(
+        'names or files, joined by commas (default: reservation,notebookos, and batch-fcfs or with --users fair)',
+      ),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',
       }),
-      hosts: count('hosts', 1, 'most hosts to try (default 1000)'),
+      hosts: count(
+        'hosts',
+        1,
+        'most hosts to try (default 1000); with --users, the hosts there are',
+      ),
       'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
       config: RUN_FLAGS['config']!,
       set: RUN_FLAGS['set']!,
     },
-    async (given) => (await import('./plan.ts')).planCapacity(given),
+    async (given) =>
+      isSet(given, 'users')
+        ? (await import('./plan-users.ts')).planCrowd(given)
+        : (await import('./plan.ts')).planCapacity(given),
   );
 }

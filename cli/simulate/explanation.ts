@@ -145,6 +145,8 @@ function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string
       return `${named} takes no other work until it fits there, because it waited too long`;
     case 'suspend':
       return `the policy suspends it on ${named}`;
+    case 'resume':
+      return `it is resumed on ${named}`;
     case 'reject':
       return `it is rejected: ${reasonText(detail)}`;
     default:

@@ -20,7 +20,10 @@ import { loadRecorded } from './recorded.ts';
 /** `nbos plan`: how many hosts each policy needs for what users did. */
 export async function planCapacity(given: Arguments): Promise<void> {
   const target = parseTarget(demandedText(given, 'target'));
-  const policies = commaList('policies', demandedText(given, 'policies'));
+  const policies = commaList(
+    'policies',
+    textOf(given, 'policies') ?? 'reservation,notebookos,batch-fcfs',
+  );
   for (const policy of policies) await resolvePolicy(policy);
   const { hosts: most = 1000, ...flags } = given;
   const layers = await configLayers(flags);

@@ -3,6 +3,7 @@ import { DELAY_STEPS, RUN_STEPS } from '../record/columns.ts';
 import type { Reason } from '../record/reasons.ts';
 import type { Lease } from './host-book.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
+import type { Turn } from './share-book.ts';
 
 /** Indexes into `Execution.steps`, in the order of the columns of cells.csv. */
 export const STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;
@@ -12,8 +13,8 @@ export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])
 
 /**
  * Where an execution stands: about to be looked at; waiting for its kernel, for GPUs, or for a
- * container or a moved replica; running (from `execute` to release); suspending; replying (its
- * devices are free, its reply is under way); done.
+ * container or a moved replica; running (from `execute` to release); suspending; suspended in place
+ * (in the queue again); replying (its devices are free, its reply is under way); done.
  */
 export type ExecutionState =
   | 'new'
@@ -22,6 +23,7 @@ export type ExecutionState =
   | 'container-wait'
   | 'running'
   | 'suspending'
+  | 'suspended'
   | 'replying'
   | 'done';
 
@@ -107,11 +109,18 @@ export interface Execution extends Lease {
    */
   parts: readonly Part[] | undefined;
   job: JobFacts | undefined;
+  /** set where users take turns, and for a cell that was adopted while it was suspended */
+  turn: Turn | undefined;
 }
 
 /** The parts of an execution that has a host; an execution that is no gang is its own only part. */
 export function partsOf(execution: Execution): readonly Part[] {
   return execution.parts ?? [execution];
+}
+
+/** Whether a run of the cell is under way in its container, if only standing still. */
+export function isUnderWay({ state }: Execution): boolean {
+  return state === 'running' || state === 'suspending' || state === 'suspended';
 }
 
 /** Whether the container is the execution's, or that of one of its parts. */
@@ -160,6 +169,7 @@ function newExecution(slot: number): Execution {
     reserved: [],
     parts: undefined,
     job: undefined,
+    turn: undefined,
     devices: 0,
     sharedDevice: -1,
   };
@@ -213,6 +223,7 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.rate = 1;
   execution.parts = undefined;
   execution.job = undefined;
+  execution.turn = undefined;
   return execution;
 }
 

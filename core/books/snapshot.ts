@@ -6,6 +6,7 @@ import type { Execution } from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session-book.ts';
+import type { Share } from './share-book.ts';
 import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
 
 /** Version of the snapshot's form; a newer one is refused. 3: hosts have keepers. */
@@ -40,6 +41,8 @@ export interface Snapshot {
   readonly inBatch: boolean;
   readonly policyState: PolicyState;
   readonly reservations: number;
+  /** only where users take turns */
+  readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
 }
 
 /** A deep copy of the books; later steps do not change it. */
@@ -67,6 +70,9 @@ export function takeSnapshot(state: State): Snapshot {
     inBatch: state.inBatch,
     policyState: state.policyState,
     reservations: state.reservations,
+    ...(state.takesTurns && {
+      turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
+    }),
   };
   return JSON.parse(JSON.stringify(snapshot)) as Snapshot;
 }
@@ -118,6 +124,8 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const key of Object.keys(state.policyState)) delete state.policyState[key];
   Object.assign(state.policyState, copy.policyState);
   state.reservations = copy.reservations;
+  for (const share of copy.turns?.shares ?? []) state.shares.set(share.user, share);
+  state.turnTimerArmed = copy.turns?.isTimerArmed ?? false;
   for (const host of state.hosts) {
     if (host.state !== 'gone') state.index.expect(host);
     if (host.state === 'up') state.index.add(host);

@@ -16,7 +16,14 @@ import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
 import type { Session } from './session-book.ts';
-import { byExpectedTime, bySubmission, type ExecutionComparator, WaitQueue } from './wait-queue.ts';
+import type { Share } from './share-book.ts';
+import {
+  byExpectedTime,
+  bySubmission,
+  byTurn,
+  type ExecutionComparator,
+  WaitQueue,
+} from './wait-queue.ts';
 
 /** What the scaling rounds remember. Plain data. */
 export interface Scaling {
@@ -68,6 +75,8 @@ export interface State {
   readonly keepsCards: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
+  /** whether waiting cells are ordered by their users' shares, and may suspend running ones */
+  readonly takesTurns: boolean;
 
   now: number;
   effects: Effect[];
@@ -92,6 +101,9 @@ export interface State {
   /** how many of them there are of each `waitingAs` */
   readonly placementNeeds: Map<string, number>;
   policyTimerArmed: boolean;
+  /** by user; kept only where users take turns */
+  readonly shares: Map<number, Share>;
+  turnTimerArmed: boolean;
   readonly marks: Marks;
   /** events of a batch have come and its last has not: `settle` waits */
   inBatch: boolean;
@@ -137,6 +149,7 @@ export function newState(
     reserves: policy.container === 'session' && policy.commit === 'placement',
     keepsCards: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
     spreads: policy.container !== 'session' && options.spreads === true,
+    takesTurns: config.queueOrder === 'fair',
     now: 0,
     effects: [],
     hosts: [],
@@ -172,6 +185,8 @@ export function newState(
     placementQueue: [],
     placementNeeds: new Map(),
     policyTimerArmed: false,
+    shares: new Map(),
+    turnTimerArmed: false,
     marks: newMarks(),
     inBatch: false,
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
@@ -198,6 +213,7 @@ function queueComparator(
 ): ExecutionComparator {
   const { order } = policy;
   if (config.queueOrder === 'sjf') return byExpectedTime;
+  if (config.queueOrder === 'fair') return byTurn;
   if (config.queueOrder !== 'policy' || order === undefined) return bySubmission;
   return (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
 }
@@ -232,6 +248,11 @@ export function optionsOf({ options = {} }: Policy, given: PolicyOptions): Polic
 /** Whether the policy has a function that is shown the cluster. */
 export function seesCluster({ onTimer, executor, target, hosts }: Policy): boolean {
   return (onTimer ?? executor ?? target ?? hosts) !== undefined;
+}
+
+/** Whether a decision could depend on which sessions belong to one user. */
+export function knowsUsers({ takesTurns, policy }: State): boolean {
+  return takesTurns || seesCluster(policy);
 }
 
 /** Enters a session that was opened or adopted. */

@@ -1,6 +1,7 @@
 import { assert } from '../errors.ts';
 import type { Execution } from './execution-book.ts';
 import type { ResourceVector } from './resources.ts';
+import { URGENCY } from './share-book.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 
@@ -197,4 +198,18 @@ export function byExpectedTime(a: Execution, b: Execution): number {
   const left = a.expectedMs < 0 ? Number.MAX_SAFE_INTEGER : a.expectedMs;
   const right = b.expectedMs < 0 ? Number.MAX_SAFE_INTEGER : b.expectedMs;
   return left - right || a.id - b.id;
+}
+
+/** Fair turns: who must not wait, then by priority, then new cells, then who has had least. */
+export function byTurn(a: Execution, b: Execution): number {
+  const [left, right] = [a.turn!, b.turn!];
+  const isOrdinary = (urgency: number) => urgency === URGENCY.fresh || urgency === URGENCY.none;
+  const byUrgency = left.urgency - right.urgency;
+  if (byUrgency !== 0 && !(isOrdinary(left.urgency) && isOrdinary(right.urgency))) return byUrgency;
+  return (
+    right.priority - left.priority ||
+    byUrgency ||
+    left.standing - right.standing ||
+    bySubmission(a, b)
+  );
 }

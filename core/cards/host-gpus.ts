@@ -60,6 +60,8 @@ export class HostGpus {
   readonly count: number;
   readonly #memory: GpuMemory;
   readonly #leases = new Map<string, Lease>();
+  /** by kernel: the lease that its suspended cell had, and needs again */
+  readonly #suspended = new Map<string, Lease>();
   readonly #keepers = new Map<string, KernelKeeper>();
   /** of a kernel's process: all devices that it ever had, and those of its latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
@@ -174,6 +176,7 @@ export class HostGpus {
       const cost = [
         this.#leasing(id).length > 0 ? 0 : 1,
         this.#unwelcome.includes(id) ? 1 : 0,
+        this.awaitedBy(id).length > 0 && !booked.includes(id) ? 1 : 0,
         effort[id]!,
         booked.includes(id) ? 0 : 1,
         turn[id]!,
@@ -206,11 +209,12 @@ export class HostGpus {
     return needed <= memoryMb;
   }
 
-  #displaced(keeper: Keeper): KernelKeeper[] | undefined {
+  #displaced(keeper: Keeper, own = keeper): KernelKeeper[] | undefined {
     const parked = [...this.#keepers.values()].filter(
-      (each) => each !== keeper && (each.isParked || this.wayOut(each.kernel) === 'park'),
+      (each) => each !== own && (each.isParked || this.wayOut(each.kernel) === 'park'),
     );
-    const mayEnd = ({ kernel, isParked }: KernelKeeper) => isParked && !this.#isLeasing(kernel);
+    const mayEnd = ({ kernel, isParked }: KernelKeeper) =>
+      isParked && !this.#isLeasing(kernel) && !this.isSuspended(kernel);
     return displacedBy(keeper, parked, this.#memory.parkedMb ?? -1, mayEnd);
   }
 
@@ -270,7 +274,78 @@ export class HostGpus {
   release(kernel: string, cell: number): readonly number[] {
     const lease = this.#leases.get(keyOf(kernel, cell));
     this.#leases.delete(keyOf(kernel, cell));
+    if (this.#suspended.get(kernel)?.cell === cell) this.#suspended.delete(kernel);
     return lease?.devices ?? [];
+  }
+
+  /** The most GPU memory, without contexts, with which the kernel's running cell can be parked. */
+  roomToSuspendMb(kernel: string, cell: number): number | undefined {
+    const { parkedMb, contextMb } = this.#memory;
+    if (parkedMb === undefined) return undefined;
+    const cards =
+      this.#keepers.get(kernel)?.cards ?? this.#leases.get(keyOf(kernel, cell))?.devices;
+    let roomMb = parkedMb - (cards?.length ?? 0) * contextMb;
+    // A suspended cell that changes places with this one is about to leave host memory.
+    let leavingMb = 0;
+    for (const {
+      kernel: other,
+      isParked,
+      canRestart,
+      keptMb,
+      cards: theirs,
+    } of this.#keepers.values()) {
+      if (isParked && (!canRestart || this.isSuspended(other))) roomMb -= keptMb;
+      if (this.isSuspended(other) && theirs.some((id) => cards?.includes(id)))
+        leavingMb = Math.max(leavingMb, keptMb);
+    }
+    return roomMb + leavingMb;
+  }
+
+  /**
+   * Ends the lease of a cell that goes on later, and gives its devices. With `usedMb` its process
+   * has been parked, and idle ones end where host memory is short.
+   */
+  suspend(kernel: string, cell: number, usedMb: number | undefined): readonly number[] {
+    const lease = this.#leases.get(keyOf(kernel, cell));
+    if (lease === undefined) return [];
+    this.release(kernel, cell);
+    this.#suspended.set(kernel, lease);
+    if (usedMb === undefined) return lease.devices;
+    this.bind(kernel, lease.devices);
+    this.describe(kernel, { usedMb, canPark: true });
+    const keeper = this.#keepers.get(kernel)!;
+    for (const other of this.#displaced({ ...keeper, canRestart: false }, keeper) ?? [])
+      this.#wanted.set(other.kernel, { way: 'restart', by: '' });
+    keeper.isParked = true;
+    return lease.devices;
+  }
+
+  /** Leases a suspended cell its own devices again. Undefined while others have yet to leave them. */
+  reclaim(kernel: string, cell: number): readonly number[] | undefined {
+    const lease = this.#suspended.get(kernel);
+    if (lease?.cell !== cell) return undefined;
+    this.withdraw(kernel);
+    const needed = this.#keepers.get(kernel)?.cards ?? lease.devices;
+    const excludes = (other: Lease): boolean =>
+      !(other.shared && lease.shared) && other.devices.some((id) => needed.includes(id));
+    if ([...this.#leases.values()].some(excludes)) return undefined;
+    const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, lease)));
+    for (const other of inTheWay) this.#ask(other, kernel);
+    if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, lease)))
+      return undefined;
+    this.#suspended.delete(kernel);
+    this.#leases.set(keyOf(kernel, cell), lease);
+    return lease.devices;
+  }
+
+  isSuspended(kernel: string): boolean {
+    return this.#suspended.has(kernel);
+  }
+
+  /** Suspended cells that need this device to go on. */
+  awaitedBy(id: number): { kernel: string; cell: number }[] {
+    const leases = [...this.#suspended.values()].filter(({ devices }) => devices.includes(id));
+    return leases.map(({ kernel, cell }) => ({ kernel, cell }));
   }
 
   /** The kernel's cell no longer waits, so nobody must give way for it. */
@@ -337,6 +412,7 @@ export class HostGpus {
     this.unbind(kernel);
     this.withdraw(kernel);
     this.#work.delete(kernel);
+    this.#suspended.delete(kernel);
     for (const [key, lease] of this.#leases) if (lease.kernel === kernel) this.#leases.delete(key);
   }
 

@@ -1,4 +1,4 @@
-import type { Execution } from '../books/execution-book.ts';
+import { type Execution, isUnderWay } from '../books/execution-book.ts';
 import { countBits, devicesOf, type Host } from '../books/host-book.ts';
 import { type BookedKeeper, bitsOf, devicesIn, keeperOf } from '../books/keeper-book.ts';
 import { holdDevices } from '../books/ledger.ts';
@@ -80,8 +80,47 @@ export function chooseCards(state: State, host: Host, container: number, gpuMill
     return keeper.isBusy ? undefined : wayOut(keeper, displaced(state, host, keeper) !== undefined);
   });
   const free = devicesIn(host.freeDevices);
-  free.sort((a, b) => effort[a]! - effort[b]! || turn[a]! - turn[b]! || a - b);
+  const awaited = state.takesTurns ? awaitedCards(state, host) : 0;
+  const isAwaited = (card: number): number => (awaited >>> card) & 1;
+  free.sort(
+    (a, b) =>
+      isAwaited(a) - isAwaited(b) || effort[a]! - effort[b]! || turn[a]! - turn[b]! || a - b,
+  );
   return bitsOf(free, count);
+}
+
+/** The host's cards that suspended cells wait for, as a bit set. */
+export function awaitedCards(state: State, host: Host): number {
+  let awaited = 0;
+  for (const { isBusy, session } of host.keepers) {
+    const active = isBusy ? state.executions.slots[state.sessions[session]!.active] : undefined;
+    if (active?.state === 'suspended') awaited |= active.turn!.devices;
+  }
+  return awaited;
+}
+
+/** Host memory that is left for parking a running cell. Idle processes that can restart give way. */
+export function roomToSuspendMb(state: State, host: Host): number {
+  let roomMb = parkedBudgetMb(state, host);
+  for (const { isParked, isBusy, canRestart, keptMb } of host.keepers)
+    if (isParked && (isBusy || !canRestart)) roomMb -= keptMb;
+  return roomMb;
+}
+
+/** The process of a suspended cell is in host memory. Idle ones end where that is too little. */
+export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
+  const keeper = keeperOf(host, execution.container);
+  if (keeper === undefined) return;
+  const { devices } = execution.turn!;
+  if ((keeper.devices & devices) !== devices) setCards(keeper, devicesIn(devices));
+  noteProcess(state, host, keeper.container, { usedMb, canPark: true, canRestart: false });
+  for (const each of displaced(state, host, keeper) ?? []) {
+    endProcess(each);
+    each.hasEnded = true;
+    state.totals.restarts++;
+  }
+  keeper.isParked = true;
+  state.totals.parkings++;
 }
 
 /**
@@ -220,7 +259,7 @@ export function noteKept(state: State, container: number, kept: KeptCards | unde
   if (keeper === undefined) {
     keeper = newKeeper(container, session);
     const active = state.executions.slots[state.sessions[session]!.active];
-    keeper.isBusy = active?.state === 'running' && active.container === container;
+    keeper.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
     host.keepers.push(keeper);
   }
   markHost(state, id);

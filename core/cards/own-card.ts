@@ -114,7 +114,20 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
   const mostMs =
     config.ownCardWaitMs === -1 ? savedMs(state, session, execution, keeper) : config.ownCardWaitMs;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
-  return isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
+  const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
+  return state.takesTurns ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
+}
+
+/**
+ * Another process could not have the last cell's changes for so long. Where a neighbour can be
+ * suspended in far less time, the cell spends it claiming its own cards.
+ */
+function unsavedMs(state: State, { idleMs }: Execution, keeper: BookedKeeper): number {
+  const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
+  const usedMb = usedMbOf(state, keeper);
+  const leftMs = Math.round((1000 * usedMb) / storeWriteMbPerS - Math.max(0, idleMs));
+  const swapMs = parkMs + unparkMs + usedMb / parkGbPerS + usedMb / unparkGbPerS;
+  return leftMs > 3 * swapMs ? leftMs : 0;
 }
 
 /** The longer a cell has run, the longer it will: one that began before `since` is not awaited. */

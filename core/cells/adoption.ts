@@ -3,7 +3,9 @@ import { allocateExecution, type Execution, STEP } from '../books/execution-book
 import { devicesAreFree, type Host } from '../books/host-book.ts';
 import { allocate, canAllocate, holdDevices } from '../books/ledger.ts';
 import { markHost, markKernel } from '../books/marks.ts';
+import { ZERO } from '../books/resources.ts';
 import { newSession, type Session } from '../books/session-book.ts';
+import { newTurn } from '../books/share-book.ts';
 import { addSession, type State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { ExecutionAdopted, SessionAdopted } from '../events.ts';
@@ -11,11 +13,15 @@ import { placeContainer } from '../hosts/containers.ts';
 import { claim, missingReplicas } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
 import { beginRun } from './run.ts';
+import { awaitTurn, giveBack } from './suspension.ts';
 
 /**
  * Taking over kernels and cells that a scheduler before this one has placed and started. What is
  * reported is entered in the books as if it had been decided here.
  */
+
+/** The reports of one host are all adopted within this time. */
+const ADOPTION_MS = 1_000;
 
 export function adoptSession(state: State, event: SessionAdopted): void {
   const { session: id, need, gpuType, replicas } = event;
@@ -77,7 +83,9 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
     holdDevices(state, host!, 0);
     markHost(state, host!.id);
   }
-  if (allocates) {
+  const isSuspended = event.isSuspended === true;
+  requireThat(!isSuspended || (allocates && ownsKernel), 'this policy cannot resume a cell');
+  if (allocates && !isSuspended) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);
     const fits = canAllocate(state, host!, need, -1);
@@ -96,10 +104,33 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.step = STEP.queue;
   execution.stepSince = event.at;
   session!.active = execution.slot;
+  if (state.takesTurns || isSuspended) execution.turn = newTurn(event.background === true);
+  if (isSuspended) {
+    adoptSuspended(state, execution, event, container);
+    return;
+  }
   if (allocates) allocate(state, execution, host!, event.devices);
   else execution.host = host!.id;
   if (!ownsKernel) adoptContainer(state, container, host!, execution);
   beginRun(state, session!, execution, event.replica, state.containers.get(container)!);
+}
+
+/** As after `beginRun` and a suspension. The effect `execute` of this run has no GPUs. */
+function adoptSuspended(state: State, execution: Execution, event: ExecutionAdopted, id: number) {
+  const container = state.containers.get(id)!;
+  const { need } = execution;
+  const host = state.hosts[container.host]!;
+  execution.need = ZERO;
+  allocate(state, execution, host);
+  beginRun(state, state.sessions[event.session]!, execution, event.replica, container);
+  execution.turn!.stoppedAt = state.now;
+  giveBack(state, execution);
+  execution.need = need;
+  awaitTurn(state, execution, event.devices);
+  // The cell that has its cards may be adopted next.
+  const at = state.now + ADOPTION_MS;
+  execution.turn!.refusedUntil = at;
+  state.effects.push({ kind: 'set-timer', timer: 'resume', key: host.id, at });
 }
 
 /** Enters the container that an adopted cell has for itself. */

@@ -1,5 +1,5 @@
 import type { Container } from '../books/container-book.ts';
-import { partsOf, usesContainer } from '../books/execution-book.ts';
+import { isUnderWay, partsOf, usesContainer } from '../books/execution-book.ts';
 import { excludeDevice, type Host, type Lease, restoreDevice } from '../books/host-book.ts';
 import { holdDevices, release } from '../books/ledger.ts';
 import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
@@ -13,7 +13,8 @@ import { activeCell } from '../kernels/kernel.ts';
 import { migrationOf, moveFailed } from '../kernels/moves.ts';
 import { replicaLost, startFailed } from '../kernels/replicas.ts';
 import { noteReason, retry } from './answer.ts';
-import { isBound, runAgain } from './run.ts';
+import { runAgain } from './run.ts';
+import { cardsToResume } from './suspension.ts';
 
 /** Containers, hosts and devices that fail, and what that means for what was on them. */
 
@@ -62,7 +63,7 @@ function loseReplica(state: State, session: Session, container: Container): void
   if (replica === undefined) return;
   replicaLost(state, session, replica);
   const active = activeCell(state, session);
-  if (active?.container === container.id && isBound(active)) runAgain(state, active);
+  if (active?.container === container.id && isUnderWay(active)) runAgain(state, active);
 }
 
 /** The container that an execution had for itself is gone. */
@@ -70,7 +71,7 @@ function loseExecution(state: State, session: Session, container: Container): vo
   const execution = activeCell(state, session);
   if (!execution || !usesContainer(execution, container.id)) return;
   if (execution.host !== -1) stopOtherParts(state, execution, container.id);
-  if (isBound(execution)) {
+  if (isUnderWay(execution)) {
     runAgain(state, execution);
   } else if (execution.state === 'container-wait') {
     release(state, execution);
@@ -88,6 +89,10 @@ export function deviceExcluded(state: State, id: number, device: number): void {
   if (device < 0 || device >= devices || (host.excludedDevices & bit) !== 0) return;
   if (!state.config.deviceIds) return;
   holdDevices(state, host, host.heldDevices & ~bit);
+  // A suspended cell can go on only on its own cards.
+  for (const each of state.executions.slots)
+    if (each.state === 'suspended' && each.ranOn === id && (cardsToResume(state, each) & bit) !== 0)
+      runAgain(state, each);
   for (const keeper of host.keepers) {
     if ((keeper.devices & bit) === 0) continue;
     endProcess(keeper);
@@ -122,7 +127,7 @@ function endUseOf(state: State, host: Host, container: Container, device: number
   const isLeased = parts.some((part) => part.host === host.id && holdsDevice(part, device));
   const replica = session.replicas.find((candidate) => candidate.container === container.id);
   const stays = replica !== undefined && !holdsDevice(replica, device);
-  if (stays && isLeased && isBound(active!) && active!.container === container.id) {
+  if (stays && isLeased && isUnderWay(active!) && active!.container === container.id) {
     runAgain(state, active!);
   }
   if (stays || (replica === undefined && !isLeased)) return;

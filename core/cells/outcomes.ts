@@ -14,6 +14,7 @@ import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
+import { stoodStillMs } from './suspension.ts';
 
 /** What becomes of a run: it ends and is answered, yields, is suspended, or fails. */
 
@@ -42,6 +43,11 @@ export function released(state: State, event: ExecutionReleased): void {
   if (execution === null) return;
   const session = state.sessions[execution.session]!;
   chargeRun(execution, event);
+  if (execution.turn !== undefined) {
+    const stoodMs = Math.min(event.runMs, stoodStillMs(execution, state.now));
+    execution.steps[STEP.run]! -= stoodMs;
+    execution.steps[STEP.suspended]! += stoodMs;
+  }
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   const host = endRun(state, session, execution);

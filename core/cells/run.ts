@@ -3,13 +3,17 @@ import { type Execution, enterStep, partsOf, STEP } from '../books/execution-boo
 import { devicesOf, type Host } from '../books/host-book.ts';
 import { keeperOf } from '../books/keeper-book.ts';
 import { release, unbind } from '../books/ledger.ts';
+import { markHost } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
+import { newTurn } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
 import { takeCards } from '../cards/keeping.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
+import { beginTurn, endTurn, stoodStillMs } from './suspension.ts';
+import { stopWaiting } from './waiting.ts';
 
 /** A run of a cell on GPUs that are bound to it, from `execute` to its end. */
 
@@ -41,6 +45,7 @@ export function beginRun(
   state.totals.running++;
   state.totals.runningGpuMillis += execution.need.gpuMillis;
   if (policy.replicated) state.totals.standbyReplicas--;
+  beginTurn(state, execution);
   pushExecute(state, session, execution, container);
   session.deviceLoaded = true;
   session.lastActiveAt = now;
@@ -90,23 +95,34 @@ function pushExecute(
 
 /** Ends the binding of a running execution to its host and devices. */
 export function endRun(state: State, session: Session, execution: Execution): Host {
-  const host = state.hosts[execution.host]!;
-  const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
-  for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
+  const host = state.hosts[execution.ranOn]!;
   const keeper = keeperOf(host, execution.container);
   if (keeper !== undefined) keeper.isBusy = false;
+  if (state.policy.replicated) state.totals.standbyReplicas++;
+  session.lastActiveAt = state.now;
+  if (execution.turn !== undefined) leaveTurns(state, execution);
+  if (execution.state === 'suspended') return host;
+  const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
+  for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
   state.totals.running--;
   state.totals.runningGpuMillis -= execution.need.gpuMillis;
-  if (state.policy.replicated) state.totals.standbyReplicas++;
   if (state.reserves) {
     unbind(state, execution, host.id);
     execution.host = -1;
   } else {
     release(state, execution);
   }
-  session.lastActiveAt = state.now;
   if (rated !== undefined) updateRates(state, rated, execution);
   return host;
+}
+
+/** Another run of the same cell would begin with no suspension behind it. */
+function leaveTurns(state: State, execution: Execution): void {
+  if (execution.state === 'suspended') {
+    stopWaiting(state, execution);
+    markHost(state, execution.ranOn);
+  } else endTurn(state, execution);
+  execution.turn = newTurn(execution.turn!.isBackground);
 }
 
 /** Its containers have served: those that are there for a single execution end or join the pool. */
@@ -141,7 +157,8 @@ export function loseRun(state: State, execution: Execution): void {
   execution.stepSince = state.now;
   execution.started = false;
   execution.servedMs = 0;
-  state.totals.lostGpuMs += lostMs * execution.need.gpuMillis;
+  state.totals.lostGpuMs +=
+    (lostMs - stoodStillMs(execution, state.now)) * execution.need.gpuMillis;
   endRun(state, session, execution);
   execution.yielded = 0;
 }
@@ -157,9 +174,4 @@ export function runAgain(state: State, execution: Execution): void {
     execution.reason = 'aborted-executor-lost';
     answer(state, execution, 'aborted');
   }
-}
-
-/** Whether GPUs are bound to the execution while it runs or is being suspended. */
-export function isBound(execution: Execution): boolean {
-  return execution.state === 'running' || execution.state === 'suspending';
 }

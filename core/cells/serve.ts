@@ -17,6 +17,7 @@ import { noteReason } from './answer.ts';
 import { awaitsPinned, chooseExecutor } from './election.ts';
 import { serveGang } from './gang.ts';
 import { beginRun } from './run.ts';
+import { resume } from './suspension.ts';
 
 /**
  * One attempt to bind GPUs to an execution: on its kernel, or in a container of its own. `only` is
@@ -30,6 +31,7 @@ export function serve(
   group: WaitClass | null = null,
 ): Served {
   const session = state.sessions[execution.session]!;
+  if (execution.state === 'suspended') return resume(state, execution);
   if (execution.parts !== undefined) return serveGang(state, session, execution);
   if (!state.keepsKernels) return serveInContainer(state, session, execution, only);
   if (!isUsable(session)) return 'blocked-self';

@@ -34,11 +34,11 @@ export function startCells(state: State): void {
   const { hosts, cells } = marks;
   for (let at = 0; state.keepsCards && at < hosts.length; at++) {
     holdCards(state, state.hosts[hosts[at]!]!);
-    endVainReservation(state, state.hosts[hosts[at]!]!);
+    if (!state.takesTurns) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // First, because reservations that end give hosts back to the queue.
-  if (hasRoom) reserveForOldest(state, hosts);
+  if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
   const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
@@ -52,10 +52,19 @@ export function startCells(state: State): void {
     for (const execution of pending) startNext(state, execution, hasRoom, only);
   }
   if (hasRoom) serveQueue(state, only, null);
+  if (state.draining.length > 0) resumeOnDraining(state);
   if (marks.fleet) {
     marks.fleet = false;
     askForGangHosts(state);
     countOnHostsAgain(state);
+  }
+}
+
+/** The queue looks only at hosts that are up, and a drain must wait for the cells on its host. */
+function resumeOnDraining(state: State): void {
+  for (const execution of state.executions.slots) {
+    const isThere = execution.state === 'suspended' && state.draining.includes(execution.ranOn);
+    if (isThere && serve(state, execution, null) === 'served') stopWaiting(state, execution);
   }
 }
 

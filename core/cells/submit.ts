@@ -1,7 +1,14 @@
-import { allocateExecution, type Execution, enterStep, STEP } from '../books/execution-book.ts';
+import {
+  allocateExecution,
+  type Execution,
+  enterStep,
+  isUnderWay,
+  STEP,
+} from '../books/execution-book.ts';
 import { release } from '../books/ledger.ts';
 import { markCell } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
+import { newTurn } from '../books/share-book.ts';
 import { removeFrom, type State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
@@ -25,6 +32,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
+  if (state.takesTurns) execution.turn = newTurn(event.background === true);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;
@@ -62,7 +70,7 @@ function waitingCell(state: State, session: Session, cell: number): Execution | 
   const { slots } = state.executions;
   const slot = [session.active, ...session.queue].find((each) => slots[each]?.cell === cell);
   const execution = slots[slot ?? -1];
-  const runs = ['running', 'suspending', 'replying'].includes(execution?.state ?? '');
+  const runs = execution !== undefined && (isUnderWay(execution) || execution.state === 'replying');
   return runs ? undefined : execution;
 }
 

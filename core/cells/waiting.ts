@@ -59,8 +59,10 @@ export function keepWaiting(state: State, execution: Execution): void {
 
 /** Has the execution count on a host that is coming, and charges its wait to that or the queue. */
 function countOnHosts(state: State, execution: Execution): void {
-  // No new host has its cards.
-  if (!awaitsOwnCard(state, state.sessions[execution.session]!, execution))
+  if (execution.state === 'suspended') return;
+  // No new host has its cards, and none is worth starting for a background cell.
+  const session = state.sessions[execution.session]!;
+  if (!awaitsOwnCard(state, session, execution) && execution.turn?.isBackground !== true)
     nominate(state, execution);
   if (execution.nominated !== -1) noteReason(execution, 'scaled-out');
   const step = execution.nominated === -1 ? STEP.queue : STEP.provisioning;

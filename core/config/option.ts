@@ -11,6 +11,7 @@ export type OptionGroup =
   | 'subscription'
   | 'execution'
   | 'cards'
+  | 'turns'
   | 'prewarm'
   | 'reclamation'
   | 'latency'

@@ -1,5 +1,6 @@
 import { CARD_OPTIONS } from './card-options.ts';
 import { inGroup, type ValueOf } from './option.ts';
+import { TURN_OPTIONS } from './turn-options.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -250,9 +251,10 @@ export const OPTIONS = {
     },
     queueOrder: {
       default: 'fifo',
-      choices: ['fifo', 'sjf', 'policy'],
+      choices: ['fifo', 'sjf', 'policy', 'fair'],
       source: 'code',
-      meaning: "order of waiting executions; policy: the policy's own `order`",
+      meaning:
+        "order of waiting executions; policy: the policy's own `order`; fair: users take turns",
     },
     strictOrder: {
       default: false,
@@ -265,7 +267,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'after this wait the oldest execution reserves the next host that could suit it; 0: never',
+        'after this wait the oldest execution reserves the next host that could suit it, and under `fair` any cell comes first; 0: never',
     },
     spreadExtraHosts: {
       default: -1,
@@ -321,6 +323,7 @@ export const OPTIONS = {
     },
   }),
   ...CARD_OPTIONS,
+  ...TURN_OPTIONS,
   ...inGroup('prewarm', {
     prewarmPool: {
       default: 'none',

@@ -42,11 +42,13 @@ export function waiveLimit(state: State): void {
 export function freeStuckCards(state: State): void {
   if (!state.keepsCards || state.queue.size === 0) return;
   if (state.totals.running > 0 || state.pending.length > 0) return;
-  for (const { session, need, waitingSince } of state.queue.inOrder()) {
+  for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
     if (state.now - waitingSince < state.config.pinnedCardWaitMs) continue;
     for (const { host, container } of state.sessions[session]!.replicas) {
       const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
       if (keeper === undefined || keeper.held === 0) continue;
+      // The queue passes over a cell whose process has all that it needs, as after a yield.
+      markCell(state, slot);
       if (keeper.cards.length * 1000 >= need.gpuMillis) continue;
       endProcess(keeper);
       markHost(state, host);

@@ -1,8 +1,9 @@
-import { type Execution, STEP } from '../books/execution-book.ts';
+import { type Execution, isUnderWay, STEP } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { reserve, subscribe, unreserve, unsubscribe } from '../books/ledger.ts';
 import { markCell, markClaims, markHost, markKernel } from '../books/marks.ts';
 import { type Replica, type Session, votingReplicas } from '../books/session-book.ts';
+import { userOf } from '../books/share-book.ts';
 import { removeFrom, type State } from '../books/state.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { endNomination } from '../hosts/demand.ts';
@@ -67,8 +68,8 @@ export function markActive(state: State, session: Session): void {
 
 /** Whether a cell runs or its reply is on its way. */
 export function isRunning(state: State, session: Session): boolean {
-  const at = activeCell(state, session)?.state;
-  return at === 'running' || at === 'suspending' || at === 'replying';
+  const active = activeCell(state, session);
+  return active !== undefined && (isUnderWay(active) || active.state === 'replying');
 }
 
 /** Whether its containers have failed to start so often that another try needs a new reason. */
@@ -142,6 +143,7 @@ export function closeSession(state: State, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
   removeFrom(state.openSessions, session.id);
+  if (session.user === -1) state.shares.delete(userOf(session));
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;
   if (state.totals.sessionsOpen > 0) return;

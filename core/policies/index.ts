@@ -1,6 +1,7 @@
 import { ahead } from './ahead.ts';
 import { batchFcfs } from './batch-fcfs.ts';
 import { culling } from './culling.ts';
+import { fair } from './fair.ts';
 import { gandiva } from './gandiva.ts';
 import { lcp } from './lcp.ts';
 import { notebookos } from './notebookos.ts';
@@ -16,4 +17,5 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [gandiva.name]: gandiva,
   [culling.name]: culling,
   [ahead.name]: ahead,
+  [fair.name]: fair,
 };

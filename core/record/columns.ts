@@ -182,7 +182,7 @@ export const EVENT_COLUMNS: readonly Column[] = [
   integer('time_ms', 'moment'),
   text(
     'event',
-    'host-up, host-down, allocate, release, bind, unbind, wait, keep, refuse, migrate, start, suspend, reply, reject, replica-lost',
+    'host-up, host-down, allocate, release, bind, unbind, wait, keep, refuse, migrate, start, suspend, resume, reply, reject, replica-lost',
   ),
   integer('host', 'host concerned; -1 for none'),
   text('session_id', 'session concerned; empty for none'),
@@ -301,6 +301,7 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     ),
     integer('rebuilt_cells', 'cells that began in a process rebuilt from saved state'),
     integer('own_card_waits', 'cells that waited for the cards that their process is bound to'),
+    integer('suspensions', 'times that a running cell was suspended in place for another'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

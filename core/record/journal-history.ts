@@ -119,7 +119,7 @@ class PartReader {
       const { state, steps, slot, ranOn, executedAt } = execution;
       if (state === 'done') continue;
       const isReleased = state === 'replying';
-      const isRunning = isReleased || state === 'running';
+      const isRunning = isReleased || state === 'running' || state.startsWith('suspend');
       const cell = this.#addCell(execution, steps[0]!, isRunning ? executedAt : -1);
       if (isRunning) cell.ranOn = ranOn;
       if (isReleased && this.#matcher !== undefined)

@@ -55,6 +55,8 @@ export interface Totals {
   restarts: number;
   rebuiltCells: number;
   ownCardWaits: number;
+  /** of running cells, in place */
+  suspensions: number;
 }
 
 export function newTotals(): Totals {
@@ -101,6 +103,7 @@ export function newTotals(): Totals {
     restarts: 0,
     rebuiltCells: 0,
     ownCardWaits: 0,
+    suspensions: 0,
   };
 }
 

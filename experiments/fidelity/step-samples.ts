@@ -132,6 +132,8 @@ interface SeenRun {
   readonly effect: Execute;
   readonly changes: boolean;
   released?: ExecutionReleased;
+  /** when its suspension or resumption was asked for */
+  askedAt?: number;
 }
 
 class Collector {
@@ -172,6 +174,10 @@ class Collector {
         this.#runs.set(execution, { effect, changes });
         break;
       }
+      case 'park-execution':
+      case 'resume-execution':
+        Object.assign(this.#runs.get(effect.execution) ?? {}, { askedAt: at });
+        break;
       default: // takes no time that is drawn
     }
   }
@@ -200,6 +206,15 @@ class Collector {
         run.released = event;
         this.#executors.set(run.effect.session, run.effect.container);
         this.#leftAt.set(run.effect.container, event.at);
+        break;
+      }
+      case 'execution-parked':
+      case 'execution-resumed': {
+        const { askedAt, effect } = this.#runs.get(event.execution) ?? {};
+        if (askedAt === undefined || effect?.ticket !== event.ticket) break;
+        const afterParking = event.kind === 'execution-resumed' && (event.cards?.parkings ?? 0) > 0;
+        const step = event.kind === 'execution-parked' ? 'park' : 'restore';
+        this.#add(afterParking ? 'parkAndRestore' : step, effect.session, event.at - askedAt);
         break;
       }
       case 'execution-replied':

@@ -275,6 +275,7 @@ class RunningAgent implements Agent {
       hasOtherGateways: (gateway.others ?? []).length > 0,
       ...(workspace === undefined ? {} : { workspace }),
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
+      suspends: true,
       ...capacity,
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),

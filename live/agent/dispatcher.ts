@@ -59,6 +59,10 @@ export class Dispatcher {
       this.#of.processes.keepFor(request.pooled, this.#of.replicas.restore(request)),
     'stored-kernel': ({ kernel }) => this.#of.replicas.stored(kernel),
     interrupt: ({ kernel, member }) => this.#of.replicas.get(kernel, member).interrupt(),
+    'suspend-cell': ({ kernel, member, attempt, mostMb }) =>
+      this.#of.replicas.get(kernel, member).suspend(attempt, mostMb),
+    'resume-cell': ({ kernel, member, attempt }) =>
+      this.#of.replicas.get(kernel, member).resume(attempt),
     // Answered at once: `pooled-ready` or `pooled-failed` follows.
     'start-pooled': ({ pooled, spec, argv }) => {
       void this.#of.processes.start(pooled, spec, argv);

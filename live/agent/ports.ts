@@ -7,7 +7,9 @@ import type {
   KernelPosition,
   KernelReport,
   MemberAddress,
+  ResumeAnswer,
   SaveAnswer,
+  SuspendAnswer,
 } from '../wire/messages.ts';
 
 /**
@@ -114,6 +116,9 @@ export interface Replica {
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void>;
   toKernel(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   interrupt(): Promise<void>;
+  /** Of the cell that runs here with this attempt; see Suspension. */
+  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
+  resume(attempt: number): Promise<ResumeAnswer>;
   /** Resolves when all outputs from that number on have left. */
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;

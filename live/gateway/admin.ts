@@ -22,6 +22,7 @@ import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
 import type { Brain } from './brain.ts';
+import { suspendedText } from './cells/suspensions.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
@@ -152,7 +153,7 @@ export class Admin {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
     const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
-    let reason = '';
+    let reason = suspendedText(this.#options.brain.loop, cell);
     if (!running) {
       const isFirst = isLoading || (at === 0 && kernel.running === undefined);
       reason = isFirst ? this.#options.brain.waiting.reasonOf(kernel) : 'behind another cell';

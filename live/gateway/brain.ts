@@ -12,6 +12,7 @@ import { Intake } from './cells/intake.ts';
 import { Proposals } from './cells/proposals.ts';
 import { Refusals } from './cells/refusals.ts';
 import { SavedFirst } from './cells/saved-first.ts';
+import { Suspensions } from './cells/suspensions.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { Forgotten, type ForgottenFile } from './control/forgotten.ts';
 import { Kernels } from './control/kernels.ts';
@@ -109,6 +110,7 @@ export class Brain {
   readonly #cellLimits: CellLimits;
   readonly #refusals: Refusals;
   readonly #driver: Driver;
+  readonly #suspensions: Suspensions;
   readonly #notices: Notices;
   readonly #forgotten: Forgotten;
   readonly quotas: Quotas;
@@ -219,7 +221,9 @@ export class Brain {
     const reconciler = new Reconciler({ ...low, cells });
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
     const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
-    this.#driver = new Driver({ ...parts, provisioning: this.provisioning });
+    const suspensions = new Suspensions(low);
+    this.#suspensions = suspensions;
+    this.#driver = new Driver({ ...parts, suspensions, provisioning: this.provisioning });
     const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
     const recovery = new Recovery({ ...parts, onNotice });
     this.recovery = recovery;
@@ -243,6 +247,9 @@ export class Brain {
       } catch (error) {
         log.error({ err: error, event: event.kind }, 'an event was not written down');
       }
+    const isOpened = event.kind === 'session-opened' || event.kind === 'session-adopted';
+    const user = isOpened ? this.table.bySession(event.session)?.meta.userId : undefined;
+    if (user !== undefined) this.quotas.tellShare(user);
     this.#driver.perform(event, effects);
     this.waiters.changed();
   }
@@ -266,6 +273,8 @@ export class Brain {
           if (kernel) {
             this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
             reportKept(this.loop, kernel, host.id, position);
+            if (position.member === kernel.running?.executor)
+              this.#suspensions.align(kernel, position.isSuspended === true);
           } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
         }

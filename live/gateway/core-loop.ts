@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import { seesCluster } from '../../core/books/state.ts';
+import { knowsUsers } from '../../core/books/state.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event, TimerKind } from '../../core/events.ts';
@@ -52,7 +52,7 @@ export class CoreLoop {
   constructor({ core, clock, log, perform, onBroken, userOf }: CoreLoopOptions) {
     this.core = core;
     // Journals say who owns what only where the policy could decide by it.
-    this.#userOf = seesCluster(core.state.policy) ? userOf : undefined;
+    this.#userOf = knowsUsers(core.state) ? userOf : undefined;
     this.#perform = perform;
     this.#onBroken = onBroken;
     this.#clock = clock;

@@ -1,6 +1,7 @@
 import type { Effect, Execute, StartContainer, StopContainer } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
+import type { Suspensions } from './cells/suspensions.ts';
 import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
@@ -17,6 +18,7 @@ export interface DriverOptions extends Uses<'loop' | 'table'> {
   provisioning: Provisioning;
   lifecycle: LifecycleRunner;
   cells: Cells;
+  suspensions: Suspensions;
   pools: Pools;
 }
 
@@ -40,6 +42,10 @@ export class Driver {
       switch (effect.kind) {
         case 'execute':
           this.#execute(effect);
+          break;
+        case 'park-execution':
+        case 'resume-execution':
+          this.#options.suspensions.perform(effect);
           break;
         case 'abort':
           cells.aborted(effect, this.#lossOf(event));
@@ -74,7 +80,7 @@ export class Driver {
         case 'release-host':
           provisioning.released(effect.host);
           break;
-        default: // rates, suspensions and checkpoints are not asked for by policies that run here
+        default: // rates and checkpoints are not asked for by policies that run here
       }
     }
     // A prewarmed process has failed to start after core had given its container to a visit.

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
+import { keptAfter } from '../../core/books/share-book.ts';
 import { heldGpus } from '../../core/cards/keeping.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -16,7 +17,7 @@ const WEEK_DAYS = 7;
 const GPU_MS_PER_HOUR = 3_600_000 * 1000;
 const BYTES_PER_MB = 1e6;
 
-type Kind = keyof QuotaChange;
+type Kind = Exclude<keyof QuotaChange, 'weight' | 'priority'>;
 /** How people name what there is a limit of, and the option of `nbos quota` for it. */
 const WORDS: { readonly [K in Kind]: readonly [what: string, option: string] } = {
   kernels: ['kernels', 'kernels'],
@@ -29,7 +30,17 @@ const MOST = z.number().min(0).optional();
 const STORED = z.object({
   v: z.literal(1),
   /** limits of single users */
-  own: z.record(z.string(), z.object({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST })),
+  own: z.record(
+    z.string(),
+    z.object({
+      kernels: MOST,
+      gpus: MOST,
+      gpuHours: MOST,
+      stateMb: MOST,
+      weight: z.number().positive().optional(),
+      priority: z.number().optional(),
+    }),
+  ),
   /** thousandths of a GPU × ms, by day since the epoch and user */
   days: z.record(z.string(), z.record(z.string(), z.number())),
 });
@@ -49,6 +60,8 @@ export class Quotas {
   readonly #options: QuotasOptions;
   readonly #stored: Stored;
   readonly #history: UsageHistory;
+  /** users whose share core has been told */
+  readonly #shared = new Set<string>();
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
 
@@ -65,11 +78,11 @@ export class Quotas {
 
   /** To be told of every event of core. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
-    const { containers, executions } = this.#options.loop.core.state;
+    const { containers } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept') this.#look(containers.get(event.container)?.session ?? -1);
-    // A suspended cell goes on without another `execute`.
-    if ('execution' in event) this.#look(executions.slots[event.execution]?.session ?? -1);
-    for (const effect of effects) if (effect.kind === 'execute') this.#look(effect.session);
+    for (const effect of effects)
+      if (effect.kind === 'execute' || effect.kind === 'resume-execution')
+        this.#look(effect.session);
     for (const [session, { gpuMillis }] of this.#held)
       if (gpuMillis !== this.#gpuMillisOf(session)) this.#look(session);
   };
@@ -139,18 +152,59 @@ export class Quotas {
       gpus: { used: gpuMillis / 1000, most: own.gpus ?? limits.gpusPerUser },
       gpuHours: { used: gpuMs / GPU_MS_PER_HOUR, most: own.gpuHours ?? limits.gpuHoursPerWeek },
       stateMb: { used: bytes / BYTES_PER_MB, most: own.stateMb ?? limits.userStateMb },
+      ...this.#shareOf(name),
     };
+  }
+
+  #shareOf(name: string): { weight: number; priority: number } {
+    const { userWeights, userPriorities } = this.#options.loop.core.state.config;
+    const of = (numbers: Readonly<Record<string, number>>): number | undefined =>
+      Object.hasOwn(numbers, name) ? numbers[name] : undefined;
+    const { weight = of(userWeights) ?? 1, priority = of(userPriorities) ?? 0 } =
+      this.#stored.own[name] ?? {};
+    return { weight, priority };
+  }
+
+  /** Tells core a user's weight and priority; the first time also what earlier gateways counted. */
+  tellShare(name: string, isChanged = false): void {
+    const { loop, table } = this.#options;
+    const isKnown = this.#shared.has(name);
+    if (!loop.core.state.takesTurns || (isKnown && !isChanged)) return;
+    this.#shared.add(name);
+    const lately = isKnown ? {} : { latelyGpuMillis: this.#lately(name) };
+    loop.post({
+      kind: 'user-shared',
+      user: table.numberOfUser(name),
+      ...this.#shareOf(name),
+      ...lately,
+    });
+  }
+
+  /** Usage is kept by the day, so it is taken as spread evenly over each. */
+  #lately(name: string): number {
+    const { usageMemoryMs } = this.#options.loop.core.state.config;
+    const now = Date.now();
+    let lately = 0;
+    for (const [day, users] of Object.entries(this.#stored.days)) {
+      const from = Number(day) * DAY_MS;
+      const to = Math.min(now, from + DAY_MS);
+      if (to <= from || !Object.hasOwn(users, name)) continue;
+      const part = keptAfter(now - to, usageMemoryMs) - keptAfter(now - from, usageMemoryMs);
+      lately += (users[name]! / (to - from)) * part;
+    }
+    return Math.round(lately);
   }
 
   /** New limits for one user. */
   set(name: string, change: QuotaChange): UserUsage {
     const own = { ...this.#stored.own[name] };
-    for (const kind of Object.keys(change) as Kind[]) {
+    for (const kind of Object.keys(change) as (keyof QuotaChange)[]) {
       const most = change[kind] ?? null;
       if (most === null) delete own[kind];
       else own[kind] = most;
     }
     this.#stored.own[name] = own;
+    this.tellShare(name, true);
     this.save();
     return this.usageOf(name);
   }

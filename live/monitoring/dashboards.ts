@@ -54,9 +54,10 @@ const CLUSTER: Board = {
       ['nbos_cells_waiting', 'waiting'],
     ),
     graph(
-      { title: 'Moves', description: 'Replicas moved to another host, and hosts lost, in an hour' },
+      { title: 'Moves', description: 'Replicas moved, hosts lost and cells suspended in an hour' },
       ['increase(nbos_migrations_total[1h])', 'replicas moved'],
       ['increase(nbos_hosts_lost_total[1h])', 'hosts lost'],
+      ['increase(nbos_suspensions_total[1h])', 'cells suspended'],
     ),
     table(
       { title: 'Free disk', description: 'For the logs and files of kernels', unit: 'bytes' },

@@ -1,4 +1,4 @@
-import type { KeptCards } from '../../core/cards/kept.ts';
+import type { CardWork, KeptCards } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
@@ -77,6 +77,10 @@ export type GatewayRequest =
   | { t: 'see-workspace'; mark: string }
   /** interrupt_request on control, SIGINT when it is not answered. */
   | { t: 'interrupt'; kernel: string; member: number }
+  /** Only to agents whose hello `suspends`. Answered by SuspendAnswer; see `park-execution`. */
+  | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
+  /** Answered by ResumeAnswer once the cell has its cards back, and its code runs. */
+  | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
   /** Sends again the outputs of the kernel numbered `from` and later, as `output`. */
@@ -85,6 +89,18 @@ export type GatewayRequest =
   /** Answered by the names of the processes that wait for a kernel. */
   | { t: 'list-pooled' }
   | { t: 'fault'; fault: AgentFault };
+
+/** `usedMb`: GPU memory without contexts; left out where CUDA has not started. */
+export type SuspendAnswer = { usedMb?: number | undefined } & (
+  | { devices: readonly number[] }
+  | { refused: 'busy' | 'large' | 'unparkable' }
+);
+
+export interface ResumeAnswer {
+  /** false: the cell has ended, or was asked to suspend meanwhile */
+  isResumed: boolean;
+  cards?: CardWork | undefined;
+}
 
 /** How a kernel is to begin anew. */
 export interface Beginning {
@@ -273,6 +289,8 @@ export interface AgentHello {
   hasOtherGateways?: boolean;
   /** it asks for grants, and which accounts it can run kernels as; agents of 0.1 do not */
   grants?: 'any-account' | 'own-account';
+  /** it can suspend a running cell */
+  suspends?: boolean;
   /** folder that its kernels work in, where that must be looked at */
   workspace?: string;
   /** the URL of its store as `sharedUrl` gives it, or 'none'; agents of 0.1 leave it out */
@@ -310,6 +328,8 @@ export interface KernelPosition {
   gpuIdleMs?: number;
   /** what the process keeps of the host's GPUs; left out until CUDA has started in it */
   kept?: KeptCards;
+  /** its cell stands still, and holds no GPUs */
+  isSuspended?: boolean;
 }
 
 /** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */

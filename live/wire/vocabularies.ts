@@ -19,6 +19,8 @@ const FROM_GATEWAY = {
   'change-members': 'kernel:s',
   'recover-replica': 'kernel:s member:n as:n',
   interrupt: 'kernel:s member:n',
+  'suspend-cell': 'kernel:s member:n attempt:n mostMb:n',
+  'resume-cell': 'kernel:s member:n attempt:n',
   'start-pooled': 'pooled:s spec:s argv:a',
   'stop-pooled': 'pooled:s',
   'restore-replica': 'meta:o member:n beyond:n after:n empty:b waiting:a pooled:s',

@@ -1,5 +1,6 @@
-import { delayOf, type Execution, STEP } from '../../core/books/execution-book.ts';
+import { delayOf, type Execution, isUnderWay, STEP } from '../../core/books/execution-book.ts';
 import type { State } from '../../core/books/state.ts';
+import { stoodStillMs } from '../../core/cells/suspension.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
@@ -143,8 +144,9 @@ export class Recorder implements Observer {
     for (const execution of this.state!.executions.slots) {
       if (execution.state === 'done') continue;
       const runMs = Math.max(0, runMsOf(execution));
-      if (execution.state === 'running' || execution.state === 'suspending') {
+      if (isUnderWay(execution)) {
         execution.steps[STEP.run]! += runMs;
+        execution.steps[STEP.suspended]! += stoodStillMs(execution, at);
       } else if (execution.state !== 'replying') {
         execution.steps[execution.step]! += at - execution.stepSince;
       }

@@ -72,6 +72,7 @@ export function summarize(input: SummaryInput): Summary {
     restarts: done.restarts,
     rebuilt_cells: done.rebuiltCells,
     own_card_waits: done.ownCardWaits,
+    suspensions: done.suspensions,
     scale_outs: done.scaleOuts,
     scale_ins: done.scaleIns,
     hosts_lost: done.hostsLost,

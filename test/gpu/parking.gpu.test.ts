@@ -1,8 +1,10 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { textOf } from '../live/e2e/notebook-client.ts';
 import { whileFilled } from './card.ts';
 import {
+  CELL_MS,
   COPIED_MB,
   DRIVER,
   IS_PRETEND,
@@ -28,7 +30,13 @@ def allocate(call, *flags):
 `;
 
 test.before(async () => {
-  host = await OneHost.up(['gpuParkMs=8000', 'collectAfterMs=1', 'gpuSyncMb=16']);
+  host = await OneHost.up([
+    'gpuParkMs=8000',
+    'collectAfterMs=1',
+    'gpuSyncMb=16',
+    'queueOrder=fair',
+    'timeSliceMs=0',
+  ]);
   notebook = await host.notebook();
 });
 test.after(() => host.stop());
@@ -63,6 +71,39 @@ ${DRIVER}.cuMemcpyDtoH_v2(content, ctypes.c_uint64(raw), ctypes.c_size_t(4))
 print(x.tolist(), big.tolist(), content.raw, next(begun))
 del content, pred, begun, big`);
   assert.is(seen, `${pid}\n[0.0, 1.0, 2.0, 3.0] [0.0, 1.0] b'kept' 2`);
+});
+
+test('a running cell is parked for a neighbour with its forked workers, and goes on', async () => {
+  const training = notebook.client.execute(
+    `# nbos: background
+import ctypes, multiprocessing, os, time
+worker = multiprocessing.get_context('fork').Process(target=time.sleep, args=[600], daemon=True)
+worker.start()
+# Its calls keep the interpreter's lock, also while they block.
+keeping = ctypes.PyDLL('libcuda.so.1')
+step, steps = torch.zeros(1).cuda(), 0
+print('trains', flush=True)
+try:
+    while True:
+        assert keeping.cuCtxSynchronize() == 0
+        step.copy_(torch.tensor([step.item() + 1])); steps += 1
+        if time.time() % 0.5 < 0.001: print('.', end='', flush=True)
+except KeyboardInterrupt:
+    print(0 <= step.item() - steps <= 1, x.tolist())
+finally:
+    worker.kill(); worker.join(); del worker, keeping, step`,
+    { limitMs: CELL_MS },
+  );
+  const said = () => textOf(training.outputs);
+  await host.system.until('it trains', async () => said().includes('trains'));
+  const usedMb = await host.evict();
+  if (IS_PRETEND) assert.is(usedMb, 0);
+  const before = said().length;
+  await host.system.until('it goes on', async () => said().length > before);
+  await host.system.json(`/api/kernels/${notebook.id}/interrupt`, { method: 'POST' });
+  assert.is((await training.done)['status'], 'ok');
+  assert.match(said(), 'True [0.0, 1.0, 2.0, 3.0]');
+  assert.is(await notebook.printed(PID), pid);
 });
 
 onPretend(test, 'only a cell that names a tensor copies it, once', async () => {

@@ -11,6 +11,7 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   subscription: 'Oversubscription',
   execution: 'Queues and executions',
   cards: 'GPU memory between cells',
+  turns: 'Fair turns',
   prewarm: 'Prewarming',
   reclamation: 'Idle reclamation',
   latency: 'Simulated latencies',

@@ -142,8 +142,8 @@ export function parseSettings(
   for (const word of words) {
     const equals = word.indexOf('=');
     if (equals <= 0) throw new NbosError('usage', `--set: expected key=value, found "${word}"`);
-    const member = /^policyOptions\.([^=]+)=/.exec(word)?.[1];
-    const key = member === undefined ? word.slice(0, equals) : 'policyOptions';
+    const [, key = word.slice(0, equals), member] =
+      /^(policyOptions|userWeights|userPriorities)\.([^=]+)=/.exec(word) ?? [];
     const option = optionNamed(key, '--set', table);
     const value = settingValue(option, word.slice(equals + 1));
     const given = member === undefined ? value : { ...(config[key] as object), [member]: value };
@@ -173,6 +173,18 @@ function settingValue(option: Option, text: string): unknown {
 
 /** Refuses values that are legal alone but contradict each other; `config` is complete. */
 export function checkConfig(config: Config): void {
+  if (config.strictOrder && config.queueOrder === 'fair')
+    throw new NbosError(
+      'config-bad-value',
+      'strictOrder: a suspended cell at the head of a fair queue would hold up all hosts',
+      'Leave out strictOrder, or choose another queueOrder.',
+    );
+  for (const [user, weight] of Object.entries(config.userWeights))
+    if (!(weight > 0))
+      throw new NbosError(
+        'config-bad-value',
+        `userWeights.${user}: expected more than 0, found ${weight}`,
+      );
   const pairs = [
     ['gatewayMinMs', 'gatewayMaxMs'],
     ['prewarmedMinMs', 'prewarmedMaxMs'],

@@ -10,6 +10,7 @@ export interface SessionTimes {
 /** What differs in the copy of a session; everything left out stays as it is. */
 export interface SessionChange extends SessionTimes {
   readonly id?: string;
+  readonly user?: string;
   /** first cell kept and the one after the last, as indexes into the trace's cells */
   readonly from?: number;
   readonly to?: number;
@@ -61,7 +62,7 @@ export class TraceCopy {
       startMs: change.startMs ?? sessions.startMs[s]!,
       endMs: change.endMs ?? sessions.endMs[s]!,
       gpuType: this.#trace.gpuTypes[sessions.gpuType[s]!]!,
-      user: this.#trace.users[sessions.user[s]!]!,
+      user: change.user ?? this.#trace.users[sessions.user[s]!]!,
       ...((change.keepShape ?? all) ? { shape } : {}),
     });
     for (let c = from; c < to; c++) {

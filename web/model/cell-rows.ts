@@ -1,5 +1,6 @@
 import { type Execution, enterStep, STEP, STEPS } from '../../core/books/execution-book.ts';
 import type { State } from '../../core/books/state.ts';
+import { stoodStillMs } from '../../core/cells/suspension.ts';
 import { refusalOf } from '../../core/hosts/admission.ts';
 import { REFUSALS, type Refusal } from '../../core/record/reasons.ts';
 import type { CellView } from './view.ts';
@@ -60,9 +61,11 @@ export function rowOf(
   refused: Refused,
 ): CellRow {
   const steps = execution.steps.slice();
-  if (status === 'running') {
+  if (status === 'running' || execution.state === 'suspended') {
     // The parts of its way from `execute` on are told when it ends.
-    if (execution.state !== 'replying') steps[STEP.run]! += at - execution.executedAt;
+    const stoodMs = stoodStillMs(execution, at);
+    if (execution.state !== 'replying') steps[STEP.run]! += at - execution.executedAt - stoodMs;
+    steps[STEP.suspended]! += stoodMs;
   } else if (status === 'waiting') enterStep({ ...execution, steps }, STEP.queue, at);
   // Written out, because this is done for every cell of a journal.
   return {

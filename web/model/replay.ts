@@ -35,6 +35,7 @@ const FACTS: Partial<Record<Fact['fact'], HappeningKind>> = {
   migrate: 'migrate',
   'replica-lost': 'replica-lost',
   suspend: 'suspend',
+  resume: 'resume',
 };
 const KEPT_HAPPENINGS = 2_000;
 

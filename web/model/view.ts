@@ -156,4 +156,5 @@ export type HappeningKind =
   /** detail: completed, aborted, rejected */
   | 'reply'
   | 'replica-lost'
-  | 'suspend';
+  | 'suspend'
+  | 'resume';

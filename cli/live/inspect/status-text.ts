@@ -90,7 +90,8 @@ function queueText({ queue, replicas }: KernelStatus): string {
   const running = queue.filter(({ state }) => state === 'running').length;
   const waiting = queue.filter(({ state }) => state === 'waiting');
   const parts: string[] = [];
-  if (running > 0) parts.push(`${running} running`);
+  const isSuspended = queue.some(({ state, reason }) => state === 'running' && reason !== '');
+  if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
   if (waiting.length > 0) {
     const { reason, sinceMs } = waiting[0]!;
     const why = reason === '' ? '' : `: ${reason}, ${formatDuration(sinceMs)}`;

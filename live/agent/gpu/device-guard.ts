@@ -31,6 +31,10 @@ export interface KernelDevices {
   /** Whether the parked process fits on these devices: a restore that lacks memory is final. */
   fits(devices: readonly number[]): Promise<boolean>;
   release(cell: number): void;
+  roomToSuspendMb(cell: number): number | undefined;
+  suspend(cell: number, usedMb: number | undefined): readonly number[];
+  reclaim(cell: number): readonly number[] | undefined;
+  withdraw(): void;
   /**
    * Lets a process use what the cell has taken, until it is released. Rejects `gpu-lease-failed`.
    * Undefined where nothing is behind the devices.
@@ -140,6 +144,18 @@ export class DeviceGuard {
         gpus.withdraw(kernel);
         this.#close(kernel, gpus.release(kernel, cell));
       },
+      roomToSuspendMb: (cell) => gpus.roomToSuspendMb(kernel, cell),
+      suspend: (cell, usedMb) => {
+        const before = resident();
+        const ids = gpus.suspend(kernel, cell, usedMb);
+        if (usedMb !== undefined) this.#freed.expect(before.length > 0 ? before : ids);
+        this.#idleSince.delete(kernel);
+        this.#changes++;
+        this.#close(kernel, ids);
+        return ids;
+      },
+      reclaim: (cell) => gpus.reclaim(kernel, cell),
+      withdraw: () => gpus.withdraw(kernel),
       open: this.#access && ((pid, ids) => this.#open(kernel, pid, ids)),
       visit: (pid, work, parked) => {
         const ids = parked ? (gpus.keptBy(kernel)?.cards ?? []) : resident();
@@ -310,7 +326,9 @@ export class DeviceGuard {
     if (changes !== this.#changes) return;
     for (const [index, { id, pid }] of users.entries()) {
       const ids = used?.[index] ?? [];
-      if (ids.length > 0 && this.#pids.get(id) === pid) this.#judge(id, ids);
+      // The paused workers of a suspended cell still have the device files that they inherited.
+      if (ids.length > 0 && this.#pids.get(id) === pid && !this.gpus.isSuspended(id))
+        this.#judge(id, ids);
     }
   }
 

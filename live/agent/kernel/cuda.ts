@@ -1,4 +1,7 @@
 import { isCount } from '../../log/value-checks.ts';
+import { type Held, holdProcess, type ParkAnswer } from './held-process.ts';
+
+export type { ParkAnswer };
 
 const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
 const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
@@ -29,12 +32,6 @@ export interface ShownDevices {
   readonly spare?: readonly number[];
 }
 
-/** After `refused` the process goes on as before; after `failed` it is unusable. */
-export interface ParkAnswer {
-  readonly state: 'done' | 'refused' | 'failed';
-  readonly reason: string;
-}
-
 /** Requests about the cards of one process. They reject `kernel-died` and `kernel-timeout`. */
 export interface KernelCuda {
   readonly facts: CudaFacts;
@@ -46,7 +43,16 @@ export interface KernelCuda {
   park(limitMs: number): Promise<ParkAnswer>;
   /** `pairs`: the old and the new UUID of every visible card; none for the same cards. */
   restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
+  /** While a cell runs: its GPU memory now, and why it cannot be parked, or ''. */
+  measure(): Promise<{ usedMb: number; reason: string }>;
+  /** Parks the process in the middle of its cell. */
+  hold(limitMs: number): Promise<Held | ParkAnswer>;
 }
+
+/** A suspension has no limit, and a timer must have one. */
+const LONGEST_MS = 2 ** 31 - 1;
+/** A cell that keeps the interpreter for longer is asked again later. */
+const MEASURE_MS = 5_000;
 
 type Answer = Record<string, unknown>;
 type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number) => Promise<Answer>;
@@ -54,10 +60,12 @@ type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number)
 /** KernelCuda over the helper's messages. */
 export class HelperCuda implements KernelCuda {
   readonly #ask: Ask;
+  readonly #spool: () => string;
   #facts = NO_CUDA;
 
-  constructor(ask: Ask) {
+  constructor(ask: Ask, spool: () => string) {
     this.#ask = ask;
+    this.#spool = spool;
   }
 
   get facts(): CudaFacts {
@@ -92,6 +100,21 @@ export class HelperCuda implements KernelCuda {
   async restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number) {
     const asked = { ...shown, pairs };
     return answerOf(await this.#ask('control', 'nbos_restore_request', asked, limitMs));
+  }
+
+  async measure(): Promise<{ usedMb: number; reason: string }> {
+    const answer = await this.#ask('control', 'nbos_measure_request', {}, MEASURE_MS);
+    const usedMb = isCount(answer['usedMb']) ? (answer['usedMb'] as number) : 0;
+    const { reason } = answerOf(answer);
+    this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
+    return { usedMb, reason };
+  }
+
+  hold(limitMs: number): Promise<Held | ParkAnswer> {
+    const lockMs = Math.ceil(limitMs / 2);
+    const ask = async (name: string): Promise<ParkAnswer> =>
+      answerOf(await this.#ask('control', 'nbos_suspend_request', { name, lockMs }, LONGEST_MS));
+    return holdProcess(this.#spool(), ask, limitMs);
   }
 }
 

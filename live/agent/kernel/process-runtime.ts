@@ -79,9 +79,12 @@ export class ProcessRuntime implements KernelRuntime {
   #mayBeBusy = false;
   readonly #mark = new BegunMark();
   readonly #subshells = new Subshells();
-  readonly #cuda = new HelperCuda((channel, type, content, ms = this.#limits.loadMs) =>
-    this.#kernel!.ask(channel, type, content, ms),
+  readonly #cuda = new HelperCuda(
+    (channel, type, content, ms = this.#limits.loadMs) =>
+      this.#kernel!.ask(channel, type, content, ms),
+    () => this.#exchange!.folders.spool,
   );
+  #isPaused = false;
   /** state is being loaded: what it prints is nobody's output */
   #applying = false;
   /** The user has called `exit()`. */
@@ -395,7 +398,8 @@ export class ProcessRuntime implements KernelRuntime {
   /** One of reply and idle is here: the other comes at once, or was lost. */
   #impatience(running: Running): NodeJS.Timeout {
     return setTimeout(() => {
-      if (running.reply !== undefined) running.done();
+      if (this.#isPaused) running.timer = this.#impatience(running);
+      else if (running.reply !== undefined) running.done();
       else
         running.fail(
           new NbosError(
@@ -437,7 +441,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   #ping(): void {
-    if (this.#helper) this.#kernel?.tell('control', 'nbos_ping_request');
+    if (this.#helper && !this.#isPaused) this.#kernel?.tell('control', 'nbos_ping_request');
     void this.#kernel?.process?.attend().catch(() => undefined);
   }
 
@@ -454,10 +458,12 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   pause(): void {
+    this.#isPaused = true;
     this.#kernel?.process?.pause();
   }
 
   resume(): void {
+    this.#isPaused = false;
     this.#kernel?.process?.resume();
   }
 

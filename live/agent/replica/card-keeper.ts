@@ -57,6 +57,12 @@ export class CardKeeper {
     return Math.max(0, earnedAfterMs - this.#ranMs);
   }
 
+  /** How long parking or restoring the process may take. */
+  get parkLimitMs(): number {
+    const { limits, process } = this.#of;
+    return Math.round(limits.gpuParkMs + process.cuda.usedMb / SLOW_MB_PER_MS);
+  }
+
   /** Undefined unless the process is being saved, parked or restarted. */
   get work(): Promise<void> | undefined {
     return this.#work;
@@ -178,10 +184,10 @@ export class CardKeeper {
     what: 'parked' | 'restored',
     call: (cuda: KernelCuda, limitMs: number) => Promise<ParkAnswer>,
   ): Promise<ParkAnswer> {
-    const { devices, process, limits } = this.#of;
+    const { devices, process } = this.#of;
     const { generation, pid, cards } = process;
     if (cards === undefined) return { state: 'refused', reason: 'it has no helper' };
-    const limitMs = Math.round(limits.gpuParkMs + process.cuda.usedMb / SLOW_MB_PER_MS);
+    const limitMs = this.parkLimitMs;
     const answer = await devices
       .visit(pid, () => call(cards, limitMs), true)
       .catch((error: Error & { code?: string }): ParkAnswer => {

@@ -6,6 +6,7 @@ import type { CellResult, CellRun } from '../kernel/runtime.ts';
 import { CardLease, type LeaseOf } from './card-lease.ts';
 import { Fence } from './fence.ts';
 import { ProcessEnded } from './lane.ts';
+import { Suspension } from './suspension.ts';
 
 export type CellOf = LeaseOf;
 
@@ -34,6 +35,7 @@ const YIELD: Outcome = { type: 'yield' };
  */
 export class CellRunner {
   readonly start: StartEntry;
+  readonly suspension: Suspension;
   readonly #submit: SubmitEntry;
   readonly #of: CellOf;
   readonly #fence: Fence;
@@ -42,6 +44,8 @@ export class CellRunner {
   /** of the process that the cell has reached, -1 for none */
   #generation = -1;
   #ranAt = 0;
+  /** its code has ended, and its result waits for the end of a suspension */
+  #hasResult = false;
   #conclude: (outcome: Outcome) => void = () => undefined;
 
   constructor(of: CellOf, start: StartEntry, submit: SubmitEntry) {
@@ -49,6 +53,12 @@ export class CellRunner {
     this.start = start;
     this.#submit = submit;
     this.#lease = new CardLease(of, start, submit);
+    this.suspension = new Suspension({
+      ...of,
+      cell: start.cell,
+      isRunning: () => this.#phase === 'running' && !this.#hasResult && !this.#fence.paused,
+      isOver: () => this.#phase === 'over',
+    });
     const { fenceMarginMs: marginMs, contactMs } = of.limits;
     this.#fence = new Fence({ patience: start.patience ?? PATIENCE, marginMs, contactMs });
   }
@@ -81,7 +91,7 @@ export class CellRunner {
   }
 
   get isPaused(): boolean {
-    return this.#fence.paused;
+    return this.#fence.paused || this.suspension.isActive;
   }
 
   /**
@@ -118,10 +128,20 @@ export class CellRunner {
 
   /**
    * `silentMs`: how long ago those were last heard of who may decide the cell without this host.
+   * A suspended cell does not wait for a gateway that has been silent for long.
    */
-  tick(silentMs: number): void {
-    if (this.#phase !== 'running') return;
-    const { process, now } = this.#of;
+  tick(silentMs: number, gatewaySilentMs = (): number => 0): void {
+    if (this.#phase !== 'running' || this.suspension.isChanging) return;
+    const { process, now, limits } = this.#of;
+    if (this.suspension.isSuspended) {
+      const isAlone = (): boolean => gatewaySilentMs() > limits.resumeAloneMs;
+      // A host that is cut off from those who decide would only pause the cell again.
+      if (isAlone() && silentMs < limits.resumeAloneMs)
+        this.suspension
+          .resume(isAlone)
+          .catch((error) => this.#warn(error, 'a cell was not resumed'));
+      return;
+    }
     switch (this.#fence.check(now(), silentMs, now() - this.#ranAt)) {
       case 'pause':
         process.pause();
@@ -181,6 +201,8 @@ export class CellRunner {
         };
         return runtime.run(run);
       });
+      this.#hasResult = true;
+      if (this.suspension.isActive) await this.suspension.over();
       if (this.isInProcess) this.#lease.bind();
       return { type: 'end', result, prepareMs: this.#ranAt - from, cards };
     } catch (error) {

@@ -39,6 +39,7 @@ const KERNEL = {
   devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
   gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
   gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
+  resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
   gpuSyncMb: [
     64,
     'most GPU state that is saved before its cell replies; more is saved after the lease',

@@ -13,7 +13,9 @@ import type {
   KernelPosition,
   KernelReport,
   MemberAddress,
+  ResumeAnswer,
   SaveAnswer,
+  SuspendAnswer,
 } from '../../wire/messages.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
@@ -60,6 +62,8 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #teller: Teller;
   readonly #cellOf: CellOf;
   #cell: CellRunner | undefined;
+  /** the suspended cell that is interrupted once it goes on */
+  #interrupted: CellRunner | undefined;
   readonly #faults: CellFault[] = [];
   #dead = false;
   /** the last time at which no cell waited for an executor */
@@ -306,7 +310,9 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#hurryForCells();
     this.#watchDevices();
     this.#keeper.tick(this.#cell?.blockedMs);
-    this.#cell?.tick(silenceOf(this.#group.voterHosts, peers, now()));
+    this.#cell?.tick(silenceOf(this.#group.voterHosts, peers, now()), () =>
+      peers.gatewaySilentMs(),
+    );
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
     this.#changes.tick(isIdle && this.#isExecutor);
@@ -358,7 +364,26 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   async interrupt(): Promise<void> {
-    if (this.#cell?.interruptEarly() !== true) await this.#process.interrupt();
+    const cell = this.#cell;
+    if (cell?.suspension.isActive) {
+      if (this.#interrupted === cell) return;
+      this.#interrupted = cell;
+      const later = cell.suspension.over().then(() => {
+        this.#interrupted = undefined;
+        return this.#cell === cell ? this.interrupt() : undefined;
+      });
+      this.#inBackground('a cell was not interrupted', later);
+    } else if (cell?.interruptEarly() !== true) await this.#process.interrupt();
+  }
+
+  async suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
+    const cell = this.#cell;
+    return cell?.start.attempt === attempt ? cell.suspension.suspend(mostMb) : { refused: 'busy' };
+  }
+
+  async resume(attempt: number): Promise<ResumeAnswer> {
+    const cell = this.#cell;
+    return cell?.start.attempt === attempt ? cell.suspension.resume() : { isResumed: false };
   }
 
   resendOutputs(from: number): Promise<void> {
@@ -422,9 +447,12 @@ export class KernelReplica implements Replica, GroupMachine {
     return { ...this.#reporter.report(), ...this.#kept() };
   }
 
-  #kept(): Pick<KernelPosition, 'kept'> {
+  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended'> {
     const kept = this.#options.devices.kept();
-    return kept === undefined ? {} : { kept };
+    return {
+      ...(kept && { kept }),
+      ...(this.#cell?.suspension.isSuspended && { isSuspended: true }),
+    };
   }
 
   fault(fault: AgentFault): void {

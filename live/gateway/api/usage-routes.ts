@@ -7,7 +7,14 @@ import type { Route } from '../http/responses.ts';
 import type { Users } from '../users.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
-export const CHANGE = z.strictObject({ kernels: MOST, gpus: MOST, gpuHours: MOST, stateMb: MOST });
+export const CHANGE = z.strictObject({
+  kernels: MOST,
+  gpus: MOST,
+  gpuHours: MOST,
+  stateMb: MOST,
+  weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
+  priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
+});
 
 const DATE = /^\d{4}(-\d\d){0,2}$/;
 

@@ -26,6 +26,10 @@ export class Allowance {
     return this.#options.loop.core.state.policy.dynamicRequests;
   }
 
+  get takesTurns(): boolean {
+    return this.#options.loop.core.state.takesTurns;
+  }
+
   most(kernel: LiveKernel): number {
     const { gpus, gpuHours } = this.#options.quotas.usageOf(kernel.meta.userId);
     if (gpuHours.most > 0 && gpuHours.used >= gpuHours.most) return 0;

@@ -1,3 +1,4 @@
+import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -6,6 +7,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import type { Cells } from './cells.ts';
+import { executionOf } from './core-terms.ts';
 
 export interface CellLimitsOptions extends Uses<'loop' | 'table' | 'limits'> {
   cells: Cells;
@@ -73,11 +75,12 @@ export class CellLimits {
     const { loop, limits } = this.#options;
     const watched = this.#of(cell);
     const { outputBytes } = watched;
+    const execution = executionOf(loop, cell);
     const idleMs = kernel.members.get(cell.executor)?.position?.gpuIdleMs ?? 0;
     const all: Limit[] = [
       {
         name: 'maxCellMs',
-        used: loop.now() - cell.startedAt,
+        used: loop.now() - cell.startedAt - (execution ? stoodStillMs(execution, loop.now()) : 0),
         rule: (ms) => `run for more than ${formatDuration(ms)}`,
       },
       {

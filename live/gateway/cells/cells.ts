@@ -7,11 +7,11 @@ import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import { needOfGpus } from '../kernels/request.ts';
+import { backgroundOf, needOfGpus } from '../kernels/request.ts';
 import { patienceOf } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
-import { submittedAtOf } from './core-terms.ts';
+import { isSuspended, submittedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
@@ -137,15 +137,18 @@ export class Cells {
     const moves = moveEveryCell() ? { moves: true } : {};
     const asked = { session: kernel.session, cell: cell.cell, need: cell.submit.need, ...moves };
     const submittedAt = submittedAtOf(loop, cell);
-    loop.post({ kind: 'cell-submitted', ...asked, expectedMs: -1, submittedAt });
+    const background = loop.core.state.takesTurns && backgroundOf(cell.submit);
+    loop.post({ kind: 'cell-submitted', ...asked, ...background, expectedMs: -1, submittedAt });
     notices.watch(kernel);
   }
 
   /** What does not arrive there is not tried again. */
-  #interrupt(kernel: LiveKernel, { executor: member }: Cell): void {
-    const { links, log } = this.#options;
+  #interrupt(kernel: LiveKernel, cell: Cell): void {
+    const member = cell.executor;
+    const { links, log, loop } = this.#options;
     const host = kernel.members.get(member)?.host;
     if (host === undefined) return;
+    if (isSuspended(loop, cell)) loop.post({ kind: 'cell-interrupted', session: kernel.session });
     const asked = links.request(host, { t: 'interrupt', kernel: kernel.id, member });
     inBackground(log, 'not interrupted', asked, { kernel: kernel.id });
   }
@@ -298,6 +301,12 @@ export class Cells {
     const why = gpus > 0 ? this.#options.quotas.whyNot(userId, need.gpuMillis) : '';
     const refusal = why && `this cell uses variables on a GPU, and so needs one: ${why}`;
     this.step(kernel, cell, { kind: 'yielded', attempt, ...(gpus > 0 && { need, refusal }) });
+  }
+
+  /** Whether the kernel's first cell waits to start, or is suspended. */
+  standsStill(kernel: LiveKernel): boolean {
+    const { running } = kernel;
+    return running ? isSuspended(this.#options.loop, running) : kernel.waiting().length > 0;
   }
 
   /** The user's interrupt, of the cell that runs or is the next to run. */

@@ -1,3 +1,4 @@
+import type { Execution } from '../../../core/books/execution-book.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -20,6 +21,18 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   const stateCommitMs = left;
   const steps = { stateReadMs, electionMs, deviceLoadMs, runMs, deviceUnloadMs: 0, stateCommitMs };
   return cards === undefined ? steps : { ...steps, cards };
+}
+
+/** The cell's run in core's books; undefined when core counts on none. */
+export function executionOf(loop: CoreLoop, { execution, ticket }: Cell): Execution | undefined {
+  const booked = loop.core.state.executions.slots[execution];
+  return ticket !== 0 && booked?.ticket === ticket ? booked : undefined;
+}
+
+/** Whether the cell's code stands still, or is being stopped or restored. */
+export function isSuspended(loop: CoreLoop, cell: Cell | undefined): boolean {
+  const turn = cell && executionOf(loop, cell)?.turn;
+  return turn !== undefined && turn.stoppedAt !== -1;
 }
 
 /** When a cell that a host reports was started, on core's clock; now where the log does not say. */

@@ -30,6 +30,7 @@ export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 
 
 /** An idle kernel always takes a request of this size, whatever its user's other kernels hold. */
 const SMALL_BYTES = 8_192;
+const NO_TURNS = 'this cell runs like any other: background cells need the policy fair.';
 const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';
 
 /** Takes execute_requests in: who they are from, what they need, whether they were here before. */
@@ -82,9 +83,10 @@ export class Intake {
   }
 
   /** Said at once, because the cell may wait for the GPU that its hint was meant to avoid. */
-  #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus }: Hints): void {
+  #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus, background }: Hints): void {
     const { delivery, allowance } = this.#options;
-    const all = notebookGpus === undefined || allowance.isPerCell ? notes : [...notes, FIXED];
+    const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
+    if (background && !allowance.takesTurns) all.push(NO_TURNS);
     if (all.length === 0) return;
     const text = all.map((note) => `NotebookOS: ${note}\n`).join('');
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);

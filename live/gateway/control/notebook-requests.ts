@@ -9,6 +9,8 @@ import { usualNeed } from '../../log/entries.ts';
 import { NOTEBOOK_REPLY, type NotebookReply, type NotebookStatus } from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Allowance } from '../cells/allowance.ts';
+import { isSuspended } from '../cells/core-terms.ts';
+import { suspendedText } from '../cells/suspensions.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -119,10 +121,14 @@ export class NotebookRequests {
     const state = stateOf(kernel);
     const front = kernel.front();
     const kept = front?.position?.kept;
+    const suspended = kernel.running ? suspendedText(this.#options.loop, kernel.running) : '';
     const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
     return {
-      state,
-      reason: state === 'waiting' ? notices.reasonOf(kernel).replace('NotebookOS: ', '') : '',
+      state: suspended === '' ? state : 'waiting',
+      reason: (state === 'waiting' ? notices.reasonOf(kernel) : suspended).replace(
+        'NotebookOS: ',
+        '',
+      ),
       host: front?.host ?? '',
       gpus: this.#gpus(kernel),
       gpuMemory: kept === undefined ? null : { mb: kept.keptMb, parked: kept.state === 'parked' },
@@ -144,7 +150,11 @@ export class NotebookRequests {
     const session = state.sessions[kernel.session];
     const stuck = session === undefined ? 0 : heldGpus(state, session);
     const reserved = state.reserves && kernel.front() !== undefined ? each : 0;
-    const held = Math.max(running === undefined ? 0 : asked, stuck, reserved);
+    const held = Math.max(
+      running === undefined || isSuspended(loop, running) ? 0 : asked,
+      stuck,
+      reserved,
+    );
     return { each, asked, held, most: allowance.most(kernel), canChange };
   }
 }

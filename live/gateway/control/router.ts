@@ -80,8 +80,8 @@ export class Router {
       return;
     } else if (type === 'shutdown_request') {
       this.#shutdown(kernel, link, channel, message);
-    } else if (type === 'interrupt_request' && !kernel.running && kernel.waiting().length > 0) {
-      // None of its process's business.
+    } else if (type === 'interrupt_request' && this.#options.cells.standsStill(kernel)) {
+      // Its process has nothing to interrupt, or cannot answer.
       this.#options.cells.interrupt(kernel);
       const reply = answerOf('interrupt_reply', kernel.id, message.header, '{"status":"ok"}');
       this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);

@@ -1,4 +1,5 @@
 import { devicesIn } from '../../../core/books/keeper-book.ts';
+import { awaitedCards } from '../../../core/cards/keeping.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
@@ -44,7 +45,12 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
       if (cell?.cell === number && cell.ticket > 0 && cell.devices.length > 0)
         return cell.devices[0]!;
     }
-  const free = devicesIn(state.hosts[host]?.freeDevices ?? 0);
+  const booked = state.hosts[host];
+  if (booked === undefined) return -1;
+  // Core ends a suspended cell with its card.
+  const awaited = awaitedCards(state, booked);
+  const spared = cause === 'dead' ? awaited & ~(1 << gpu) : awaited;
+  const free = devicesIn(booked.freeDevices & ~spared);
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);
 }
 

@@ -53,6 +53,11 @@ export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
+/** The member of core's events that marks a background cell. */
+export function backgroundOf(submit: SubmitEntry): { background?: true } {
+  return hintsOf(submit).background ? { background: true } : {};
+}
+
 /** Of all parts of a request, about. */
 export function requestBytes(request: SubmitEntry | JupyterMessage): number {
   const { header, metadata, content, buffers } = request;

@@ -58,9 +58,12 @@ export class KernelTable {
   /** What the scheduler's policy knows the session's user by. */
   userNumberOf(session: number): number | undefined {
     const user = this.#bySession.get(session)?.meta.userId;
-    if (user === undefined) return undefined;
+    return user === undefined ? undefined : this.numberOfUser(user);
+  }
+
+  numberOfUser(user: string): number {
     if (!this.#userNumbers.has(user)) this.#userNumbers.set(user, this.#userNumbers.size);
-    return this.#userNumbers.get(user);
+    return this.#userNumbers.get(user)!;
   }
 
   /**

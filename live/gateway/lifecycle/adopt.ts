@@ -2,6 +2,7 @@ import { patienceMs } from '../../log/patience.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
+import { backgroundOf } from '../kernels/request.ts';
 import { patienceOf } from '../limits.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { dismissSurplus } from './changes.ts';
@@ -92,7 +93,15 @@ export function adoptRun(turn: Turn, { cell, submittedAt }: Of<'run-adopted'>): 
     : { replica: replicas.findIndex((each) => each.container === container) };
   const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
   const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
-  tellCore(turn, { kind: 'execution-adopted', ...run, ...place, attempt: 1 });
+  const isSuspended = executor.position?.isSuspended && { isSuspended: true };
+  tellCore(turn, {
+    kind: 'execution-adopted',
+    ...run,
+    ...place,
+    ...isSuspended,
+    ...backgroundOf(cell.submit),
+    attempt: 1,
+  });
 }
 
 /** Gives up a cell whose host has not reported in time, or has lost the replica. */

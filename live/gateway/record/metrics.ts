@@ -97,6 +97,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     ['nbos_gpus', 'GPUs of hosts that are up', () => totals.provisionedGpuMillis / 1000],
     ['process_resident_memory_bytes', 'Memory of the gateway', () => process.memoryUsage.rss()],
     ['nbos_migrations_total', 'Replicas moved for a cell', () => totals.migrations],
+    ['nbos_suspensions_total', 'Running cells suspended for others', () => totals.suspensions],
     ['nbos_hosts_lost_total', 'Hosts lost', () => totals.hostsLost],
     ['nbos_links_refused_total', 'Links of agents that were not let in', refused],
     ['process_cpu_seconds_total', 'Processor time of the gateway', cpuSeconds],

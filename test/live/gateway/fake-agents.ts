@@ -149,7 +149,14 @@ export class FakeAgents implements Agents {
     const kernels = this.#logs.reports(host);
     const gpus = { gpus: this.gpus, cpuMillis: 16_000, memoryMb: 122_000, vramMb: 32_000 };
     const about = { v: 1, host, pid: 1, peer: `tcp://${host}`, key: host };
-    return { t: 'hello', ...about, ...gpus, kernels, pooled: [...this.pooled.get(host)!] };
+    return {
+      t: 'hello',
+      ...about,
+      ...gpus,
+      kernels,
+      suspends: !this.isOld,
+      pooled: [...this.pooled.get(host)!],
+    };
   }
 
   /** In order, and never within the call that causes it. */
@@ -200,6 +207,21 @@ export class FakeAgents implements Agents {
       case 'interrupt':
         this.groups.get(request.kernel)?.run?.end(true);
         return undefined;
+      case 'suspend-cell': {
+        const run = this.groups.get(request.kernel)?.run;
+        if (run?.start.attempt !== request.attempt) return { refused: 'busy' };
+        const { content } = this.groups.get(request.kernel)!.log.open.get(run.start.cell)!.submit;
+        if (content.includes('unparkable')) return { refused: 'unparkable' };
+        run.isSuspended = true;
+        return { devices: run.start.devices };
+      }
+      case 'resume-cell': {
+        const run = this.groups.get(request.kernel)?.run;
+        if (run?.start.attempt !== request.attempt) return { isResumed: false };
+        run.isSuspended = false;
+        if (run.fails !== undefined) setImmediate(() => run.end(run.fails!));
+        return { isResumed: true };
+      }
       case 'resend-outputs': {
         const group = this.groups.get(request.kernel)!;
         for (const output of group.outputs)

@@ -37,7 +37,15 @@ export interface FakeGroup {
   replied: number;
   /** how often a gateway had it go on where it was */
   taken: number;
-  run: { start: StartEntry; end: (failed: boolean) => void } | undefined;
+  run: FakeRun | undefined;
+}
+
+export interface FakeRun {
+  start: StartEntry;
+  end: (failed: boolean) => void;
+  isSuspended: boolean;
+  /** how it ends once it is resumed */
+  fails?: boolean;
 }
 
 export function newGroup(log: KernelLog, index: number): FakeGroup {
@@ -98,6 +106,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     pinned: [],
     stateBytes: 0,
     resetAt: log.resetAt,
+    ...(group.run?.isSuspended && group.run.start.executor === member && { isSuspended: true }),
   };
 }
 

@@ -28,6 +28,10 @@ export function runCell(
   group.nextOutput = Math.max(group.nextOutput, start.firstOutput ?? 0);
   const end = (failed: boolean): void => {
     if (group.run?.start !== start) return;
+    if (group.run.isSuspended) {
+      group.run.fails ||= failed;
+      return;
+    }
     group.run = undefined;
     const status = failed ? 'error' : 'ok';
     const content = JSON.stringify({ status, execution_count: start.count, ename: word });
@@ -40,7 +44,7 @@ export function runCell(
       timings: { prepareMs: 0, runMs: 1, captureMs: 0, saveMs: 0 },
     });
   };
-  group.run = { start, end };
+  group.run = { start, end, isSuspended: false };
   say('status', { execution_state: 'busy' });
   say('execute_input', { code, execution_count: start.count });
   if (word === 'print')

@@ -184,7 +184,7 @@ export class FakeAdmin implements AdminService {
   usageOf(name: string): UserUsage {
     const none = { used: 0, most: 0 };
     const kernels = { used: 1, most: this.quotas.get(name)?.kernels ?? 9 };
-    return { name, kernels, gpus: none, gpuHours: none, stateMb: none };
+    return { name, kernels, gpus: none, gpuHours: none, stateMb: none, weight: 1, priority: 0 };
   }
 
   usageBetween(from: string) {

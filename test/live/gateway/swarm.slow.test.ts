@@ -34,6 +34,13 @@ test('kernels keep their cells and variables through random lives and failures',
   assert.is(failures.length, 0, failures.slice(0, FAILURES_SHOWN).join('\n'));
 });
 
+test('cells are suspended and resumed in those lives', async () => {
+  let history = '';
+  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed);
+  assert.match(history, 'suspend-cell');
+  assert.match(history, 'resume-cell');
+});
+
 test('a seed repeats its run', async () => {
   for (let seed = FIRST_SEED; seed < FIRST_SEED + Math.min(SEEDS, 10); seed++)
     assert.equal(await live(seed), await live(seed));

@@ -70,6 +70,8 @@ export interface LivePlan {
   readonly gpusPerHost: number;
   /** machines with an engine each; 0: plain processes on this machine */
   readonly engines: number;
+  /** words for --set; with plain processes only */
+  readonly settings?: readonly string[];
 }
 
 export interface LiveRun {
@@ -145,7 +147,8 @@ async function upOn(
 
 async function processes(plan: LivePlan): Promise<Place> {
   const files = mkdtempSync(join(tmpdir(), 'nbos-replay-'));
-  const system = await upOn(plan, files, ['--split']);
+  const settings = (plan.settings ?? []).flatMap((each) => ['--set', each]);
+  const system = await upOn(plan, files, ['--split', ...settings]);
   const stop = async () => {
     const left = await system.stop();
     rmSync(files, { recursive: true, force: true });

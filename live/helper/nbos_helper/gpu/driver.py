@@ -37,7 +37,7 @@ class Driver:
         """Starts CUDA, without a context. False where an earlier start has found no card."""
         return self.library.cuInit(0) == 0 and self.device_count() > 0
 
-    def synchronize(self) -> tuple[int, int]:
+    def synchronize(self, waits: bool = True) -> tuple[int, int]:
         """Waits for all work of the process: (a fatal error or 0, bytes in use on its cards)."""
         library, used = self.library, 0
         for device in range(self.device_count()):
@@ -49,7 +49,7 @@ class Driver:
             if result == 0:
                 free, total = ctypes.c_size_t(), ctypes.c_size_t()
                 library.cuCtxPushCurrent_v2(context)
-                result = library.cuCtxSynchronize()
+                result = library.cuCtxSynchronize() if waits else 0
                 library.cuMemGetInfo_v2(ctypes.byref(free), ctypes.byref(total))
                 library.cuCtxPopCurrent_v2(ctypes.byref(context))
                 library.cuDevicePrimaryCtxRelease_v2(device)
@@ -61,6 +61,12 @@ class Driver:
     def can_checkpoint(self) -> bool:
         """From driver 570."""
         return hasattr(self.library, 'cuCheckpointProcessCheckpoint')
+
+    def is_running(self) -> bool:
+        """Neither locked nor parked, and no checkpoint call has failed for good."""
+        state = ctypes.c_int()
+        self.library.cuCheckpointProcessGetState(os.getpid(), ctypes.byref(state))
+        return state.value == 0
 
     def lock(self, timeout_ms: int) -> int:
         return self.call('Lock', timeout_ms)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from ..naming import loaded
 from ..shell.activity import user_processes
@@ -17,7 +17,9 @@ class Parking:
     refusal = ''
 
 
-def why_not_park(idle_workers: Collection[int]) -> str:
+def why_not_park(
+    idle_workers: Collection[int], is_exempt: Callable[[int], bool] = lambda _: False
+) -> str:
     """'' when the process can be parked, as far as that can be known without trying."""
     if CARDS.driver is None or not CARDS.driver.can_checkpoint():
         return 'parking needs driver 570 or later'
@@ -27,7 +29,7 @@ def why_not_park(idle_workers: Collection[int]) -> str:
         return 'it has a process group'
     for pid in user_processes(idle_workers):
         with contextlib.suppress(OSError), open(f'/proc/{pid}/maps') as file:
-            if NAME.rpartition('.')[0] in file.read():
+            if NAME.rpartition('.')[0] in file.read() and not is_exempt(pid):
                 return f'its process {pid} uses CUDA'
     return Parking.refusal
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -11,6 +12,7 @@ from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..gpu.parking import Parking, park, restore
 from ..gpu.reach import cards_needed
+from ..gpu.suspension import hold, measure
 from ..gpu.torch_settings import DefaultDevice
 from ..kernel import HELPER
 from .records import REGISTRY, cuda_facts
@@ -89,6 +91,10 @@ def handle_restore(content: dict) -> dict:
         return restore(content.get('pairs') or ())
 
 
+def handle_suspend(content: dict) -> dict:
+    return hold(os.path.join(HELPER.directory, 'spool', content['name']), content['lockMs'])
+
+
 def not_while_parked(do_inspect: Callable) -> Callable:
     """Help on a tensor shows its values, and would block until the next cell with a GPU."""
 
@@ -108,4 +114,6 @@ def add_gpu_requests(answering: Callable) -> None:
     # On the control channel, because the shell may be hashing, or blocked in a call of CUDA.
     kernel.control_handlers['nbos_park_request'] = answering(handle_park)
     kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)
+    kernel.control_handlers['nbos_measure_request'] = answering(lambda _: measure())
+    kernel.control_handlers['nbos_suspend_request'] = answering(handle_suspend)
     kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -20,6 +20,8 @@ import { Notebook } from './notebook.ts';
 
 const STEPS = 40;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
+/** More than there are hosts, so that cells must give way. */
+const CROWD = [...PATHS, '/d.ipynb', '/e.ipynb', '/f.ipynb'];
 const BEAT_MS = 250;
 /** Gateways take their numbers from the clock, and no two start in the same moment. */
 const GATEWAY_START_MS = 20;
@@ -53,6 +55,7 @@ const KINDS: readonly (KitOptions & { name: string })[] = [
   { name: 'reservation', policy: reservation },
   { name: 'batch-fcfs', policy: batchFcfs },
   { name: 'lcp', policy: lcp },
+  { name: 'fair turns', config: { queueOrder: 'fair', timeSliceMs: 100, parkMs: 0, unparkMs: 0 } },
 ];
 
 /** Numbers from 0 to below `n`, the same for the same seed. */
@@ -180,9 +183,11 @@ export class Swarm {
   }
 
   async live(): Promise<void> {
-    for (const path of PATHS) await this.#open(path);
+    const paths = this.#takesTurns ? CROWD : PATHS;
+    for (const path of paths) await this.#open(path);
+    if (this.#takesTurns) for (const each of this.#notebooks) each.run(this.#hinted('hang'));
     for (let step = 0; step < STEPS; step++) {
-      const path = PATHS[this.#draw(PATHS.length)]!;
+      const path = paths[this.#draw(paths.length)]!;
       const [name, act] = this.#actions[this.#draw(this.#actions.length)]!;
       const notebook = this.#newest(path);
       this.history.push(`${performance.now()} ${name} ${path} ${notebook?.state}`);
@@ -254,7 +259,17 @@ export class Swarm {
   #run(notebook: Notebook): void {
     const set = `set v${notebook.cells.length}`;
     const codes = [set, set, set, 'print 3', 'fail', `slow ${this.#draw(30)}`, 'hang'];
-    notebook.run(codes[this.#draw(codes.length)]!);
+    const code = codes[this.#draw(codes.length)]!;
+    notebook.run(this.#takesTurns ? this.#hinted(code) : code);
+  }
+
+  get #takesTurns(): boolean {
+    return this.#options.config?.queueOrder === 'fair';
+  }
+
+  #hinted(code: string): string {
+    const hints = ['gpus=2', 'gpus=2', 'gpus=1', 'gpus=2 background', 'gpus=2\n# unparkable'];
+    return `# nbos: ${hints[this.#draw(hints.length)]}\n${code}`;
   }
 
   #reconnect(notebook: Notebook): void {
@@ -448,7 +463,10 @@ export class Swarm {
     while (notebook.unanswered().length + kernel.cells.size > 0) {
       open = notebook.unanswered().length + kernel.cells.size;
       await this.#until(() => {
-        if (kernel.running !== undefined) void this.#brain.kernels.interrupt(kernel.id);
+        // Cells that cannot be suspended may be in the way.
+        for (const each of this.#takesTurns ? this.#brain.table : [kernel])
+          if (each.running !== undefined && !each.isKept)
+            void this.#brain.kernels.interrupt(each.id);
         return notebook.unanswered().length + kernel.cells.size !== open;
       }, `the cells of kernel ${kernel.id} are answered`);
     }

@@ -1,0 +1,113 @@
+import type { Config } from '../config/options.ts';
+
+/** What a user is due and has had. Averages are in thousandths of a GPU. Plain data. */
+export interface Share {
+  /** the user's number; below 0 for a session whose user is not known */
+  readonly user: number;
+  weight: number;
+  priority: number;
+  /** what the user's running cells count for now */
+  charged: number;
+  /** moving average of `charged` */
+  lately: number;
+  /** moving average of the GPUs in first slices, which may come out of turn */
+  early: number;
+  /** the averages hold for this moment */
+  at: number;
+}
+
+/** Why a waiting cell comes before others, the strongest reason first. */
+export const URGENCY = { interrupted: 0, starved: 1, fresh: 2, none: 3, background: 4 } as const;
+
+/** The part of an execution that taking turns needs. Plain data. */
+export interface Turn {
+  isBackground: boolean;
+  /** Its place in the queue. These three change only when the whole queue is sorted again. */
+  urgency: number;
+  priority: number;
+  /** its user's `lately` for each unit of weight */
+  standing: number;
+  /** what it adds to its user's `charged` */
+  charged: number;
+  /** end of the slice that was added to its user's `early`; -1 for none */
+  earlyUntil: number;
+  /** when its code last started or went on */
+  runsSince: number;
+  /** since when its code is being stopped, stands still or is being restored; -1 while it runs */
+  stoppedAt: number;
+  /** of the suspensions that are over */
+  suspendedMs: number;
+  /** time that it has held GPUs for parking and restoring */
+  overheadMs: number;
+  /** GPU memory without contexts, as its host last told */
+  usedMb: number;
+  /** the cards that its process returns to, as a bit set */
+  devices: number;
+  /** its host is not asked to suspend or resume it before this moment, as after a refusal */
+  refusedUntil: number;
+  /** it is not suspended before this moment, because it starved or was interrupted */
+  protectedUntil: number;
+  /** An interrupt reaches only a cell that runs. The first one gets it its GPUs back at once. */
+  interrupt: 'none' | 'waits' | 'served' | 'waits-again';
+}
+
+export function newTurn(isBackground: boolean): Turn {
+  return {
+    isBackground,
+    urgency: URGENCY.none,
+    priority: 0,
+    standing: 0,
+    charged: 0,
+    earlyUntil: -1,
+    runsSince: 0,
+    stoppedAt: -1,
+    suspendedMs: 0,
+    overheadMs: 0,
+    usedMb: 0,
+    devices: 0,
+    refusedUntil: 0,
+    protectedUntil: 0,
+    interrupt: 'none',
+  };
+}
+
+interface Books {
+  readonly config: Config;
+  readonly now: number;
+  readonly shares: Map<number, Share>;
+}
+
+/** Time constant of `early`, in slices. */
+const EARLY_SLICES = 30;
+
+/** The key of the session's share. Where users are not known, each session is one. */
+export function userOf({ id, user }: { readonly id: number; readonly user: number }): number {
+  return user === -1 ? -1 - id : user;
+}
+
+/** The user's share, with its averages brought up to now. */
+export function shareOf({ config, now, shares }: Books, user: number): Share {
+  let share = shares.get(user);
+  if (share === undefined) {
+    share = { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
+    shares.set(user, share);
+  }
+  if (share.at === now) return share;
+  const kept = keptAfter(now - share.at, config.usageMemoryMs);
+  share.lately = share.lately * kept + share.charged * (1 - kept);
+  share.early *= keptAfter(now - share.at, EARLY_SLICES * Math.max(1, config.timeSliceMs));
+  share.at = now;
+  return share;
+}
+
+/** What so many slices on these GPUs add to `early`. */
+export function earlyOf(gpuMillis: number, slices: number): number {
+  return (gpuMillis * slices) / EARLY_SLICES;
+}
+
+/** Nearly e^(-ms / memoryMs), without `Math.exp`, whose last bit differs between engines. */
+export function keptAfter(ms: number, memoryMs: number): number {
+  let kept = 1 / (1 + ms / memoryMs / 256);
+  for (let times = 0; times < 8; times++) kept *= kept;
+  return kept;
+}

@@ -1,0 +1,187 @@
+import type { Execution } from '../books/execution-book.ts';
+import { devicesAreFree, devicesOf, type Host } from '../books/host-book.ts';
+import { keeperOf } from '../books/keeper-book.ts';
+import { allocate, holdDevices, release } from '../books/ledger.ts';
+import { markHost } from '../books/marks.ts';
+import { fitsIn } from '../books/resources.ts';
+import { earlyOf, shareOf, URGENCY, userOf } from '../books/share-book.ts';
+import { fact, type State } from '../books/state.ts';
+import type { Served } from '../books/wait-queue.ts';
+import { parkSuspended, takeCards } from '../cards/keeping.ts';
+import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
+import { noteReason } from './answer.ts';
+import { rateOf, updateRates } from './rates.ts';
+
+/**
+ * Suspension in place: a running cell gives its GPUs back, waits in the queue, and goes on in the
+ * same process and on the same cards. It keeps its ticket throughout.
+ */
+
+/** After a refusal that may pass, such as that of a cell whose code has not begun. */
+const ASK_AGAIN_MS = 1_000;
+/** After any other refusal. */
+const REFUSED_MS = 600_000;
+
+/** The cell has its GPUs from now on, which counts against its user's share. */
+export function beginTurn(state: State, execution: Execution): void {
+  const { turn, need } = execution;
+  if (turn === undefined) return;
+  const { now, config } = state;
+  const share = shareOf(state, userOf(state.sessions[execution.session]!));
+  turn.charged = need.gpuMillis * (turn.isBackground ? config.backgroundCharge : 1);
+  share.charged += turn.charged;
+  turn.runsSince = now;
+  const isRescued = turn.urgency <= URGENCY.starved;
+  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, ASK_AGAIN_MS);
+  if (turn.interrupt !== 'none') turn.interrupt = 'served';
+  if (config.timeSliceMs === 0 || turn.isBackground) return;
+  if (execution.suspensions > 0 && !isRescued) return;
+  share.early += earlyOf(need.gpuMillis, 1);
+  turn.earlyUntil = now + config.timeSliceMs;
+}
+
+export function endTurn(state: State, { turn, need, session }: Execution): void {
+  if (turn === undefined) return;
+  const share = shareOf(state, userOf(state.sessions[session]!));
+  share.charged = Math.max(0, share.charged - turn.charged);
+  if (turn.earlyUntil > state.now) {
+    const unused = (turn.earlyUntil - state.now) / state.config.timeSliceMs;
+    share.early = Math.max(0, share.early - earlyOf(need.gpuMillis, unused));
+  }
+  turn.charged = 0;
+  turn.earlyUntil = -1;
+}
+
+/** Time since `execute` in which the cell's code has stood still. */
+export function stoodStillMs({ turn }: Execution, now: number): number {
+  if (turn === undefined) return 0;
+  return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
+}
+
+/** Asks the cell's host to suspend it, unless it has more GPU memory than `mostMb`. */
+export function suspend(state: State, execution: Execution, mostMb: number): void {
+  const { slot, ticket, session, cell } = execution;
+  execution.state = 'suspending';
+  execution.turn!.stoppedAt = state.now;
+  state.effects.push({ kind: 'park-execution', execution: slot, ticket, session, cell, mostMb });
+}
+
+function asked(state: State, event: { execution: number; ticket: number }, at: Execution['state']) {
+  const execution = state.executions.slots[event.execution];
+  const isCurrent = execution?.ticket === event.ticket && execution.state === at;
+  return isCurrent && (execution.turn?.stoppedAt ?? -1) !== -1 ? execution : undefined;
+}
+
+/** The cell goes on running, and never stood still. */
+export function suspensionRefused(state: State, event: SuspensionRefused): void {
+  const execution = asked(state, event, 'suspending');
+  if (execution === undefined) return;
+  const turn = execution.turn!;
+  execution.state = 'running';
+  turn.stoppedAt = -1;
+  turn.usedMb = event.usedMb ?? turn.usedMb;
+  turn.refusedUntil = state.now + (event.why === 'unparkable' ? REFUSED_MS : ASK_AGAIN_MS);
+  if (event.why !== 'unparkable' || !turn.isBackground) return;
+  // It keeps its GPUs like any other cell, and so it counts like any other.
+  const share = shareOf(state, userOf(state.sessions[execution.session]!));
+  share.charged += execution.need.gpuMillis - turn.charged;
+  turn.charged = execution.need.gpuMillis;
+}
+
+/** The cell's process stands still, and its cards are free. */
+export function parked(state: State, event: ExecutionParked): void {
+  const execution = asked(state, event, 'suspending');
+  if (execution === undefined) return;
+  const turn = execution.turn!;
+  const host = state.hosts[execution.host]!;
+  const devices = event.devices ?? devicesOf(execution);
+  turn.overheadMs += state.now - turn.stoppedAt;
+  turn.usedMb = event.usedMb ?? 0;
+  giveBack(state, execution);
+  awaitTurn(state, execution, devices);
+  if (event.usedMb !== undefined) parkSuspended(state, host, execution, event.usedMb);
+  state.totals.suspensions++;
+  const { session, cell, need } = execution;
+  fact(state, 'suspend', host.id, session, cell, need.gpuMillis, '');
+  if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
+}
+
+/** The run goes on without GPUs. */
+export function giveBack(state: State, execution: Execution): void {
+  countRunning(state, state.hosts[execution.host]!, execution, -1);
+  endTurn(state, execution);
+  release(state, execution);
+}
+
+/** Queues a suspended cell. No limit refuses it, and no new host can serve it. */
+export function awaitTurn(state: State, execution: Execution, devices: number): void {
+  execution.turn!.devices = devices;
+  execution.state = 'suspended';
+  execution.suspensions++;
+  execution.waitingSince = state.now;
+  noteReason(execution, 'suspended');
+  state.queue.add(execution);
+}
+
+function countRunning(state: State, host: Host, { need }: Execution, sign: 1 | -1): void {
+  host.running += sign;
+  state.totals.running += sign;
+  state.totals.runningGpuMillis += sign * need.gpuMillis;
+}
+
+/** All cards that a suspended cell needs back: its process may have more than the cell leases. */
+export function cardsToResume(state: State, { turn, ranOn, container }: Execution): number {
+  const keeper = keeperOf(state.hosts[ranOn]!, container);
+  return keeper?.isKnown ? keeper.devices | turn!.devices : turn!.devices;
+}
+
+/** Gives a suspended cell its cards back if they are free, also on a host that is being drained. */
+export function resume(state: State, execution: Execution): Served {
+  const { need, slot, ticket, session, cell, container, id } = execution;
+  const turn = execution.turn!;
+  const host = state.hosts[execution.ranOn]!;
+  if (state.now < turn.refusedUntil) return 'blocked-self';
+  if (host.isSuspect || (host.reservedFor !== -1 && host.reservedFor !== id)) return 'blocked-self';
+  const keeper = keeperOf(host, container);
+  if (keeper !== undefined && keeper.held !== 0) {
+    // A heartbeat has said that the process is on its cards after all.
+    holdDevices(state, host, host.heldDevices & ~keeper.held);
+    markHost(state, host.id);
+  }
+  const lacks =
+    !fitsIn(need, host.idle) ||
+    !devicesAreFree(host, need.gpuMillis, turn.devices) ||
+    (cardsToResume(state, execution) & ~turn.devices & ~host.freeDevices) !== 0;
+  if (lacks) return 'blocked-self';
+  allocate(state, execution, host, turn.devices);
+  execution.state = 'running';
+  countRunning(state, host, execution, 1);
+  beginTurn(state, execution);
+  execution.rate = rateOf(state, execution);
+  const cards = state.keepsCards ? takeCards(state, host, execution) : undefined;
+  const about = { execution: slot, ticket, session, cell, gpuMillis: need.gpuMillis };
+  state.effects.push({ kind: 'resume-execution', ...about, rate: execution.rate, cards });
+  fact(state, 'resume', host.id, session, cell, need.gpuMillis, '');
+  if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
+  return 'served';
+}
+
+/** The cell's code runs again. */
+export function resumed(state: State, event: ExecutionResumed): void {
+  const execution = asked(state, event, 'running');
+  if (execution === undefined) return;
+  const turn = execution.turn!;
+  turn.overheadMs += state.now - turn.runsSince;
+  turn.suspendedMs += state.now - turn.stoppedAt;
+  turn.stoppedAt = -1;
+  state.totals.parkings += event.cards?.parkings ?? 0;
+  state.totals.restarts += event.cards?.restarts ?? 0;
+}
+
+/** The user wants the kernel's cell to stop, which only a cell that runs can do. */
+export function hurry(state: State, session: number): void {
+  const turn = state.executions.slots[state.sessions[session]?.active ?? -1]?.turn;
+  if (turn === undefined || turn.stoppedAt === -1) return;
+  if (turn.interrupt === 'none') turn.interrupt = 'waits';
+  else if (turn.interrupt === 'served') turn.interrupt = 'waits-again';
+}

@@ -1,0 +1,17 @@
+// `notebookos` for a cluster that cannot grow: users take turns, and long cells give way.
+import { notebookos } from './notebookos.ts';
+import type { Policy } from './policy.ts';
+
+export const fair = {
+  ...notebookos,
+  name: 'fair',
+  summary: 'as notebookos, but users take turns by weight, and long cells are suspended for others',
+  defaults: {
+    ...notebookos.defaults,
+    queueOrder: 'fair',
+    starvationMs: 3_600_000,
+    // The limit only makes a cluster grow. Here it would keep notebooks from opening.
+    maxSubscriptionRatio: 100,
+    subscriptionSamples: 0,
+  },
+} satisfies Policy;

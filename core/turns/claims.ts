@@ -1,0 +1,237 @@
+import type { Execution } from '../books/execution-book.ts';
+import {
+  countBits,
+  devicesAreFree,
+  devicesServe,
+  type Host,
+  releaseOn,
+} from '../books/host-book.ts';
+import { keeperOf } from '../books/keeper-book.ts';
+import { markHost } from '../books/marks.ts';
+import { copyVector, fitsIn } from '../books/resources.ts';
+import { isBeingMoved, isUsable } from '../books/session-book.ts';
+import { URGENCY } from '../books/share-book.ts';
+import { fact, type State } from '../books/state.ts';
+import { awaitedCards, isMovable, suits } from '../cards/keeping.ts';
+import { awaitsOwnCard } from '../cards/own-card.ts';
+import { cardsToResume, suspend } from '../cells/suspension.ts';
+import { couldHold } from '../hosts/admission.ts';
+import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
+import { exceedsLimit } from '../hosts/subscription.ts';
+import { mostMbOf, type Verdict, verdictOn } from './victims.ts';
+
+/**
+ * Waiting cells claim hosts in the order of the queue. A claim reserves its host, so that nobody
+ * else takes the GPUs that become free there, and suspends the cells that are in the way. Claims
+ * are made anew each time, so none outlives its reason.
+ */
+
+/** Only so many waiting cells are looked at, which bounds the work for each event. */
+const MOST_CLAIMANTS = 64;
+
+/** Where a cell could run. */
+interface Place {
+  readonly host: Host;
+  /** the very cards that it needs, as a bit set; 0 for any */
+  readonly cards: number;
+  /** what a start there costs: nothing, loading its state, or moving a replica first */
+  readonly effort: 0 | 1 | 2;
+}
+
+interface Claim extends Place {
+  readonly victims: readonly Execution[];
+  /** the victims can all be suspended now */
+  readonly isDue: boolean;
+}
+
+export function makeWay(state: State): void {
+  if (state.queue.size === 0 || !state.config.deviceIds) return;
+  if (state.policy.commit !== 'execution') return;
+  const running = runningByHost(state);
+  const waiting = state.queue.inOrder();
+  const claimants = new Map<Host, Execution>();
+  for (const execution of waiting)
+    for (const id of execution.reserved)
+      if (running.get(id)?.some((each) => each.state === 'suspending'))
+        claimants.set(state.hosts[id]!, execution);
+  const served = new Set(claimants.values());
+  // Reserved GPUs idle, so only one cell at a time waits for the end of others' slices.
+  let mayAwait = true;
+  for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
+    if (served.has(execution)) continue;
+    const places = placesOf(state, execution).filter(({ host }) => !claimants.has(host));
+    const claim = bestClaim(state, execution, places, running);
+    if (claim === undefined) continue;
+    const { host, victims, isDue } = claim;
+    if (victims.length === 0 && host.reservedFor === -1) continue;
+    if (!isDue && !(mayAwait && isImpatient(state, execution))) continue;
+    mayAwait &&= isDue;
+    claimants.set(host, execution);
+    for (const victim of isDue ? victims : [])
+      if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, execution));
+  }
+  reserve(state, waiting, claimants);
+}
+
+function isImpatient({ now, config }: State, { turn, waitingSince }: Execution): boolean {
+  return turn!.urgency <= URGENCY.starved || now - waitingSince >= config.timeSliceMs;
+}
+
+function reserve(state: State, waiting: readonly Execution[], claimants: Map<Host, Execution>) {
+  for (const execution of waiting)
+    if (execution.reserved.some((id) => claimants.get(state.hosts[id]!) !== execution))
+      endExecutionReservations(state, execution);
+  for (const [host, execution] of claimants) {
+    if (host.reservedFor === execution.id) continue;
+    reserveForExecution(state, host, execution);
+    markHost(state, host.id);
+    fact(state, 'keep', host.id, execution.session, execution.cell, execution.need.gpuMillis, '');
+  }
+}
+
+function runningByHost(state: State): Map<number, Execution[]> {
+  const running = new Map<number, Execution[]>();
+  for (const execution of state.executions.slots) {
+    const { state: at, host, need } = execution;
+    if ((at !== 'running' && at !== 'suspending') || need.gpuMillis === 0) continue;
+    running.set(host, [...(running.get(host) ?? []), execution]);
+  }
+  return running;
+}
+
+function placesOf(state: State, execution: Execution): Place[] {
+  const isOpen = ({ host }: Place): boolean => host.state === 'up' && !host.isSuspect;
+  if (execution.state === 'suspended') {
+    const cards = cardsToResume(state, execution);
+    return [{ host: state.hosts[execution.ranOn]!, cards, effort: 0 as const }].filter(isOpen);
+  }
+  const session = state.sessions[execution.session]!;
+  const { gpuMillis } = execution.need;
+  if (!isUsable(session)) return [];
+  const places: Place[] = [];
+  for (const [index, { host: id, container, state: at }] of session.replicas.entries()) {
+    const hasYielded = (execution.yielded & (1 << index)) !== 0;
+    if (at !== 'ready' || hasYielded || isBeingMoved(session, index)) continue;
+    const host = state.hosts[id]!;
+    const keeper = keeperOf(host, container);
+    const isLast = index === session.lastReplica;
+    const isBound =
+      suits(keeper, gpuMillis) && keeper.isKnown && !isMovable(state, keeper, gpuMillis);
+    const home: Place = { host, cards: isBound ? keeper.devices : 0, effort: isLast ? 0 : 1 };
+    const isPinned = session.pinned || (isBound && !keeper.canRestart);
+    if (isLast && isOpen(home) && (isPinned || awaitsOwnCard(state, session, execution)))
+      return [home];
+    places.push(home);
+    if (isBound && keeper.canRestart) places.push({ host, cards: 0, effort: 1 });
+  }
+  const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
+  if (state.policy.migrates && session.migrations.length === 0 && isWhole)
+    for (const host of state.up.map((id) => state.hosts[id]!))
+      if (couldHold(state, host, session) && !exceedsLimit(state, host, session))
+        places.push({ host, cards: 0, effort: 2 });
+  return places.filter(isOpen);
+}
+
+function bestClaim(
+  state: State,
+  claimant: Execution,
+  places: readonly Place[],
+  running: Map<number, Execution[]>,
+): Claim | undefined {
+  let best: { claim: Claim; cost: number[] } | undefined;
+  for (const place of places) {
+    const claim = claimOn(state, claimant, place, running.get(place.host.id) ?? []);
+    if (claim === undefined) continue;
+    const cost = costOf(state, claimant, claim);
+    const at = cost.findIndex((each, index) => each !== best?.cost[index]);
+    if (best === undefined || cost[at]! < best.cost[at]!) best = { claim, cost };
+  }
+  return best?.claim;
+}
+
+/** Compared in order; less is better. */
+function costOf(state: State, claimant: Execution, claim: Claim): number[] {
+  const { host, victims, isDue, effort } = claim;
+  const ordinary = victims.filter(({ turn }) => !turn!.isBackground);
+  const gpuMillis = ordinary.reduce((sum, { need }) => sum + need.gpuMillis, 0);
+  const standing = ordinary.reduce((least, { turn }) => Math.min(least, turn!.standing), 1e300);
+  const isCrowded = claimant.state !== 'suspended' && awaitedCards(state, host) !== 0;
+  return [
+    Number(!isDue),
+    Number(victims.length > 0),
+    Number(ordinary.length > 0),
+    effort,
+    gpuMillis,
+    Number(isCrowded),
+    -standing,
+  ];
+}
+
+/** The fewest running cells that must give way, those of the users who have had most first. */
+function claimOn(
+  state: State,
+  claimant: Execution,
+  place: Place,
+  running: readonly Execution[],
+): Claim | undefined {
+  const verdicts = new Map(running.map((each) => [each, verdictFor(state, each, claimant)]));
+  const willing = running.filter((each) => verdicts.get(each) !== 'never').sort(bySacrifice);
+  const due = willing.filter((each) => verdicts.get(each) === 'now');
+  const fits = (victims: readonly Execution[]) => fitsWithout(claimant, place, victims);
+  const isDue = fits(due);
+  if (!isDue && !fits(willing)) return undefined;
+  let victims = isDue ? due : willing;
+  for (const spared of victims.toReversed()) {
+    const others = victims.filter((each) => each !== spared);
+    if (fits(others)) victims = others;
+  }
+  return { ...place, victims, isDue };
+}
+
+function verdictFor(state: State, victim: Execution, claimant: Execution): Verdict {
+  const verdict = verdictOn(state, victim, claimant);
+  // A cell that starves waits for the end of those that cannot be suspended.
+  if (verdict === 'never') return claimant.turn!.urgency === URGENCY.starved ? 'later' : verdict;
+  // A process that cannot be parked would not give the cards back before its cell ends.
+  const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
+  const host = state.hosts[replicas[lastReplica]?.host ?? -1];
+  const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
+  const isUnparkable = own?.isKnown === true && !own.isParked && !own.canPark;
+  const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
+  return isUnparkable && !isTolerated ? 'never' : verdict;
+}
+
+function bySacrifice(a: Execution, b: Execution): number {
+  const [left, right] = [a.turn!, b.turn!];
+  return (
+    Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
+    Number(right.isBackground) - Number(left.isBackground) ||
+    left.priority - right.priority ||
+    right.standing - left.standing ||
+    a.id - b.id
+  );
+}
+
+/** Whether the cell would fit if these had given their GPUs back. Works on a copy of the host. */
+function fitsWithout(claimant: Execution, { host, cards }: Place, victims: readonly Execution[]) {
+  const { need, session } = claimant;
+  const left: Host = {
+    ...host,
+    idle: copyVector(host.idle),
+    allocated: copyVector(host.allocated),
+    sharedMillis: [...host.sharedMillis],
+  };
+  for (const { need: theirs, devices, sharedDevice } of victims)
+    releaseOn(left, theirs, { devices, sharedDevice }, true);
+  for (const keeper of host.keepers) {
+    if (keeper.held === 0) continue;
+    if (keeper.session !== session && !victims.some((each) => each.session === keeper.session))
+      continue;
+    left.idle.gpuMillis += 1000 * countBits(keeper.held & ~left.freeDevices);
+    left.freeDevices |= keeper.held;
+  }
+  if (!fitsIn(need, left.idle)) return false;
+  return cards === 0
+    ? devicesServe(left, need.gpuMillis)
+    : devicesAreFree(left, need.gpuMillis, cards);
+}

@@ -1,0 +1,77 @@
+import type { Execution } from '../books/execution-book.ts';
+import { type Share, shareOf, URGENCY, userOf } from '../books/share-book.ts';
+import type { State } from '../books/state.ts';
+import { NbosError } from '../errors.ts';
+import type { UserShared } from '../events.ts';
+
+/** Whose turn it is: the place of each waiting cell, from its user's share. */
+
+/** First slices may come out of turn until they make up this much of their user's share. */
+const EARLY_SHARE = 0.75;
+/** Suspended cells fill host memory, so a user who has so many starts no other out of turn. */
+const MOST_SUSPENDED = 2;
+const LOOKS_A_SLICE = 8;
+const LEAST_PERIOD_MS = 100;
+const MOST_PERIOD_MS = 5_000;
+
+export function setShare(state: State, event: UserShared): void {
+  const { user, weight, priority, latelyGpuMillis } = event;
+  if (!(weight > 0 && Number.isFinite(weight) && Number.isFinite(priority)))
+    throw new NbosError('event-invalid', `user ${user} has weight ${weight}, priority ${priority}`);
+  if (!state.takesTurns) return;
+  const share = Object.assign(shareOf(state, user), { weight, priority });
+  share.lately = latelyGpuMillis ?? share.lately;
+}
+
+export function shareOfCell(state: State, { session }: Execution): Share {
+  return shareOf(state, userOf(state.sessions[session]!));
+}
+
+/** Gives the cells that wait, or are about to start, their places, and sorts the queue by them. */
+export function rankCells(state: State): void {
+  if (state.queue.size + state.marks.cells.length === 0) return;
+  const { executions, sessions, totals } = state;
+  const active = executions.slots.filter(
+    ({ state: at, session, slot }) => at !== 'done' && sessions[session]!.active === slot,
+  );
+  const suspended = new Map<Share, number>();
+  for (const execution of active) {
+    const share = shareOfCell(state, execution);
+    const counts = execution.state === 'suspended' && !execution.turn!.isBackground;
+    suspended.set(share, (suspended.get(share) ?? 0) + Number(counts));
+  }
+  let weights = 0;
+  for (const { weight } of suspended.keys()) weights += weight;
+  for (const execution of active) {
+    const share = shareOfCell(state, execution);
+    const turn = execution.turn!;
+    const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
+    const pilesUp = execution.state !== 'suspended' && suspended.get(share)! >= MOST_SUSPENDED;
+    const hasCredit = share.early <= EARLY_SHARE * dueGpuMillis && !pilesUp;
+    turn.urgency = urgencyOf(state, execution, hasCredit);
+    turn.priority = share.priority;
+    turn.standing = share.lately / share.weight;
+  }
+  state.queue.sortAgain();
+}
+
+/** `hasCredit` bounds what a user gets out of turn, however many notebooks they have. */
+function urgencyOf({ config, now }: State, execution: Execution, hasCredit: boolean): number {
+  const { turn, waitingSince, state: at } = execution;
+  if (turn!.interrupt === 'waits') return URGENCY.interrupted;
+  if (turn!.interrupt === 'waits-again' && hasCredit) return URGENCY.starved;
+  if (turn!.isBackground) return URGENCY.background;
+  if (!hasCredit) return URGENCY.none;
+  const hasStarved = waitingSince !== -1 && now - waitingSince >= config.starvationMs;
+  if (hasStarved && config.starvationMs > 0) return URGENCY.starved;
+  return at === 'suspended' || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
+}
+
+/** Shares and slices change with time alone, so a timer runs while cells wait for others. */
+export function armTurnTimer(state: State): void {
+  if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
+  state.turnTimerArmed = true;
+  const wanted = Math.floor(state.config.timeSliceMs / LOOKS_A_SLICE) || MOST_PERIOD_MS;
+  const at = state.now + Math.max(LEAST_PERIOD_MS, Math.min(MOST_PERIOD_MS, wanted));
+  state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
+}

@@ -1,0 +1,69 @@
+import type { Execution } from '../books/execution-book.ts';
+import { keeperOf } from '../books/keeper-book.ts';
+import { URGENCY } from '../books/share-book.ts';
+import type { State } from '../books/state.ts';
+import { cardsFor, roomToSuspendMb } from '../cards/keeping.ts';
+import { stoodStillMs } from '../cells/suspension.ts';
+import { shareOfCell } from './ranks.ts';
+
+/** Whether one running cell must give way to one waiting cell. */
+
+/** Users who all want more change places about once in so many slices. */
+const TURN_SLICES = 10;
+
+/** `later`: the claim is good, but the running cell must get its slice first. */
+export type Verdict = 'now' | 'later' | 'never';
+
+export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
+  const { now, config } = state;
+  const [own, other] = [victim.turn!, claimant.turn!];
+  if (victim.state === 'suspending') return 'now';
+  const givesWay = own.isBackground && !other.isBackground;
+  if (!givesWay && !outranks(state, claimant, victim)) return 'never';
+  const hasSlices = givesWay || config.timeSliceMs > 0;
+  if (!hasSlices || own.refusedUntil > now + config.timeSliceMs) return 'never';
+  if (own.usedMb >= roomMb(state, victim, claimant)) return 'never';
+  const isBusy = own.stoppedAt !== -1 || own.refusedUntil > now || own.protectedUntil > now;
+  if (isBusy) return 'later';
+  if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
+  // A cell that has only its user's standing for it waits for a whole slice since the last pause.
+  const ranMs = other.urgency > URGENCY.fresh ? now - own.runsSince : servedMs(state, victim);
+  return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
+}
+
+function outranks(state: State, claimant: Execution, victim: Execution): boolean {
+  const { urgency, priority, standing, isBackground } = claimant.turn!;
+  if (urgency <= URGENCY.starved) return true;
+  if (isBackground && !victim.turn!.isBackground) return false;
+  if (priority !== victim.turn!.priority) return priority > victim.turn!.priority;
+  if (urgency === URGENCY.fresh) return true;
+  const { timeSliceMs, usageMemoryMs } = state.config;
+  const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
+  return standing + turnGpuMillis / shareOfCell(state, claimant).weight < victim.turn!.standing;
+}
+
+function servedMs({ now }: State, execution: Execution): number {
+  return now - execution.executedAt - stoodStillMs(execution, now);
+}
+
+/** The most GPU memory for which one more suspension stays within `suspendShare`. */
+function worthMb(state: State, victim: Execution): number {
+  const { suspendShare, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
+  const leftMs = suspendShare * servedMs(state, victim) - victim.turn!.overheadMs;
+  return Math.floor((leftMs - parkMs - unparkMs) / (1 / parkGbPerS + 1 / unparkGbPerS));
+}
+
+/** A suspended claimant is about to leave host memory, so its part counts as room. */
+function roomMb(state: State, victim: Execution, claimant: Execution): number {
+  const host = state.hosts[victim.host]!;
+  const own = claimant.state === 'suspended' ? keeperOf(host, claimant.container) : undefined;
+  const contextsMb = cardsFor(victim.need.gpuMillis) * state.config.gpuContextMb;
+  // Only the host knows whether a cell has any GPU memory, so it is asked at least once.
+  return Math.max(1, Math.floor(roomToSuspendMb(state, host) + (own?.keptMb ?? 0) - contextsMb));
+}
+
+/** Only its host knows how large a running cell is now, so the host is told the limit. */
+export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
+  const isDue = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.interrupted;
+  return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));
+}

@@ -1,0 +1,119 @@
+import type { PartialConfig } from '../../core/config/options.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import { simulate } from '../../sim/simulate.ts';
+import { population, sessionsByUser } from '../../traces/native/population.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { isMet, type Target } from './target.ts';
+
+export interface UsersOptions {
+  readonly trace: Trace;
+  readonly policies: readonly string[];
+  readonly hosts: number;
+  /** the most hours that a user may wait in a week, on average */
+  readonly mostWaitHours: number;
+  /** must be met as well */
+  readonly target?: Target | undefined;
+  readonly config: PartialConfig;
+  readonly seeds: number;
+  readonly signal?: AbortSignal | undefined;
+  readonly onProgress?: ((what: string) => void) | undefined;
+}
+
+/** What so many users wait: means over the workloads. */
+export interface Crowd {
+  readonly users: number;
+  readonly fits: boolean;
+  /** for cells to start and, while suspended, to go on */
+  readonly waitHoursAWeek: number;
+  readonly delayP99Ms: number;
+  /** bound / provisioned GPU-hours */
+  readonly utilization: number;
+}
+
+export interface UsersPlan {
+  readonly policy: string;
+  /** the most that fit; 0 when not one does */
+  readonly users: number;
+  /** more were not tried */
+  readonly isAtLimit: boolean;
+  /** all numbers that were tried, ascending */
+  readonly tried: readonly Crowd[];
+}
+
+const WEEK_MS = 604_800_000;
+const HOUR_MS = 3_600_000;
+/** No workload gets more cells than about this, so that a search ends within minutes. */
+const MOST_CELLS = 500_000;
+const MOST_USERS = 10_000;
+
+/** Finds for each policy the most users, like those of the trace, who fit on fixed hosts. */
+export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
+  const { trace, policies, hosts } = options;
+  const cellsEach = trace.cells.count / sessionsByUser(trace).length;
+  const limit = Math.max(1, Math.min(MOST_USERS, Math.floor(MOST_CELLS / cellsEach)));
+  const plans: UsersPlan[] = [];
+  for (const name of policies) {
+    const tried: Crowd[] = [];
+    const fits = async (users: number): Promise<boolean> => {
+      tried.push(await crowdOf(name, users, options));
+      return tried.at(-1)!.fits;
+    };
+    const users = await mostThatFit(hosts, limit, fits);
+    const { policy } = await resolvePolicy(name);
+    tried.sort((a, b) => a.users - b.users);
+    plans.push({ policy: policy.name, users, isAtLimit: users === limit, tried });
+  }
+  return plans;
+}
+
+/** Fewer fit where more do, so doubling and then halving the range finds the most. */
+export async function mostThatFit(
+  guess: number,
+  limit: number,
+  fits: (count: number) => Promise<boolean>,
+): Promise<number> {
+  let [most, tooMany] = [0, Math.min(guess, limit)];
+  while (await fits(tooMany)) {
+    most = tooMany;
+    if (most === limit) return most;
+    tooMany = Math.min(limit, 2 * most);
+  }
+  while (tooMany - most > 1) {
+    const middle = Math.floor((most + tooMany) / 2);
+    if (await fits(middle)) most = middle;
+    else tooMany = middle;
+  }
+  return most;
+}
+
+async function crowdOf(name: string, users: number, options: UsersOptions): Promise<Crowd> {
+  const { policy } = await resolvePolicy(name);
+  const { hosts, seeds, signal, target } = options;
+  options.onProgress?.(`${policy.name} with ${users} users`);
+  const usual = configFor(policy, options.config);
+  const replicas = usual.replicas > hosts ? 1 : usual.replicas;
+  const summaries: Summary[] = [];
+  for (let seed = usual.seed; seed < usual.seed + seeds; seed++) {
+    const trace = population(options.trace, users, seed);
+    const config = configFor(policy, options.config, { hosts, fixed: true, replicas, seed });
+    summaries.push((await simulate({ trace, policy, config, signal })).summary);
+  }
+  const mean = (measure: (summary: Summary) => unknown): number =>
+    summaries.reduce((sum, each) => sum + Number(measure(each)), 0) / seeds;
+  const userWeeks = (users * options.trace.endMs) / WEEK_MS;
+  const waitHoursAWeek = mean(waitedHours) / userWeeks;
+  const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
+  const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
+  return {
+    users,
+    fits: isDone && meetsTarget && waitHoursAWeek <= options.mostWaitHours,
+    waitHoursAWeek,
+    delayP99Ms: mean((each) => each['delay_p99_ms']),
+    utilization: mean((each) => each['utilization']),
+  };
+}
+
+function waitedHours({ waited_hours, suspended_mean_ms, completed }: Summary): number {
+  return Number(waited_hours) + (Number(suspended_mean_ms) * Number(completed)) / HOUR_MS;
+}

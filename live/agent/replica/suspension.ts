@@ -1,0 +1,163 @@
+import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { Held } from '../kernel/held-process.ts';
+import type { LeaseOf } from './card-lease.ts';
+
+export interface SuspensionOf extends LeaseOf {
+  readonly cell: number;
+  /** Whether the cell's code runs, and nothing else has paused or ended it. */
+  isRunning(): boolean;
+  isOver(): boolean;
+}
+
+interface Suspended {
+  readonly answer: SuspendAnswer;
+  /** undefined where GPUs are only numbers */
+  readonly held: Held | undefined;
+}
+
+const BUSY: SuspendAnswer = { refused: 'busy' };
+const RETRY_MS = 100;
+
+/**
+ * Suspends one running cell and resumes it: parks its GPU state, pauses its processes and ends its
+ * lease, and the same backwards. Both can be asked again, and then give the same answer.
+ */
+export class Suspension {
+  readonly #of: SuspensionOf;
+  #suspended: Suspended | undefined;
+  /** one change at a time */
+  #work: Promise<unknown> = Promise.resolve();
+  #changes = 0;
+  /** counts requests to suspend, each of which ends a wait for the cards */
+  #asked = 0;
+  #waiting: (() => void)[] = [];
+
+  constructor(of: SuspensionOf) {
+    this.#of = of;
+  }
+
+  /** The cell holds no GPUs. */
+  get isSuspended(): boolean {
+    return this.#suspended !== undefined;
+  }
+
+  /** Also while it is being suspended or resumed. */
+  get isActive(): boolean {
+    return this.isSuspended || this.#changes > 0;
+  }
+
+  get isChanging(): boolean {
+    return this.#changes > 0;
+  }
+
+  /** Resolves when the cell runs, or is over. */
+  over(): Promise<void> {
+    return this.isActive ? new Promise((done) => this.#waiting.push(done)) : Promise.resolve();
+  }
+
+  suspend(mostMb: number): Promise<SuspendAnswer> {
+    this.#asked++;
+    return this.#inTurn(() => this.#suspend(mostMb));
+  }
+
+  /** Waits for the cell's own cards, as long as `isWanted`. */
+  resume(isWanted: () => boolean = () => true): Promise<ResumeAnswer> {
+    const asked = this.#asked;
+    return this.#inTurn(() => this.#resume(() => asked === this.#asked && isWanted()));
+  }
+
+  #inTurn<Answer>(change: () => Promise<Answer>): Promise<Answer> {
+    this.#changes++;
+    const changed = this.#work.then(change).finally(() => {
+      this.#changes--;
+      if (!this.isActive) for (const done of this.#waiting.splice(0)) done();
+    });
+    this.#work = changed.catch(() => undefined);
+    return changed;
+  }
+
+  async #suspend(mostMb: number): Promise<SuspendAnswer> {
+    const { devices, process, cell, isRunning } = this.#of;
+    if (this.#suspended !== undefined) return this.#suspended.answer;
+    if (!isRunning()) return BUSY;
+    const held = devices.open === undefined ? undefined : await this.#park(mostMb);
+    if (held !== undefined && !('state' in held)) return held;
+    if (!isRunning()) {
+      if (held !== undefined) await this.#restore(held);
+      return BUSY;
+    }
+    process.pause();
+    const usedMb = held?.isParked ? process.cuda.usedMb : undefined;
+    const answer = { devices: devices.suspend(cell, usedMb), usedMb };
+    this.#suspended = { answer, held };
+    return answer;
+  }
+
+  async #park(mostMb: number): Promise<Held | SuspendAnswer> {
+    const { devices, process, keeper, log, kernel, cell } = this.#of;
+    const { cards, generation } = process;
+    const unparkable = (reason: string): SuspendAnswer => {
+      log.warn({ kernel, reason }, 'a cell cannot be suspended');
+      return { refused: 'unparkable' };
+    };
+    if (cards === undefined) return unparkable('it has no helper');
+    const size = await cards.measure().catch(() => undefined);
+    if (size === undefined) return BUSY;
+    if (size.reason !== '') return unparkable(size.reason);
+    const roomMb = devices.roomToSuspendMb(cell);
+    if (roomMb === undefined) return unparkable('parking is off');
+    if (size.usedMb > Math.min(mostMb, roomMb)) {
+      if (size.usedMb > roomMb) return unparkable('parkedMb has no room for it');
+      return { refused: 'large', usedMb: size.usedMb };
+    }
+    const held = await cards.hold(keeper.parkLimitMs);
+    if (held.state === 'held') return held;
+    if (held.state === 'failed' && generation === process.generation)
+      process.crash(`it could not be parked for a suspension: ${held.reason}`);
+    return unparkable(held.reason);
+  }
+
+  async #resume(isWanted: () => boolean): Promise<ResumeAnswer> {
+    const { devices, process, ticks, isOver } = this.#of;
+    const suspended = this.#suspended;
+    if (suspended === undefined) return { isResumed: true };
+    const goesOn = (): boolean => !isOver() && isWanted();
+    let ids: readonly number[] | undefined;
+    while (goesOn() && ids === undefined) {
+      ids = await this.#takeCards(suspended);
+      if (ids === undefined) await ticks.wait(devices.awaitsOthers() ? 0 : RETRY_MS);
+    }
+    if (ids === undefined || isOver()) {
+      devices.withdraw();
+      return { isResumed: false };
+    }
+    this.#suspended = undefined;
+    process.resume();
+    if (suspended.held !== undefined) await this.#restore(suspended.held, ids);
+    return { isResumed: true, cards: devices.work() };
+  }
+
+  /** Undefined while a neighbour or another program is still on them. */
+  async #takeCards({ held }: Suspended): Promise<readonly number[] | undefined> {
+    const { devices, process, cell, log, kernel } = this.#of;
+    const ids = devices.reclaim(cell);
+    if (ids === undefined || devices.open === undefined) return ids;
+    try {
+      await devices.open(process.pid, ids);
+      if (held?.isParked !== true || (await devices.fits(ids))) return ids;
+    } catch (error) {
+      log.warn({ kernel, err: error }, 'devices were not opened');
+    }
+    devices.suspend(cell, held?.isParked ? process.cuda.usedMb : undefined);
+    return undefined;
+  }
+
+  async #restore(held: Held, ids?: readonly number[]): Promise<void> {
+    const { process, devices, keeper } = this.#of;
+    const { generation } = process;
+    const { state, reason } = await held.letGo(keeper.parkLimitMs);
+    if (generation !== process.generation) return;
+    if (state === 'failed') process.crash(`it could not be restored after a suspension: ${reason}`);
+    else if (held.isParked && ids !== undefined) devices.restored(ids);
+  }
+}

@@ -1,0 +1,160 @@
+import type { Execution } from '../../../core/books/execution-book.ts';
+import { bitsOf } from '../../../core/books/keeper-book.ts';
+import { stoodStillMs } from '../../../core/cells/suspension.ts';
+import { formatDuration } from '../../../core/config/duration.ts';
+import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
+import type { GatewayRequest, ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { CoreLoop } from '../core-loop.ts';
+import { notice } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { isInteractive } from '../kernels/request.ts';
+import type { Uses } from '../shared.ts';
+import { executionOf } from './core-terms.ts';
+
+export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits'> {
+  hosts: Hosts;
+  delivery: Delivery;
+}
+
+/** What the user has been told under the cell, and when on core's clock. */
+interface Told {
+  readonly text: string;
+  readonly at: number;
+}
+
+/**
+ * Keeps the executor's agent in line with core's books: a cell is suspended there exactly when the
+ * books say so. Each heartbeat compares the two, so lost requests and a new gateway need no rules
+ * of their own. To the kernel's log a suspended cell is a running one.
+ */
+export class Suspensions {
+  readonly #options: SuspensionsOptions;
+  /** cells about which a request is on its way */
+  readonly #asked = new WeakSet<Cell>();
+  readonly #mostMb = new WeakMap<Cell, number>();
+  readonly #told = new WeakMap<Cell, Told>();
+
+  constructor(options: SuspensionsOptions) {
+    this.#options = options;
+  }
+
+  perform(effect: ParkExecution | ResumeExecution): void {
+    const { table, hosts, loop } = this.#options;
+    const { session, execution, ticket } = effect;
+    const kernel = table.bySession(session);
+    const cell = kernel?.running;
+    const host = hosts.get(kernel?.members.get(cell?.executor ?? 0)?.host ?? '');
+    const runs = cell?.state === 'running' && cell.ticket === ticket && host !== undefined;
+    if (effect.kind === 'park-execution') {
+      if (!runs || host.hello?.suspends !== true) {
+        const why = runs ? 'unparkable' : 'busy';
+        loop.post({ kind: 'suspension-refused', execution, ticket, why });
+        return;
+      }
+      this.#mostMb.set(cell, effect.mostMb);
+    }
+    if (runs) this.align(kernel!);
+  }
+
+  /** `isSuspended`: what the executor's heartbeat has just said; left out after anything else. */
+  align(kernel: LiveKernel, isSuspended?: boolean): void {
+    const cell = kernel.running;
+    if (cell?.state !== 'running' || kernel.isOver) return;
+    const execution = executionOf(this.#options.loop, cell);
+    if (execution !== undefined) this.#tell(kernel, cell, execution);
+    if (this.#asked.has(cell)) return;
+    const state = execution?.state;
+    const isStopped = (execution?.turn?.stoppedAt ?? -1) !== -1;
+    if (state === 'suspending') this.#suspend(kernel, cell, this.#mostMb.get(cell) ?? 0);
+    else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
+    else if (state === 'suspended' && isSuspended === false)
+      this.#suspend(kernel, cell, Number.MAX_SAFE_INTEGER);
+  }
+
+  #suspend(kernel: LiveKernel, cell: Cell, mostMb: number): void {
+    const { execution, ticket } = cell;
+    this.#ask<SuspendAnswer>(kernel, cell, { t: 'suspend-cell', mostMb }, (answer) => {
+      const about = { execution, ticket, usedMb: answer.usedMb };
+      this.#options.loop.post(
+        'refused' in answer
+          ? { kind: 'suspension-refused', ...about, why: answer.refused }
+          : { kind: 'execution-parked', ...about, devices: bitsOf(answer.devices) || undefined },
+      );
+      return true;
+    });
+  }
+
+  #resume(kernel: LiveKernel, cell: Cell): void {
+    const { execution, ticket } = cell;
+    this.#ask<ResumeAnswer>(kernel, cell, { t: 'resume-cell' }, ({ isResumed, cards }) => {
+      if (isResumed)
+        this.#options.loop.post({ kind: 'execution-resumed', execution, ticket, cards });
+      return isResumed;
+    });
+  }
+
+  /** `take` says whether the answer has settled anything; else the next heartbeat asks again. */
+  #ask<Answer>(
+    kernel: LiveKernel,
+    cell: Cell,
+    what: { t: 'suspend-cell'; mostMb: number } | { t: 'resume-cell' },
+    take: (answer: Answer) => boolean,
+  ): void {
+    const { links, limits, log } = this.#options;
+    const { executor: member, attempt } = cell;
+    const host = kernel.members.get(member)?.host;
+    if (host === undefined) return;
+    const request: GatewayRequest = { ...what, kernel: kernel.id, member, attempt };
+    this.#asked.add(cell);
+    links
+      .request(host, request, limits.startMs)
+      .finally(() => this.#asked.delete(cell))
+      .then((answer) => take(answer as Answer) && this.align(kernel))
+      .catch((err) => log.warn({ err, kernel: kernel.id }, `${what.t} failed, and is asked again`));
+  }
+
+  /** One line under the cell, replaced less often the longer the cell has stood still. */
+  #tell(kernel: LiveKernel, cell: Cell, execution: Execution): void {
+    const { suspensions, turn, state } = execution;
+    if (suspensions === 0 || turn === undefined || state === 'suspending') return;
+    const { loop, delivery } = this.#options;
+    const now = loop.now();
+    const told = this.#told.get(cell);
+    const isStopped = turn.stoppedAt !== -1;
+    const wasStopped = told?.text.startsWith(SUSPENDED) === true;
+    if (isStopped && wasStopped && now - told!.at < Math.max(1_000, (now - turn.stoppedAt) / 10))
+      return;
+    const text = isStopped ? suspendedText(loop, cell) : resumedText(execution, now);
+    if (text === told?.text) return;
+    this.#told.set(cell, { text, at: now });
+    if (!isInteractive(cell.submit)) return;
+    const id = `nbos-suspended-${cell.cell}`;
+    const message = notice(kernel.id, headerOf(cell), id, text, told !== undefined);
+    delivery.broadcast(kernel, message, cell.cell);
+  }
+}
+
+const SUSPENDED = 'NotebookOS: suspended ';
+
+/** Why a suspended cell waits, for people; '' for any other cell. */
+export function suspendedText(loop: CoreLoop, cell: Cell): string {
+  const turn = executionOf(loop, cell)?.turn;
+  if (turn === undefined || turn.stoppedAt === -1) return '';
+  const since = `${SUSPENDED}for ${secondsIn(loop.now() - turn.stoppedAt)} so far`;
+  if (turn.interrupt.startsWith('waits')) return `${since}. It stops once it has its GPUs back.`;
+  const when = turn.isBackground ? 'when they are idle again' : 'when it is its turn';
+  return `${since}, while another notebook has its GPUs. Nothing is lost: it goes on ${when}.`;
+}
+
+function resumedText(execution: Execution, now: number): string {
+  const times = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
+  const total = secondsIn(stoodStillMs(execution, now));
+  return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
+}
+
+function secondsIn(ms: number): string {
+  return formatDuration(1000 * Math.max(1, Math.round(ms / 1000)));
+}

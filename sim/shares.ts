@@ -1,0 +1,26 @@
+import type { Config } from '../core/config/options.ts';
+import { suggestion } from '../core/config/suggest.ts';
+import { NbosError } from '../core/errors.ts';
+import type { UserShared } from '../core/events.ts';
+import type { Trace } from '../traces/native/trace.ts';
+
+/**
+ * The weights and priorities that the options give to the trace's users.
+ * @throws NbosError config-bad-value
+ */
+export function sharesOf({ users }: Trace, config: Config): UserShared[] {
+  if (config.queueOrder !== 'fair') return [];
+  const weights = new Map(Object.entries(config.userWeights));
+  const priorities = new Map(Object.entries(config.userPriorities));
+  return [...new Set([...weights.keys(), ...priorities.keys()])].map((name) => {
+    // A trace's user 0 has no name.
+    const user = users.indexOf(name) - 1;
+    const [weight = 1, priority = 0] = [weights.get(name), priorities.get(name)];
+    const place = `${weights.has(name) ? 'userWeights' : 'userPriorities'}.${name}`;
+    if (user < 0) {
+      const hint = suggestion(name, users, 'Use the names in the column user of its sessions.');
+      throw new NbosError('config-bad-value', `${place}: the trace has no such user`, hint);
+    }
+    return { kind: 'user-shared', at: 0, user, weight, priority };
+  });
+}

@@ -1,0 +1,111 @@
+// time-limit: 300 s
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { testWithPart } from '../../skip.ts';
+import { gateIn } from './gate.ts';
+import { textOf } from './notebook-client.ts';
+import { missingKernel } from './parts.ts';
+import { isAlive, PATIENT, System } from './system.ts';
+
+const test = suite('taking turns on one GPU');
+const live = (name: string, body: () => Promise<void>) =>
+  testWithPart(test, missingKernel, name, body);
+const files = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
+const SETTINGS = ['timeSliceMs=500', 'parkMs=0', 'unparkMs=0', 'suspendShare=10'];
+let system: System;
+let long: Awaited<ReturnType<System['notebook']>>;
+let quick: typeof long;
+
+test.before(async () => {
+  if (missingKernel !== '') return;
+  system = await System.up([
+    ...['--policy', 'fair', '--hosts', '1', '--replicas', '1', '--gpus-per-host', '1', '--split'],
+    ...['--workspace', files, ...PATIENT, ...SETTINGS.flatMap((each) => ['--set', each])],
+  ]);
+  long = await system.notebook({ KERNEL_GPUS: '1' });
+  quick = await system.notebook({ KERNEL_GPUS: '1' });
+});
+test.after(async () => {
+  if (missingKernel === '') assert.equal(await system.stop(), [], 'processes left behind');
+  rmSync(files, { recursive: true, force: true });
+});
+
+const isStopped = (pid: number) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ')[2] === 'T';
+
+/** A background training with a child process, and a neighbour's cell that keeps it suspended. */
+async function suspended() {
+  const [end, neighbour] = [gateIn(files), gateIn(files)];
+  const training = long.client.execute(
+    `# nbos: background
+import os, subprocess
+runs = globals().get('runs', 0) + 1
+child = subprocess.Popen(['sleep', '600'])
+print(os.getpid(), child.pid, flush=True)
+try:
+${end.waits.replace(/^/gm, '    ')}
+finally:
+    child.kill(); child.wait(); del child`,
+    { metadata: { cellId: 'a' } },
+  );
+  const said = async () => /(\d+) (\d+)\n/.exec(textOf(training.outputs)) ?? undefined;
+  const pids = (await system.until('it runs', said)).slice(1).map(Number);
+  const cell = quick.client.execute(`print('mine', flush=True)\n${neighbour.waits}`);
+  await system.until('the neighbour runs', async () => textOf(cell.outputs).includes('mine'));
+  assert.equal(pids.map(isStopped), [true, true]);
+  return { training, cell, pids, end, neighbour };
+}
+
+const printed = async (code: string) => (await long.client.run(code)).text.trim();
+
+live(
+  'a cell stands still with its children, says so, and ends as if nothing had been',
+  async () => {
+    const { training, cell, end, neighbour } = await suspended();
+    const [queued] = (await system.kernel(long.id)).queue;
+    assert.match(queued!.reason, /suspended for .* so far/);
+    neighbour.open();
+    assert.is((await cell.done)['status'], 'ok');
+    const isTold = async () => JSON.stringify(training.outputs).includes('was suspended once');
+    await system.until('it says so', isTold);
+    end.open();
+    assert.is((await training.done)['status'], 'ok');
+    assert.is(await printed('print(runs)'), '1');
+  },
+);
+
+live('an interrupt ends it with its variables, and the neighbour goes on', async () => {
+  const { training, cell, neighbour } = await suspended();
+  await system.json(`/api/kernels/${long.id}/interrupt`, { method: 'POST' });
+  assert.is((await training.done)['ename'], 'KeyboardInterrupt');
+  neighbour.open();
+  assert.is((await cell.done)['status'], 'ok');
+  assert.is(await printed('print(runs)'), '2');
+});
+
+live('a restart ends its processes', async () => {
+  const { training, cell, pids, neighbour } = await suspended();
+  await system.json(`/api/kernels/${long.id}/restart`, { method: 'POST' });
+  assert.is.not((await training.done)['status'], 'ok');
+  await system.until('its processes are gone', async () => !pids.some(isAlive));
+  neighbour.open();
+  assert.is((await cell.done)['status'], 'ok');
+});
+
+live('it outlives its gateway, and goes on under the next', async () => {
+  const { training, pids, end, neighbour } = await suspended();
+  system.kill((await system.status()).gateway.pid);
+  await system.start(['gateway', '--port', new URL(system.url).port]);
+  const isAdopted = async () => /suspended/.test((await system.kernel(long.id)).queue[0]!.reason);
+  await system.until('the next gateway knows it', isAdopted);
+  assert.ok(isStopped(pids[0]!));
+  neighbour.open();
+  end.open();
+  const client = await system.client(long.id);
+  assert.is((await client.follow(training.msgId).done)['status'], 'ok');
+  assert.is((await client.run('print(runs)')).text.trim(), '1');
+});
+
+test.run();

@@ -1,0 +1,182 @@
+import * as assert from 'uvu/assert';
+import { fair } from '../../../core/policies/fair.ts';
+import { notebookos } from '../../../core/policies/notebookos.ts';
+import { virtualSuite } from '../../virtual-time.ts';
+import {
+  brainOver,
+  Client,
+  create,
+  type Kit,
+  type KitOptions,
+  pause,
+  startKit,
+  stopKit,
+  until,
+} from './brain-kit.ts';
+
+const test = virtualSuite('a suspended cell');
+let kit: Kit;
+test.after.each(() => stopKit(kit));
+
+const PERSON = { cellId: 'a' };
+const ALL = '# nbos: gpus=2\n';
+const OPTIONS: KitOptions = {
+  ...{ hosts: 1, policy: fair },
+  witness: ({ quotas }) => ({ observers: [quotas.observe] }),
+  config: { replicas: 1, prewarmPool: 'none', timeSliceMs: 60_000 },
+};
+
+async function notebook(name: string) {
+  const id = await create(kit);
+  return {
+    id,
+    client: new Client(name).attach(kit.brain, id),
+    run: () => kit.agents.groups.get(id)!.run,
+  };
+}
+
+/** A training that has had its slice, and a neighbour's cell that has taken its GPUs. */
+async function suspended(code = `${ALL}hang`) {
+  kit = startKit(OPTIONS);
+  const [long, quick] = [await notebook('long'), await notebook('quick')];
+  const training = long.client.run(code, PERSON);
+  await pause(61_000);
+  const cell = quick.client.run(`${ALL}hang`, PERSON);
+  await until(() => quick.run() !== undefined, 'the neighbour runs');
+  assert.ok(long.run()!.isSuspended);
+  return { long, quick, training, cell };
+}
+
+function lines(client: Client, parent: string): string[] {
+  const shown = [...client.of(parent, 'display_data'), ...client.of(parent, 'update_display_data')];
+  return shown.map(({ data }) => (data as Record<string, string>)['text/plain']!);
+}
+
+test('says so and for how long, goes on after the neighbour, and holds no GPUs meanwhile', async () => {
+  const { long, quick, training } = await suspended();
+  await pause(20_000);
+  assert.match(
+    lines(long.client, training).at(-1)!,
+    /suspended for (18|19|20).0 s so far.*Nothing is lost/,
+  );
+  kit.agents.end(quick.id);
+  await until(() => !long.run()!.isSuspended, 'it goes on');
+  await until(
+    () =>
+      /suspended once for other notebooks, for 20.0 s/.test(lines(long.client, training).at(-1)!),
+    'it says so',
+  );
+  kit.agents.end(long.id);
+  assert.is((await long.client.reply(training))['status'], 'ok');
+  assert.equal([...kit.agents.runs.values()], [1, 1]);
+  // Two GPUs for 61 s, and two for 20 s.
+  assert.is(Math.round(kit.brain.quotas.usageOf('ann').gpuHours.used * 3600), 162);
+});
+
+test("is interrupted without waiting for the neighbour's slice, which then goes on", async () => {
+  const { long, quick, training, cell } = await suspended();
+  await kit.brain.kernels.interrupt(long.id);
+  await until(() => long.client.of(training, 'execute_reply').length > 0, 'it stops', 5_000);
+  await until(() => !quick.run()!.isSuspended, 'the neighbour goes on');
+  kit.agents.end(quick.id);
+  assert.is((await quick.client.reply(cell))['status'], 'ok');
+});
+
+test('is interrupted by a message on the control channel too', async () => {
+  const { long, training } = await suspended();
+  await long.client.reply(
+    long.client.ask('interrupt_request', {}, {}, 'control'),
+    'interrupt_reply',
+  );
+  await until(() => long.client.of(training, 'execute_reply').length > 0, 'it stops', 5_000);
+});
+
+test('ends with a restart of its kernel, and leaves the neighbour alone', async () => {
+  const { long, quick, training } = await suspended();
+  await kit.brain.kernels.restart(long.id);
+  assert.is.not((await long.client.reply(training))['status'], 'ok');
+  assert.is(kit.brain.loop.core.state.queue.size, 0);
+  assert.not.ok(quick.run()!.isSuspended);
+});
+
+test('is answered when its host is lost', async () => {
+  const { long, training } = await suspended();
+  kit.agents.kill('h1');
+  await until(() => kit.brain.loop.core.state.queue.size === 0, 'it is given up');
+  kit.agents.hello('h1');
+  assert.is((await long.client.reply(training))['status'], 'error');
+});
+
+for (const policy of [fair, notebookos])
+  test(`is taken over by the next gateway, under ${policy.name}`, async () => {
+    const { long, quick, training } = await suspended();
+    kit.brain.close();
+    await pause(20);
+    kit.brain = brainOver(kit.agents, { ...OPTIONS, policy });
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    const client = new Client('long').attach(kit.brain, long.id);
+    await pause(5_000);
+    kit.brain.loop.core.check();
+    assert.equal([long.run()!.isSuspended, quick.run()!.isSuspended], [true, false]);
+    kit.agents.end(quick.id);
+    await until(() => !long.run()!.isSuspended, 'it goes on');
+    kit.agents.end(long.id);
+    assert.is((await client.reply(training))['status'], 'ok');
+  });
+
+test('goes on on a host that is being drained', async () => {
+  const { long, quick } = await suspended();
+  kit.brain.drains.begin(kit.brain.hosts.get('h1')!);
+  kit.agents.end(quick.id);
+  await until(() => !long.run()!.isSuspended, 'it goes on');
+});
+
+test('does not count its suspension against maxCellMs', async () => {
+  const { long, quick, training } = await suspended();
+  kit.brain.limits.maxCellMs = 90_000;
+  await pause(50_000);
+  kit.agents.end(quick.id);
+  await pause(10_000);
+  assert.equal(long.client.of(training, 'execute_reply'), []);
+});
+
+test('weights and priorities reach the scheduler, and outlive the gateway with what was used', async () => {
+  let stored: never | undefined;
+  const files = {
+    quotas: { read: () => stored, write: (state: unknown) => void (stored = state as never) },
+  };
+  kit = startKit({ ...OPTIONS, files, config: { ...OPTIONS.config, userWeights: { ann: 3 } } });
+  const share = () => kit.brain.loop.core.state.shares.get(0)!;
+  const { client } = await notebook('long');
+  assert.is(share().weight, 3);
+  await client.reply(client.run(`${ALL}slow 20000`));
+  kit.brain.quotas.set('ann', { weight: 2, priority: -1 });
+  assert.equal([share().weight, share().priority], [2, -1]);
+  kit.brain.close();
+  kit.brain = brainOver(kit.agents, { ...OPTIONS, files });
+  kit.agents.connect(kit.brain);
+  await kit.brain.recovery.done;
+  assert.equal([share().weight, share().priority, share().lately > 0], [2, -1, true]);
+});
+
+for (const [what, code, isOld] of [
+  ['an agent of the last release', `${ALL}hang`, true],
+  ['a process that cannot be parked', `${ALL}# unparkable\nhang`, false],
+] as const)
+  test(`${what} keeps its cell running`, async () => {
+    kit = startKit({ ...OPTIONS, connected: [] });
+    kit.agents.isOld = isOld;
+    kit.agents.hello('h1');
+    const [long, quick] = [await notebook('long'), await notebook('quick')];
+    long.client.run(code);
+    await pause(61_000);
+    const cell = quick.client.run(`${ALL}print 1`);
+    await pause(30_000);
+    assert.equal(quick.client.of(cell, 'execute_reply'), []);
+    assert.is(kit.agents.requests.filter(({ t }) => t === 'suspend-cell').length, isOld ? 0 : 1);
+    kit.agents.end(long.id);
+    assert.is((await quick.client.reply(cell))['status'], 'ok');
+  });
+
+test.run();

@@ -1,0 +1,53 @@
+import { streamOf } from '../synthesize/draws.ts';
+import { TraceBuilder } from './build.ts';
+import { TraceCopy } from './copy.ts';
+import type { Trace } from './trace.ts';
+
+const DAY_MS = 86_400_000;
+
+/** The sessions of each user. A session without a user counts as one. */
+export function sessionsByUser({ sessions }: Trace): number[][] {
+  const byUser = new Map<number, number[]>();
+  for (let s = 0; s < sessions.count; s++) {
+    const key = sessions.user[s]! > 0 ? sessions.user[s]! : -1 - s;
+    if (byUser.has(key)) byUser.get(key)!.push(s);
+    else byUser.set(key, [s]);
+  }
+  return [...byUser.values()];
+}
+
+/**
+ * A trace of `count` users, each drawn from those of `trace` with all their sessions. Each is
+ * shifted in time, so that copies of one user do not all work at the same moment; what passes the
+ * end comes round to the start. A trace of a week or more is shifted by whole days, which keeps the
+ * hours at which people work. With the same seed, a larger population contains the smaller one.
+ */
+export function population(trace: Trace, count: number, seed: number): Trace {
+  const uniform = streamOf(seed, 'population');
+  const users = sessionsByUser(trace);
+  const stepMs = trace.endMs >= 7 * DAY_MS ? DAY_MS : 1;
+  const copy = new TraceCopy(trace, new TraceBuilder());
+  for (let user = 1; user <= count; user++) {
+    const drawn = users[Math.floor(uniform() * users.length)]!;
+    const shiftMs = stepMs * Math.floor(uniform() * Math.floor(trace.endMs / stepMs));
+    for (const s of drawn) {
+      copyShifted(trace, copy, s, `user${user}`, shiftMs);
+      copyShifted(trace, copy, s, `user${user}`, shiftMs - trace.endMs);
+    }
+  }
+  return copy.build(`${count} users drawn with seed ${seed}`);
+}
+
+/** The part of a session that lies inside the trace after the shift. */
+function copyShifted(trace: Trace, copy: TraceCopy, s: number, user: string, byMs: number): void {
+  const { sessions, cells } = trace;
+  const startMs = Math.max(0, sessions.startMs[s]! + byMs);
+  let endMs = Math.min(trace.endMs, sessions.endMs[s]! + byMs);
+  if (startMs >= endMs) return;
+  const submitMs = (c: number): number => cells.submitMs[c]! + byMs;
+  const skips = (c: number): boolean => submitMs(c) < 0 || submitMs(c) >= trace.endMs;
+  for (let c = sessions.firstCell[s]!; c < sessions.firstCell[s + 1]!; c++)
+    if (!skips(c)) endMs = Math.max(endMs, submitMs(c) + cells.durationMs[c]!);
+  const id = `${user}/${sessions.ids[s]}${byMs < 0 ? '/early' : ''}`;
+  copy.session(s, { id, user, startMs, endMs, submitMs, skips, keepShape: true });
+}
