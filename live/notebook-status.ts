@@ -49,6 +49,6 @@ export interface NotebookStatus {
   hours: { used: number; left: number | null };
   /** why the kernel cannot hibernate now, even by force; '' when it can */
   noHibernation: string;
-  /** the dashboard, at the address by which this client reached the gateway; '' when unknown */
+  /** the dashboard: at the gateway's `--url`, else where this client reached it; '' when unknown */
   page: string;
 }

@@ -97,7 +97,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     checkHost: isLoopback(host) && !behindProxy,
     whenReady: () => whenReady(admin, limits.readyWaitMs),
   };
-  const channels = new Channels(shared);
+  const channels = new Channels({ ...shared, publicUrl });
   const streams = new Streams(() => admin.parts, limits);
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },

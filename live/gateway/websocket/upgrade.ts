@@ -28,6 +28,8 @@ export interface ChannelsParts {
   metrics: HttpMetrics;
   log: Logger;
   checkHost: boolean;
+  /** at which users find the gateway, where the operator has said so */
+  publicUrl?: string | undefined;
   /** Resolves when kernels are known. @throws Refusal 503 */
   whenReady: () => Promise<void>;
 }
@@ -122,7 +124,7 @@ export class Channels {
       socket,
       share,
       ...wish,
-      page: pageOf(request),
+      page: this.#parts.publicUrl ?? pageOf(request),
       framing,
       limits,
       metrics,
