@@ -3,14 +3,16 @@ groups:
   - name: nbos
     rules:
       - alert: NbosGatewayDown
-        expr: up{job="nbos"} == 0
+        # A standby answers 503, and a pod that is gone is no target any more.
+        expr: absent(up{job="nbos"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The gateway does not answer. Cells that run go on, but nobody sees their outputs.
+          summary: No gateway serves. Cells that run go on, but nobody sees their outputs.
           runbook: >-
             Look at the end of DATA/logs/gateway.ndjson and start `nbos gateway` again: it finds its
-            kernels through their hosts. If it runs, check the token that Prometheus sends.
+            kernels through their hosts. If it runs, check the token that Prometheus sends. Of two
+            gateways none serves while most voters are down.
 
       - alert: NbosHostLost
         expr: nbos_host_lost == 1

@@ -120,6 +120,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
     writeFileSync(join(folder, 'token'), system.token);
     configure(folder, {
       'gateway:8888': new URL(system.url).host,
+      ', "second:8888"': '',
       '__scheme__: https': '__scheme__: http',
       'alertmanager:9093': `127.0.0.1:${alertPort}`,
       '/run/secrets/nbos_token': join(folder, 'token'),

@@ -53,6 +53,17 @@ tests:
           - {labels: '{alertname="NbosLoopLate", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosGatewayBusy", severity="warning"}', value: 1}
 
+  - name: a standby is no outage, but two of them are, and so is a pod that is gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="nbos", instance="a"}', values: '1x9 0x9 0x9 stale'}
+      - {series: 'up{job="nbos", instance="b"}', values: '0x9 0x9 1x9 stale'}
+    promql_expr_test:
+      - {expr: &down 'count(ALERTS{alertname="NbosGatewayDown", alertstate="firing"})', eval_time: 9m}
+      - {expr: *down, eval_time: 15m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: *down, eval_time: 25m}
+      - {expr: *down, eval_time: 45m, exp_samples: [{labels: '{}', value: 1}]}
+
   - name: a disk that fills up is told of days before
     interval: 1m
     input_series:
