@@ -3,7 +3,7 @@
 image:
   # The program; live/swarm/Dockerfile makes it.
   program: notebookos/nbos:1
-  # What kernels run in; `nbos image build` makes it.
+  # What kernels run in; `nbos image build` makes it. Agents pull it, if its name begins with a registry.
   kernel: notebookos/kernel:1
   # The Docker engine beside each agent, which starts kernels; engine/Dockerfile makes it.
   engine: notebookos/engine:1
@@ -12,6 +12,9 @@ image:
   pullPolicy: IfNotPresent
   # Names of secrets with which nodes read a private registry.
   pullSecrets: []
+  # The secret of type kubernetes.io/dockerconfigjson with which agents pull kernel images; "" for the
+  # first of pullSecrets. The rights of the node do not apply to these pulls.
+  kernelPullSecret: ""
 
 # containers: each kernel in a container of its own. This needs a privileged sidecar on GPU nodes.
 # processes: kernels are processes of the agent's pod, without any privilege. They can reach each
@@ -26,6 +29,11 @@ secrets:
   store: ""
   # With openid.json, which names the provider with which people sign in: see docs/deploying.md.
   openid: ""
+
+# For the accounts of gateway and agents, RELEASE-gateway and RELEASE-agents. They can give rights on the
+# store without a secret, such as {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/nbos"}.
+serviceAccount:
+  annotations: {}
 
 gateway:
   # The most agents at a time.
@@ -43,9 +51,11 @@ gateway:
   tolerations: []
 
 agents:
-  # One DaemonSet for each kind of node. `gpus` are all GPUs that such a node has: Kubernetes then
+  # One pool for each kind of node. `gpus` are all GPUs that such a node has: Kubernetes then
   # gives none of them to others. 0 is for nodes without any. On a cluster that hands GPUs out by DRA
   # (Kubernetes 1.34), add `deviceClass: gpu.nvidia.com`.
+  # Add `nodes`, the number of such nodes, so that `kubectl drain` hands kernels over. Without it the pool
+  # is a DaemonSet, which finds all nodes by itself, and which a drain skips.
   pools:
     - name: gpu
       gpus: 8
@@ -54,16 +64,23 @@ agents:
   args: []
   # An agent that is asked to end has so long to finish cells and to hand its kernels over.
   gracePeriodSeconds: 180
-  # Evictions leave at least so many agents. A kernel needs two of its three replicas: with nodes that
-  # are often evicted, give the number of nodes minus one.
+  # Evictions leave at least so many agents, and all but one of the pools' `nodes`.
   minAvailable: 2
   # Where agents keep the state of kernels. `path` is a folder of the node, which survives its pod.
   # With "" the state lasts as long as the pod, and the replicas on other nodes have it.
   # `kernels: processes` always works like that.
   storage: {path: /var/lib/notebookos}
+  # Of the agent. With `kernels: processes`, they include all kernels of the node.
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {}
+  # With `kernels: containers`: of the engine and all kernels of the node. Request most of the node, or
+  # Kubernetes gives it to other pods too. Reaching a memory limit here can end all kernels of the node.
+  kernelResources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {}
+  # With `kernels: processes`: the size of /dev/shm, whose content counts as memory of the pod.
+  sharedMemory: 8Gi
   # Of containers with NVIDIA's driver, where that is not the default, as with GPU Operator 25.10: nvidia.
   runtimeClassName: ""
   # Asks for the driver by annotation, where GPU Operator runs with its NRI plugin and has no runtime class.
@@ -71,6 +88,9 @@ agents:
   # Lets agents of `kernels: containers` see which kernel uses which GPU. Without it and with a driver
   # before 595, a kernel that uses a GPU without a lease is not noticed.
   hostPID: true
+  # With hostPID: agents are privileged, and deny each kernel the GPUs that it has no lease for. Without
+  # it, they only end a kernel that they find on such a GPU.
+  enforceLeases: true
   tolerations:
     - {key: nvidia.com/gpu, operator: Exists}
 
@@ -95,6 +115,9 @@ networkPolicy:
   enabled: true
   # Who may reach the gateway's HTTP port; empty: everybody in the cluster.
   clients: []
+  # More egress rules for agents and their kernels. These reach everything but the cloud's metadata
+  # address and, on Cilium, the nodes.
+  egress: []
 
 # The class of gateway and agents: they go after all else when a node is short.
 priority:

@@ -9,5 +9,8 @@ RUN tar -xzf notebookos-*.tgz --strip-components=1 && rm notebookos-*.tgz
 RUN install -d -o 1000 -g 1000 /data
 
 FROM files
+# With bpftool an agent in a pod enforces leases of GPUs on cgroup v2.
+RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
+ && rm -rf /var/lib/apt/lists/*
 RUN npm ci --omit=dev --ignore-scripts && npm cache clean --force
 ENTRYPOINT ["node", "/opt/notebookos/dist/cli/main.js"]

@@ -10,4 +10,5 @@ RUN chmod 644 /etc/apt/trusted.gpg.d/nvidia.asc \
  && apt-get install -q -y --no-install-recommends docker.io iptables nvidia-container-toolkit \
  && rm -rf /var/lib/apt/lists/* \
  && nvidia-ctk runtime configure --runtime=docker
-ENTRYPOINT ["dockerd"]
+COPY start /usr/local/bin/start-engine
+ENTRYPOINT ["sh", "/usr/local/bin/start-engine"]

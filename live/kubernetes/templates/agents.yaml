@@ -5,6 +5,9 @@
 {{- range $pool := .Values.agents.pools }}
 {{- $hasGpus := gt (int $pool.gpus) 0 }}
 {{- $claims := and $hasGpus $pool.deviceClass }}
+{{- $hostPID := and $contained $hasGpus $.Values.agents.hostPID }}
+{{- $enforces := and $hostPID $.Values.agents.enforceLeases }}
+{{- $login := and $contained (or $.Values.image.kernelPullSecret (first $.Values.image.pullSecrets)) }}
 {{- if $claims }}
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate
@@ -20,7 +23,7 @@ spec:
 ---
 {{- end }}
 apiVersion: apps/v1
-kind: DaemonSet
+kind: {{ if $pool.nodes }}Deployment{{ else }}DaemonSet{{ end }}
 metadata:
   name: {{ $name }}-agents-{{ $pool.name }}
   labels: {{- include "nbos.labels" $ | nindent 4 }}
@@ -30,8 +33,15 @@ spec:
       {{- include "nbos.selector" $ | nindent 6 }}
       app.kubernetes.io/component: agent
       nbos-pool: {{ $pool.name }}
+  {{- if $pool.nodes }}
+  replicas: {{ int $pool.nodes }}
+  strategy:
+    rollingUpdate: {maxUnavailable: 1, maxSurge: 0}
+  progressDeadlineSeconds: {{ add 600 (int $.Values.agents.gracePeriodSeconds) }}
+  {{- else }}
   updateStrategy:
     rollingUpdate: {maxUnavailable: 1}
+  {{- end }}
   # The replicas of one node are in step again before those of the next go.
   minReadySeconds: 30
   template:
@@ -46,9 +56,24 @@ spec:
       {{- end }}
     spec:
       {{- include "nbos.pod" $ | nindent 6 }}
-      {{- if and $contained $hasGpus $.Values.agents.hostPID }}
+      serviceAccountName: {{ $name }}-agents
+      {{- if $pool.nodes }}
+      # An agent is named after its node, and has its state there.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "nbos.selector" $ | nindent 18 }}
+                  app.kubernetes.io/component: agent
+      {{- end }}
+      {{- if $hostPID }}
       # The driver names the processes on a card by their ids on the node.
       hostPID: true
+      {{- else if $contained }}
+      # The process ids that the engine reports must mean the same to the agent.
+      shareProcessNamespace: true
       {{- end }}
       {{- if $claims }}
       resourceClaims:
@@ -74,9 +99,12 @@ spec:
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: "compute,utility"}
           # It starts containers and binds GPUs of the node to them.
           securityContext: {privileged: true}
-          {{- if $claims }}
-          resources: {claims: [{name: gpus}]}
-          {{- end }}
+          resources:
+            {{- $ofKernels := deepCopy $.Values.agents.kernelResources }}
+            {{- if $claims }}
+            {{- $_ := set $ofKernels "claims" (list (dict "name" "gpus")) }}
+            {{- end }}
+            {{- toYaml $ofKernels | nindent 12 }}
           startupProbe:
             exec:
               command:
@@ -134,6 +162,9 @@ spec:
             # Sockets of kernels.
             - {name: XDG_RUNTIME_DIR, value: /var/lib/notebookos}
             - {name: HOME, value: /tmp}
+            {{- if $login }}
+            - {name: DOCKER_CONFIG, value: /run/secrets/registry}
+            {{- end }}
           {{- with $.Values.secrets.store }}
           envFrom:
             - secretRef: {name: {{ . }}}
@@ -152,7 +183,10 @@ spec:
             {{- $_ := set $resources "limits" $limits }}
             {{- end }}
             {{- toYaml $resources | nindent 12 }}
-          {{- if $contained }}
+          {{- if $enforces }}
+          # It opens and closes GPUs in the cgroups of kernels. Through the engine it has these rights anyway.
+          securityContext: {privileged: true, readOnlyRootFilesystem: true}
+          {{- else if $contained }}
           # Root, since containers of other users write below its folders; SYS_NICE lets it come before
           # the work of kernels on a busy node.
           securityContext:
@@ -167,6 +201,16 @@ spec:
             - {name: workspace, mountPath: /srv/notebooks}
             - {name: keys, mountPath: /run/secrets/nbos, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            {{- if $login }}
+            - {name: registry, mountPath: /run/secrets/registry, readOnly: true}
+            {{- end }}
+            {{- if $enforces }}
+            - {name: cgroups, mountPath: /sys/fs/cgroup}
+            - {name: bpf, mountPath: /sys/fs/bpf}
+            {{- end }}
+            {{- if not $contained }}
+            - {name: shm, mountPath: /dev/shm}
+            {{- end }}
       {{- with $pool.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -189,5 +233,25 @@ spec:
               - {key: agents.keys, path: agents.keys}
         - name: tmp
           emptyDir: {}
+        {{- if $login }}
+        - name: registry
+          secret:
+            secretName: {{ $login }}
+            # As for the node, a pull secret that is missing does not keep the pod from starting.
+            optional: true
+            items:
+              - {key: .dockerconfigjson, path: config.json}
+        {{- end }}
+        {{- if $enforces }}
+        - name: cgroups
+          hostPath: {path: /sys/fs/cgroup, type: Directory}
+        - name: bpf
+          hostPath: {path: /sys/fs/bpf, type: Directory}
+        {{- end }}
+        {{- if not $contained }}
+        # The runtime's 64 MB are too little for PyTorch's data loaders.
+        - name: shm
+          emptyDir: {medium: Memory, sizeLimit: {{ $.Values.agents.sharedMemory }}}
+        {{- end }}
 ---
 {{- end }}

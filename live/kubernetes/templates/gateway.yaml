@@ -26,9 +26,8 @@ spec:
         app.kubernetes.io/component: gateway
     spec:
       {{- include "nbos.pod" . | nindent 6 }}
-      {{- if $voters }}
-      # The one that serves says so by a label of its pod.
       serviceAccountName: {{ $name }}-gateway
+      {{- if $voters }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -40,6 +39,7 @@ spec:
                     {{- include "nbos.selector" . | nindent 20 }}
                     app.kubernetes.io/component: gateway
       {{- else }}
+      # Only of two gateways does one need the cluster: it labels its pod when it serves.
       automountServiceAccountToken: false
       {{- end }}
       enableServiceLinks: false
@@ -59,6 +59,9 @@ spec:
             - --port=8888
             # The ingress has the certificate.
             - --behind-proxy
+            # A proxy that reuses a connection which the gateway is closing answers 502. Load balancers
+            # keep idle connections for up to ten minutes.
+            - --set=keepAliveMs=620000
             - --workspace=/srv/notebooks
             - --store={{ .Values.store }}
             - --hosts={{ .Values.gateway.hosts }}

@@ -28,7 +28,9 @@ metadata:
     {{- include "nbos.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-{{ .Files.Get "rules.yml" | indent 2 }}
+{{- /* The gateway of another release must not hide that this one is down. */}}
+{{- $own := printf "up{job=\"nbos\", namespace=%q, service=%q}" .Release.Namespace $name }}
+{{ .Files.Get "rules.yml" | replace "up{job=\"nbos\"}" $own | indent 2 }}
 ---
 apiVersion: v1
 kind: ConfigMap

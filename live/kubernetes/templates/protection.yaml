@@ -9,14 +9,17 @@ value: {{ int .Values.priority.value }}
 description: Gateway and agents of NotebookOS, which many notebooks depend on
 ---
 {{- end }}
-# Budgets for DaemonSets can only be whole numbers of pods that stay.
+{{- $nodes := 0 }}
+{{- range .Values.agents.pools }}{{ $nodes = add $nodes (int .nodes) }}{{ end }}
+# One agent at a time is evicted. Budgets that cover a DaemonSet can only say how many pods stay.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}-agents
   labels: {{- include "nbos.labels" . | nindent 4 }}
 spec:
-  minAvailable: {{ .Values.agents.minAvailable }}
+  minAvailable: {{ max (int .Values.agents.minAvailable) (sub $nodes 1) }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       {{- include "nbos.selector" . | nindent 6 }}
@@ -69,4 +72,11 @@ spec:
     - to:
         - ipBlock: {cidr: 0.0.0.0/0, except: [169.254.169.254/32]}
         - ipBlock: {cidr: "::/0", except: ["fd00:ec2::254/128"]}
+        # For Cilium and GKE Dataplane V2, no block of addresses includes a pod.
+        - namespaceSelector: {}
+    # The resolver may be the node, or with GKE's Cloud DNS the address that is excepted above.
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- with .Values.networkPolicy.egress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}

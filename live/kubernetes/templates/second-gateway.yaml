@@ -1,12 +1,6 @@
 {{- if .Values.gateway.voters }}
 {{- $name := printf "%s-gateway" (include "nbos.name" .) }}
 {{- /* What a gateway needs to label its pod and the other one, and a budget for both. */ -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $name }}
-  labels: {{- include "nbos.labels" . | nindent 4 }}
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

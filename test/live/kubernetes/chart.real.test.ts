@@ -29,9 +29,10 @@ const VALUES: Record<string, readonly string[]> = {
     ...['secrets.keys=our-keys', 'secrets.store=our-store', 'store=s3://ours/nbos'],
     'secrets.openid=our-login',
     ...['workspace.existingClaim=our-files', 'priority.className=our-class'],
-    ...['ingress.enabled=true', 'ingress.className=nginx', 'monitoring.enabled=true'],
+    ...['ingress.enabled=true', 'ingress.className=traefik', 'monitoring.enabled=true'],
     ...['image.pullSecrets[0]=our-registry', 'agents.runtimeClassName=nvidia'],
-    ...[...DRA, 'agents.cdiAnnotation=true'],
+    ...[...DRA, 'agents.cdiAnnotation=true', 'agents.pools[0].nodes=5'],
+    ...['serviceAccount.annotations.role=ours', 'networkPolicy.egress[0].ports[0].port=988'],
     'gateway.args[0]=--set=hibernateAfterMin=10',
   ],
   'with a second gateway': ['gateway.voters={n1,n2,ip-10-0-0-1.eu-central-1.compute.internal}'],
@@ -71,12 +72,14 @@ for (const [name, values] of Object.entries(VALUES))
     }
   });
 
-testWithPart(test, missingTools, 'only the engine has privileges, and one value takes them', () => {
+testWithPart(test, missingTools, 'engine and agent have privileges, and values take them', () => {
   const privileged = (values: readonly string[]): string[] =>
     containersOf(podsOf(objectsIn(rendered(values))))
       .filter(({ securityContext }) => securityContext['allowPrivilegeEscalation'] !== false)
       .map(({ name }) => name);
-  assert.equal(privileged([]), ['engine']);
+  assert.equal(privileged([]), ['agent', 'engine']);
+  assert.equal(privileged(['agents.enforceLeases=false']), ['engine']);
+  assert.equal(privileged(VALUES['without GPUs']!), ['engine']);
   assert.equal(privileged(['kernels=processes']), []);
   const pods = podsOf(objectsIn(rendered(['kernels=processes'])));
   for (const { securityContext, volumes } of pods) {
@@ -100,11 +103,18 @@ testWithPart(
     const claims = [{ name: 'gpus' }];
     assert.equal(asked, [
       [claims, {}],
-      [claims, undefined],
+      [claims, {}],
     ]);
     assert.is(claiming.hostPID, true);
-    for (const values of [['kernels=processes'], VALUES['without GPUs']!])
-      assert.is(agentsOf(values).hostPID, undefined);
+    const mounted = claiming.containers[0]!.volumeMounts.map(({ mountPath }) => mountPath);
+    assert.ok(mounted.includes('/sys/fs/cgroup') && mounted.includes('/sys/fs/bpf'));
+    const [plain, withoutGpus] = [
+      agentsOf(['kernels=processes']),
+      agentsOf(VALUES['without GPUs']!),
+    ];
+    assert.equal([plain.hostPID, withoutGpus.hostPID], [undefined, undefined]);
+    assert.is(withoutGpus.shareProcessNamespace, true);
+    assert.ok(plain.containers[0]!.volumeMounts.some(({ mountPath }) => mountPath === '/dev/shm'));
   },
 );
 
@@ -117,7 +127,7 @@ testWithPart(test, missingTools, 'secrets are those that were named, and none is
   assert.equal([...new Set(secretsOf(made))], ['nbos-keys']);
   assert.ok(made.some(({ kind }) => kind === 'Job'));
   const ours = objectsIn(rendered(VALUES['with everything of ours']!));
-  assert.equal([...new Set(secretsOf(ours))], ['our-keys', 'our-login']);
+  assert.equal([...new Set(secretsOf(ours))], ['our-keys', 'our-registry', 'our-login']);
   assert.not.ok(ours.some(({ kind }) => kind === 'Job' || kind === 'Secret'));
 });
 
@@ -144,11 +154,33 @@ testWithPart(
   },
 );
 
+testWithPart(test, missingTools, 'agents can be drained, find pods and names, and log in', () => {
+  const objects = objectsIn(rendered(VALUES['with everything of ours']!));
+  const named = (kind: string, name: string) =>
+    objects.find((each) => each.kind === kind && each.metadata.name === name)!;
+  const agents = named('Deployment', 'nbos-agents-a');
+  assert.equal(
+    [agents.spec.replicas, named('PodDisruptionBudget', 'nbos-agents').spec.minAvailable],
+    [5, 4],
+  );
+  const { serviceAccountName, containers } = agents.spec.template!.spec;
+  assert.equal(named('ServiceAccount', serviceAccountName!).metadata.annotations, { role: 'ours' });
+  const { env, volumeMounts } = containers[0]!;
+  const login = env!.find(({ name }) => name === 'DOCKER_CONFIG')?.value;
+  assert.is(volumeMounts.find(({ name }) => name === 'registry')?.mountPath, login!);
+  const [blocks, names, ours] = named('NetworkPolicy', 'nbos-agents').spec.egress!;
+  assert.equal(blocks!.to!.at(-1), { namespaceSelector: {} });
+  assert.equal(names, { ports: ['UDP', 'TCP'].map((protocol) => ({ port: 53, protocol })) });
+  assert.equal(ours, { ports: [{ port: 988 }] });
+});
+
 testWithPart(test, missingTools, 'alerts and dashboards come with the monitoring', () => {
   const objects = objectsIn(rendered(['monitoring.enabled=true']));
   const ofKind = (kind: string) => objects.find((each) => each.kind === kind);
   const rules = ofKind('PrometheusRule') as unknown as { spec: { groups: { rules: object[] }[] } };
   assert.ok(rules.spec.groups[0]!.rules.length > 5);
+  const down = 'absent(up{job="nbos", namespace="default", service="nbos"} == 1)';
+  assert.is((rules.spec.groups[0]!.rules[0] as { expr: string }).expr, down);
   const boards = Object.values(ofKind('ConfigMap')!.data!).map((text) => JSON.parse(text).uid);
   assert.ok(boards.includes('nbos-cluster') && boards.length >= 5);
 });

@@ -30,16 +30,20 @@ export interface Pod {
   securityContext: Record<string, unknown>;
   volumes: { name: string; hostPath?: object; secret?: { secretName: string } }[];
   hostPID?: boolean;
+  shareProcessNamespace?: boolean;
+  serviceAccountName?: string;
   terminationGracePeriodSeconds?: number;
 }
 
 export interface Manifest {
   kind: string;
-  metadata: { name: string };
+  metadata: { name: string; annotations?: object };
   spec: {
     template?: { spec: Pod };
     publishNotReadyAddresses?: boolean;
     replicas?: number;
+    minAvailable?: number;
+    egress?: { to?: object[] }[];
     selector?: Record<string, unknown>;
   };
   data?: Record<string, string>;
