@@ -10,8 +10,8 @@ version: "3.8"
 x-service: &service
   networks: [monitoring]
   deploy:
-    # Data stay on the node that has them.
-    placement: {constraints: [node.role == manager]}
+    # Volumes are local to a node. NBOS_PLACE is the gateway's: see ../swarm/stack.yaml.
+    placement: {constraints: ["${NBOS_PLACE:-node.role == manager}"]}
     update_config: {order: stop-first}
 
 services:

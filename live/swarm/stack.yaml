@@ -12,7 +12,11 @@
 #   mkdir -p /var/lib/notebookos                                   # on each node
 #   install -d -o 1000 -g 1000 /srv/notebooks                      # on each node
 #   export NBOS_GPUS=8                                             # the most GPUs of a node
+#   export NBOS_PLACE="node.hostname == $(hostname)"               # the node of the gateway
 #   docker stack deploy -c live/swarm/stack.yaml nbos
+#
+# The gateway's volume is local to its node, so give the same NBOS_PLACE at every deployment. Without
+# it the gateway runs on any manager, and on another one it has no users, tokens or archived kernels.
 #
 # /srv/notebooks must be the same files on all nodes, such as an NFS mount. Kernels and the gateway
 # run as user 1000:1000, so that each can change what the other has saved there.
@@ -23,9 +27,9 @@
 # The agent then finds the GPUs of its node; `nbos hosts` lists them. A stack cannot let it see the
 # processes of its node either, so nothing stops a kernel that uses a GPU which others hold.
 #
-# A second gateway on another manager takes over when the first is lost. Three or five nodes decide
+# A second gateway on another node takes over when the first is lost. Three or five nodes decide
 # which of them serves. docs/deploying.md says more, also how clients find the one that serves.
-#   export NBOS_VOTERS=node1,node2,node3 NBOS_SECOND=1
+#   export NBOS_VOTERS=node1,node2,node3 NBOS_SECOND=1 NBOS_SECOND_PLACE="node.hostname == node2"
 #   export NBOS_JOIN=tcp://gateway:7400,tcp://second:7400
 version: "3.8"
 
@@ -64,7 +68,7 @@ services:
       # Its name is its address: an address in between would end links that are at rest.
       endpoint_mode: dnsrr
       placement:
-        constraints: [node.role == manager]
+        constraints: ["${NBOS_PLACE:-node.role == manager}"]
       # Never two at a time on one data directory.
       update_config: {order: stop-first}
 
@@ -74,6 +78,8 @@ services:
     deploy:
       <<: *one
       replicas: ${NBOS_SECOND:-0}
+      placement:
+        constraints: ["${NBOS_SECOND_PLACE:-node.role == manager}"]
 
   agent:
     image: "${NBOS_IMAGE:-notebookos/nbos:1}"

@@ -139,7 +139,11 @@ async function startJoined(
 function workspaceOf(given: string | undefined): string {
   const workspace = resolve(given ?? process.cwd());
   try {
-    mkdirSync(workspace, { recursive: true });
+    // Not refused: with --workspace-mount the host itself needs no files there.
+    if (mkdirSync(workspace, { recursive: true }) !== undefined)
+      process.stderr.write(
+        `nbos: the workspace ${workspace} was missing and is empty now. Is it mounted?\n`,
+      );
   } catch (error) {
     throw unwritable(workspace, error);
   }

@@ -106,9 +106,15 @@ testWithPart(test, missing, 'the gateway is the user of kernels, and may write i
 
 testWithPart(test, missing, 'a second gateway is as the first, and there is none at first', () => {
   const { agent, gateway, second } = stack().services;
-  const { replicas, ...place } = second.deploy;
+  const { replicas, placement, ...place } = second.deploy;
+  // Each has a node of its own, because its volume is there.
+  assert.match(JSON.stringify(placement), /\$\{NBOS_SECOND_PLACE:-/);
+  assert.match(JSON.stringify(gateway.deploy['placement']), /\$\{NBOS_PLACE:-/);
   assert.match(String(replicas), /^\$\{NBOS_SECOND:-0\}$/);
-  assert.equal({ ...second, deploy: { ...place, replicas: 1 } }, gateway);
+  assert.equal(
+    { ...second, deploy: { ...place, replicas: 1, placement: gateway.deploy['placement'] } },
+    gateway,
+  );
   assert.match(gateway.command.join(' '), /--voters=\$\{NBOS_VOTERS:-none\}/);
   assert.match(agent.command.join(' '), /--join=\$\{NBOS_JOIN:-tcp:\/\/gateway:7400\}/);
 });

@@ -22,4 +22,16 @@ for (const part of ['gateway', 'agent'])
     );
   });
 
+test('both units fit on one machine, and wait for the workspace', () => {
+  const folders = ['gateway', 'agent'].map((part) => {
+    const unit = readFileSync(join(PROJECT_ROOT, `live/systemd/nbos-${part}.service`), 'utf8');
+    const [, workspace] = /--workspace (\S+)/.exec(unit)!;
+    assert.match(unit, `\nRequiresMountsFor=${workspace}\n`);
+    const [, folder] = /^StateDirectory=(.*)$/m.exec(unit)!;
+    assert.match(unit, `--data /var/lib/${folder} `);
+    return folder;
+  });
+  assert.is.not(folders[0], folders[1]);
+});
+
 test.run();
