@@ -1,8 +1,9 @@
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { setPriority } from 'node:os';
 
 /** As `nice` counts: about nine times the share of a process that has not asked for any. */
 const NICE = -10;
+const THREADS = '/proc/self/task';
 
 /**
  * Puts this process before the work of kernels, where it may: an agent needs little of a processor,
@@ -10,7 +11,9 @@ const NICE = -10;
  * For those only whose kernels are no children of theirs, which would have the same precedence.
  */
 export function takePrecedence(): void {
-  for (const thread of readdirSync('/proc/self/task').map(Number))
+  // Linux keeps a priority for each thread, other systems one for the process.
+  const threads = existsSync(THREADS) ? readdirSync(THREADS).map(Number) : [process.pid];
+  for (const thread of threads)
     try {
       setPriority(thread, NICE);
     } catch {

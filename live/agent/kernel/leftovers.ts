@@ -26,7 +26,8 @@ async function livingPid(directory: string): Promise<number | undefined> {
   if (text === '') return undefined;
   try {
     const { pid, startedAt } = JSON.parse(text) as { pid: number; startedAt: string };
-    return (await startTime(pid)) === startedAt ? pid : undefined;
+    // Without a start time, the number may be that of any other program by now.
+    return startedAt !== '' && (await startTime(pid)) === startedAt ? pid : undefined;
   } catch {
     return undefined;
   }

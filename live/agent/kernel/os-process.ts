@@ -1,5 +1,5 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, openSync } from 'node:fs';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { closeSync, existsSync, openSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
@@ -243,9 +243,21 @@ async function writePidFile(directory: string, pid: number): Promise<void> {
 
 /** When a process started, in the system's own count; '' where it cannot be told, or it has ended. */
 export async function startTime(pid: number): Promise<string> {
+  if (!existsSync('/proc/self/stat')) return startTimeByPs(pid);
   const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   // The name in brackets may hold spaces and brackets itself.
   const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
   // One that has ended stays listed until its parent takes note.
   return fields[0] === 'Z' || fields[0] === 'X' ? '' : (fields[19] ?? '');
+}
+
+/** For systems without /proc, such as macOS. */
+export function startTimeByPs(pid: number): Promise<string> {
+  const words = ['-o', 'state=', '-o', 'lstart=', '-p', String(pid)];
+  const options = { env: { LC_ALL: 'C', TZ: 'UTC' }, timeout: 10_000 };
+  return new Promise((resolve) =>
+    execFile('/bin/ps', words, options, (_, text) =>
+      resolve(/^[^Z]\S*\s+(.+)/.exec(text.trim())?.[1] ?? ''),
+    ),
+  );
 }

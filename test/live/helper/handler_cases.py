@@ -235,6 +235,24 @@ len(words)
     return [text_of(reply, shown).rpartition('] ')[2], in_order]
 
 
+def without_proc(kernel):
+    """Children and jobs are found through psutil, as on macOS before Python 3.13."""
+    code = '''
+import nbos, os, subprocess
+activity = nbos.save.__globals__['write_record'].__globals__['activity'].__globals__
+jobs = activity['background_jobs'].__globals__
+jobs['HAS_PROC'], waitid = False, os.waitid
+del os.waitid
+child = subprocess.Popen(['sleep', '61'])
+job = int(subprocess.check_output('sleep 62 >/dev/null 2>&1 & echo $!', shell=True))
+print(activity['user_processes'](()) == [child.pid, job], activity['command_of'](child.pid))
+os.kill(job, 9); child.kill(); child.wait()
+jobs['HAS_PROC'], os.waitid = True, waitid
+del activity, jobs, waitid, child, job
+'''
+    return text_of(*kernel.execute(code, store_history=False))
+
+
 def orphan(kernel):
     """With words from the agent it lives, without it ends itself; returns [lived, ended]."""
     content = {'key': KEY, 'directory': kernel.directory, 'blobs': kernel.blobs, 'orphanMs': 3_000}
@@ -258,7 +276,7 @@ if __name__ == '__main__':
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, after_no_room, tampered, devices, bad_requests,
-                     counted_before, syntax_warnings, hung_import, displays, orphan):
+                     counted_before, syntax_warnings, hung_import, displays, without_proc, orphan):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

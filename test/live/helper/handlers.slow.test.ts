@@ -39,6 +39,7 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       syntax_warnings: [seen.syntax_warnings[1], seen.syntax_warnings[1]],
       // An older ipykernel flushes both streams each time.
       displays: [Number.parseInt(ipykernel, 10) < 7 ? '5' : '1', true],
+      without_proc: 'True sleep 61',
       orphan: [true, true],
     });
     assert.ok(seen.whole_before_reply.outside.length > 0, 'three megabytes travel as a file');

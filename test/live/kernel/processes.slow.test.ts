@@ -14,7 +14,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import { endLeftovers } from '../../../live/agent/kernel/leftovers.ts';
-import { startTime } from '../../../live/agent/kernel/os-process.ts';
+import { startTime, startTimeByPs } from '../../../live/agent/kernel/os-process.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { pickRecord } from '../../../live/agent/kernel/records.ts';
 import type { KernelEvents, PooledOptions } from '../../../live/agent/kernel/runtime.ts';
@@ -190,11 +190,14 @@ test('what an agent left is ended, a stranger with the number is not', async () 
   };
   await write('a', ours);
   await write('b', stranger, '1');
+  // Without /proc, as on macOS, the time comes from ps.
+  assert.match(await startTimeByPs(ours), /\d\d:\d\d:\d\d \d{4}$/);
   mkdirSync(join(root, 'c'));
   writeFileSync(join(root, 'c', 'pid'), 'garbage');
   assert.equal(await endLeftovers(root), [ours]);
   for (let i = 0; i < 3000 && isAlive(ours); i++) await new Promise((r) => setTimeout(r, 10));
   assert.not(isAlive(ours));
+  assert.is(await startTimeByPs(ours), '');
   assert.ok(isAlive(stranger));
   assert.not(existsSync(join(root, 'a')));
   process.kill(stranger, 'SIGKILL');

@@ -14,7 +14,7 @@ import types
 
 from ..kernel import HELPER
 from ..wire import Placeholder
-from .jobs import background_jobs, child_ids, stat_field
+from .jobs import background_jobs, child_has_ended, child_ids, read_command_line
 
 # Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
 BENIGN_PACKAGES = frozenset(
@@ -126,9 +126,11 @@ def live_processes(idle_workers):
 def user_processes(idle_workers):
     """Children and background jobs. Asking for any costs microseconds, naming them more."""
     try:
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        # macOS has it only from Python 3.13 on.
+        if hasattr(os, 'waitid'):
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         children = child_ids()
-    except (ChildProcessError, AttributeError):
+    except ChildProcessError:
         children = []
     # One lock of multiprocessing, as tqdm has it, starts a tracker. That never starts a job.
     may_start_jobs = any(b'.resource_tracker' not in command_line(pid) for pid in children)
@@ -143,17 +145,12 @@ def command_line(pid):
     deadline = time.monotonic() + 0.05
     while True:
         try:
-            with open('/proc/%d/cmdline' % pid, 'rb') as file:
-                command = file.read(4096)
+            command = read_command_line(pid)
         except OSError:
             return b''
         if command or child_has_ended(pid) or time.monotonic() > deadline:
             return command
         time.sleep(0.001)
-
-
-def child_has_ended(pid):
-    return stat_field(pid, 0) in ('', 'Z', 'X')
 
 
 def command_of(pid):

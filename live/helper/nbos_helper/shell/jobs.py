@@ -5,11 +5,15 @@ of the kernel's environment, by which they are found.
 """
 
 import contextlib
+import importlib
 import os
 import resource
+from typing import Any
 
 # Not NBOS_…: those are settings and secrets of the agent, and no kernel may have one.
 MARK = 'NOTEBOOKOS_PROCESS'
+
+HAS_PROC = os.path.exists('/proc/self/stat')
 
 
 class Jobs:
@@ -41,12 +45,26 @@ def background_jobs(has_children: bool) -> list:
     return Jobs.found
 
 
+def ask_psutil(pid: int, method: str, otherwise: Any) -> Any:
+    """For systems without /proc, such as macOS. psutil comes with ipykernel."""
+    try:
+        return getattr(importlib.import_module('psutil').Process(pid), method)()
+    except Exception:
+        return otherwise
+
+
 def process_ids() -> list:
+    if not HAS_PROC:
+        with contextlib.suppress(ImportError):
+            return importlib.import_module('psutil').pids()
+        return []
     return [int(entry) for entry in os.listdir('/proc') if entry.isdigit()]
 
 
 def child_ids() -> list:
     """Linux lists them for each thread. Asking every process of a busy host takes much longer."""
+    if not HAS_PROC:
+        return sorted(child.pid for child in ask_psutil(os.getpid(), 'children', []))
     found = []
     try:
         for thread in os.listdir('/proc/self/task'):
@@ -58,13 +76,29 @@ def child_ids() -> list:
 
 
 def has_mark(pid: int) -> bool:
+    if not HAS_PROC:
+        return f'{MARK}={ask_psutil(pid, "environ", {}).get(MARK)}\0'.encode() == Jobs.mark
     with contextlib.suppress(OSError), open(f'/proc/{pid}/environ', 'rb') as file:
         return Jobs.mark in file.read()
     return False
 
 
 def parent_of(pid: int) -> int:
-    return int(stat_field(pid, 1) or 0)
+    return int(stat_field(pid, 1) or 0) if HAS_PROC else ask_psutil(pid, 'ppid', 0)
+
+
+def child_has_ended(pid: int) -> bool:
+    if not HAS_PROC:
+        return ask_psutil(pid, 'status', 'dead') in ('zombie', 'dead')
+    return stat_field(pid, 0) in ('', 'Z', 'X')
+
+
+def read_command_line(pid: int) -> bytes:
+    """Its words, each ended by a zero byte. Raises OSError for a process that is gone."""
+    if not HAS_PROC:
+        return b''.join(os.fsencode(word) + b'\0' for word in ask_psutil(pid, 'cmdline', []))
+    with open(f'/proc/{pid}/cmdline', 'rb') as file:
+        return file.read(4096)
 
 
 def stat_field(pid: int, index: int) -> str:
