@@ -37,8 +37,9 @@ shift 2
 
 # The program: `npx nbos` from a checkout or a project that has notebookos installed. Set NBOS for
 # another one, such as NBOS="node /opt/notebookos/dist/cli/main.js"; load Node here if it is a module:
-#   module load nodejs/20
-nbos=${NBOS:-npx nbos}
+#   module load nodejs/24
+# Without --no, npx would download whatever package has that name.
+nbos=${NBOS:-npx --no -- nbos}
 
 # shellcheck disable=SC2086 # NBOS may be several words
 exec $nbos experiment run "$experiment" --out "$out" --shard auto \

@@ -13,6 +13,7 @@ const INFO = z.object({
   Runtimes: z.record(z.string(), z.unknown()).nullish(),
   CDISpecDirs: z.array(z.string()).nullish(),
   DiscoveredDevices: z.array(z.object({ ID: z.string() })).nullish(),
+  BuildahVersion: z.string().optional(),
   SystemTime: z.string().default(''),
 });
 

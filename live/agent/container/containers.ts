@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
-import { NbosError } from '../../../core/errors.ts';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
@@ -21,7 +20,7 @@ import {
   creationOf,
 } from './container-request.ts';
 import { datasetMountsOf } from './dataset-mounts.ts';
-import { type Engine, engineAt, statusOf } from './engine.ts';
+import { type Engine, engineAt, refuseUnfit, statusOf } from './engine.ts';
 import { imageOf } from './image.ts';
 import type { EngineLimits } from './limits.ts';
 import { LABELS } from './names.ts';
@@ -73,10 +72,10 @@ export interface ContainerHost extends SharedWorkspace {
 export async function containerFactory(host: ContainerHost): Promise<KernelFactory> {
   const engine = engineAt(host.engine, process.env, host.waits);
   const info = await engine.ask('its description', (docker) => docker.info());
+  refuseUnfit(engine, info);
   const image = await imageOf(engine, host.image, host.log, host.note);
   const owner = ownerOf(host.user);
   const security: readonly string[] = info.SecurityOptions ?? [];
-  checkUsers(engine, security);
   const settings: PlaceParts['settings'] = {
     ...host,
     limits: limitsOn(info, host.limits),
@@ -92,18 +91,6 @@ export async function containerFactory(host: ContainerHost): Promise<KernelFacto
 
 function searchedIn({ Config }: Docker.ImageInspectInfo): string {
   return Config.Env?.find((each) => each.startsWith('PATH='))?.slice(5) || USUAL_PATH;
-}
-
-/**
- * An engine that gives users other numbers outside keeps kernels from the files that are theirs.
- */
-function checkUsers({ place }: Engine, security: readonly string[]): void {
-  if (!security.some((option) => /name=(rootless|userns)/.test(option))) return;
-  throw new NbosError(
-    'engine-failed',
-    `container engine ${place}: it is rootless or remaps users: kernels could not use their sockets`,
-    "Use an engine that runs as root without userns-remap; kernels in it don't run as root.",
-  );
 }
 
 interface PlaceParts {

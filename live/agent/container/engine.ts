@@ -174,3 +174,23 @@ export function imageMissing(place: string, image: string): NbosError {
     'Make it with `nbos image build`, get it with `docker pull`, or name another with --image.',
   );
 }
+
+/** Refuses an engine in which no kernel would start. @throws NbosError engine-failed */
+export function refuseUnfit(
+  { place }: Engine,
+  info: { SecurityOptions?: readonly string[] | null | undefined; BuildahVersion?: unknown },
+): void {
+  // Only Podman names this version.
+  if (info.BuildahVersion !== undefined)
+    throw new NbosError(
+      'engine-failed',
+      `container engine ${place}: it is Podman, whose API does not take the seccomp profile of kernels`,
+      'Use Docker Engine 20.10 or later.',
+    );
+  if (info.SecurityOptions?.some((option) => /name=(rootless|userns)/.test(option)))
+    throw new NbosError(
+      'engine-failed',
+      `container engine ${place}: it is rootless or remaps users: kernels could not use their sockets`,
+      "Use an engine that runs as root without userns-remap; kernels in it don't run as root.",
+    );
+}

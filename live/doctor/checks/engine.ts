@@ -1,6 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { refuseUnfit } from '../../agent/container/engine.ts';
 import { missingBpftool } from '../../agent/gpu/bpftool.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
@@ -24,6 +25,7 @@ export const ENGINE: Check = {
     try {
       const answer = await engine!.ask('its version', (docker) => docker.version());
       version = VERSION.parse(answer);
+      refuseUnfit(engine!, await infoOf(engine!));
     } catch (error) {
       if (error instanceof NbosError) return [refusalTold(error)];
       return [problem(`${engine!.place} is no Docker Engine`, 'Name one with --docker.')];
@@ -36,15 +38,8 @@ export const ENGINE: Check = {
   },
 };
 
-/** An engine is as good as root: the way in must stay narrow. */
 function refusalTold(error: NbosError): Told {
-  const { code, message, hint } = error;
-  if (code !== 'engine-denied') return problem(`${code}: ${message}`, hint);
-  return problem(
-    `${code}: ${message}`,
-    `${hint} Or run an engine without root (dockerd-rootless-setuptool.sh install) and give ` +
-      '--docker unix://$XDG_RUNTIME_DIR/docker.sock.',
-  );
+  return problem(`${error.code}: ${error.message}`, error.hint);
 }
 
 async function opennessTold(place: string): Promise<Told[]> {

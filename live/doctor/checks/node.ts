@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { type Check, ok, problem, warning } from '../finding.ts';
+import { isOlder } from './engine.ts';
 
-const OLDEST_NODE = 20;
 /** One kernel needs about twenty; a host holds dozens, and each client a connection. */
 const FEW_FILES = 4096;
 const TOO_FEW_FILES = 1024;
@@ -11,9 +11,6 @@ export const NODE: Check = {
   name: 'node',
   applies: () => true,
   async look() {
-    const { node } = process.versions;
-    if (Number(node.split('.')[0]) < OLDEST_NODE)
-      return [problem(`Node ${node} is too old`, `Install Node ${OLDEST_NODE} or later.`)];
     for (const part of ['zeromq', 'classic-level']) {
       try {
         await import(part);
@@ -22,9 +19,21 @@ export const NODE: Check = {
         return [problem(`${part} cannot be loaded: ${reason}`, 'Run npm install on this machine.')];
       }
     }
-    return [ok(`Node ${node} on ${process.platform} ${process.arch}`)];
+    return [nodeTold(process.versions.node)];
   },
 };
+
+/** The versions are those of `engines` in package.json, which the dependencies set. */
+export function nodeTold(version: string) {
+  const isOld =
+    isOlder(version, '22.12') && !(version.startsWith('20.') && !isOlder(version, '20.19'));
+  if (isOld)
+    return problem(`Node ${version} is too old`, 'Install Node 24. 20.19 and 22.12 work too.');
+  const age = version.startsWith('20.')
+    ? '; it gets no security fixes any more, so prefer Node 24'
+    : '';
+  return ok(`Node ${version} on ${process.platform} ${process.arch}${age}`);
+}
 
 export const OPEN_FILES: Check = {
   name: 'open files',

@@ -42,8 +42,8 @@ test('a socket that does not let us in is explained with the safe ways', async (
   assert.match(found, /engine-denied.*permission denied/);
   assert.match(todo, /usermod -aG docker/);
   assert.match(todo, /root/);
-  assert.match(todo, /rootless/);
-  assert.not.match(todo, /666|777/);
+  // An agent refuses a rootless engine.
+  assert.not.match(todo, /666|777|rootless/);
 });
 
 test('a healthy engine on cgroup v2: without bpftool devices cannot be blocked', async () => {
@@ -65,6 +65,22 @@ test('cgroup v1 blocks devices; an engine that names no version has v1', async (
   const [finding] = await asked({ 'GET /info': { body: old } }, 'cgroups');
   assert.is(finding!.level, 'ok');
   assert.match(finding!.found, /cgroup v1.*blocked/);
+});
+
+test('an engine that an agent would refuse is a problem', async () => {
+  // As Podman 4.3.1 and rootless Docker describe themselves.
+  const unfit = {
+    Podman: { BuildahVersion: '1.28.2' },
+    rootless: { SecurityOptions: ['name=rootless'] },
+  };
+  for (const [name, fields] of Object.entries(unfit)) {
+    const [finding] = await asked(
+      { 'GET /info': { body: { ...HEALTHY.info, ...fields } } },
+      'engine',
+    );
+    assert.is(finding!.level, 'problem');
+    assert.match(finding!.found, `it is ${name}`);
+  }
 });
 
 test('an old engine is a problem', async () => {
@@ -112,6 +128,7 @@ test('a socket that everybody may use is a problem', async () => {
 test('an engine over TCP without TLS is a problem beyond the loopback', async () => {
   const engine = failingEngine('tcp://192.0.2.1:2375', 'EACCES');
   engine.docker.version = (async () => HEALTHY.version) as never;
+  engine.docker.info = (async () => HEALTHY.info) as never;
   const subject = subjectWith({ engine, docker: STANDARD_DOCKER });
   const findings = await findingsOf(subject, 'engine');
   assert.match(findings[1]!.found, /without TLS/);

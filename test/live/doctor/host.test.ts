@@ -8,7 +8,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import { roomTold } from '../../../live/doctor/checks/disk.ts';
-import { openFilesTold } from '../../../live/doctor/checks/node.ts';
+import { nodeTold, openFilesTold } from '../../../live/doctor/checks/node.ts';
 import { skewTold } from '../../../live/doctor/checks/skew.ts';
 import { deniedTold } from '../../../live/doctor/checks/store.ts';
 import { deathsOf } from '../../../live/doctor/dead-kernels.ts';
@@ -26,6 +26,13 @@ const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
 const GB = 1024 ** 3;
+
+test('a Node that the dependencies do not support is a problem', () => {
+  const isFit = (version: string): boolean => nodeTold(version).level === 'ok';
+  assert.equal(['18.20.0', '20.18.3', '21.7.0', '22.11.0'].filter(isFit), []);
+  assert.ok(['20.19.0', '22.12.0', '24.1.0'].every(isFit));
+  assert.match(nodeTold('20.20.0').found, /no security fixes/);
+});
 
 test('a check that throws, hangs or rests on one that failed does not end the others', async () => {
   const applies = (): boolean => true;
