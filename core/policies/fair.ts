@@ -14,4 +14,11 @@ export const fair = {
     maxSubscriptionRatio: 100,
     subscriptionSamples: 0,
   },
+  // A cell that has to load its model anyway goes to the fullest host, so that others stay whole.
+  executor: (candidates) => {
+    const last = candidates.find(({ isLast }) => isLast);
+    if (last !== undefined && candidates.every(({ startMs }) => last.startMs <= startMs))
+      return last.id;
+    return candidates.reduce((a, b) => (b.idleGpuMillis < a.idleGpuMillis ? b : a)).id;
+  },
 } satisfies Policy;

@@ -4,8 +4,11 @@ import { NbosError } from '../../core/errors.ts';
 import { planHosts } from '../../experiments/capacity/plan.ts';
 import { isMet, parseTarget, shownValue } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { planUsers } from '../../experiments/capacity/users.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
+import { population, sessionsByUser } from '../../traces/native/population.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
+import { greedy, HOUR_MS, traceOf } from '../sim/turns-kit.ts';
 
 const TRACE = synthesize({ profile: 'adobe-15s', sessions: 24, hours: 12, seed: 3 });
 
@@ -75,6 +78,31 @@ test('a target that no number of hosts meets is told as such', async () => {
   const refused = await planHosts({ ...options, most: 1 }).catch((error) => error);
   assert.instance(refused, NbosError);
   assert.match(refused.message, /have 3 replicas, and need as many hosts/);
+});
+
+test('a population has whole copies of users, shifted in time, and contains a smaller one', () => {
+  const trace = traceOf([...greedy('ann', 2, 1, HOUR_MS)]);
+  const [few, many] = [population(trace, 2, 1), population(trace, 5, 1)];
+  assert.equal([sessionsByUser(many).length, many.cells.count], [5, 5 * trace.cells.count]);
+  assert.ok([...few.cells.submitMs].every((ms) => many.cells.submitMs.includes(ms)));
+  assert.is(new Set(many.cells.submitMs).size, 5 * (trace.cells.count / 2));
+});
+
+test('as many users fit as can work without waiting longer than they may', async () => {
+  // Each keeps one GPU busy all the time, so five wait for a fifth of the week or more.
+  const trace = traceOf(greedy('ann', 1, 1, HOUR_MS));
+  const config = { gpusPerHost: 4 };
+  const [plan] = await planUsers({
+    trace,
+    policies: ['fair'],
+    hosts: 1,
+    mostWaitHours: 2,
+    config,
+    seeds: 1,
+  });
+  assert.is(plan!.users, 4);
+  const { waitHoursAWeek } = plan!.tried.find(({ users }) => users === 5)!;
+  assert.ok(waitHoursAWeek > 168 / 5, `${waitHoursAWeek}`);
 });
 
 test.run();
