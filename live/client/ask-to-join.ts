@@ -10,6 +10,7 @@ import { refusal, unreachable } from './failures.ts';
 
 const PATH = '/nbos/join';
 const ANSWER_MS = 10_000;
+const ADVICE = 'Check that the gateway runs, and that this machine can reach its URL.';
 
 /** @throws NbosError gateway-unreachable, and what the gateway refuses with */
 export async function askToJoin(
@@ -20,7 +21,7 @@ export async function askToJoin(
   const { url, secret } = invitation;
   const signal = AbortSignal.timeout(ANSWER_MS);
   const { status, body } = await post(invitation, { host, key, secret }, signal).catch((error) => {
-    throw unreachable(url, signal.aborted ? signal.reason : error);
+    throw unreachable(url, signal.aborted ? signal.reason : error, ADVICE);
   });
   if (status >= 400) throw refusal(url, PATH, status, body);
   try {

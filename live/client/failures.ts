@@ -24,8 +24,10 @@ const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
   ],
 ];
 
+const START_IT = 'Start it with nbos up, or set NBOS_URL to where it is.';
+
 /** What a request that got no answer means to a person. */
-export function unreachable(url: string, error: unknown): NbosError {
+export function unreachable(url: string, error: unknown, advice = START_IT): NbosError {
   const { name, cause, message } = error as Error & { cause?: NodeJS.ErrnoException };
   if (name === 'TimeoutError')
     return new NbosError('gateway-unreachable', `${url} does not answer in time`, 'Try again.');
@@ -37,7 +39,7 @@ export function unreachable(url: string, error: unknown): NbosError {
   return new NbosError(
     'gateway-unreachable',
     `nothing answers at ${url}: ${code ?? cause?.message ?? message}`,
-    'Start it with nbos up, or set NBOS_URL to where it is.',
+    advice,
   );
 }
 
