@@ -12,7 +12,7 @@ import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import type { WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
+import { isIn, type WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
 import { succeeds } from '../../../live/succeeds.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
@@ -89,6 +89,7 @@ export async function runGateway(
     const hasProcesses = described.docker === undefined && joins === undefined;
     checkGrants(grants, hasProcesses, log);
     const specs = await kernelspecs(described, find, log);
+    warnOfWorkspace(described, log);
     const site = joins && kept.site && currentSite(kept.site.path);
     const unix = await unixOf(data, described);
     const { write, reached } = await staying(data, described, log, unix?.own);
@@ -144,6 +145,14 @@ export async function runGateway(
     await unlock();
     throw error;
   }
+}
+
+/** Whoever can change the site file decides what hosts mount and run, as root. */
+function warnOfWorkspace(cluster: ClusterFile, log: Logger): void {
+  const { workspace, docker, joins } = cluster;
+  if (docker === undefined && joins === undefined) return;
+  for (const path of outsideFiles(cluster).filter((each) => isIn(each, workspace)))
+    log.error(`${path} lies in the workspace, where kernels may reach it: move it elsewhere`);
 }
 
 /** Reads the site file each time. One that has become unusable counts as it was last. */

@@ -1,10 +1,12 @@
 import { existsSync } from 'node:fs';
-import { rename } from 'node:fs/promises';
+import { readFile, rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { askToJoin } from '../../../live/client/ask-to-join.ts';
 import { refuseNewer } from '../../../live/format-version.ts';
+import { succeeds } from '../../../live/succeeds.ts';
 import { HOST_KEYS_FORMAT, type HostKeys } from '../../../live/wire/host-keys.ts';
 import { INVITATION, type Invitation, readInvitation } from '../../../live/wire/invitation.ts';
 import { keyPair } from '../../../live/wire/keys.ts';
@@ -17,6 +19,8 @@ import { readSite } from './site-file.ts';
 import { stated } from './site-flags.ts';
 
 const FORMAT = 1;
+const FIRST_WAIT_MS = 2_000;
+const LONGEST_WAIT_MS = 300_000;
 const JOINED = z.object({
   host: z.string(),
   /** with the host's ticket as its secret */
@@ -43,21 +47,42 @@ export async function joinedArguments(given: Arguments): Promise<Arguments | und
   const before = invitation === undefined ? joinedBefore(given) : readJoined(folder);
   if (invitation === undefined && before === undefined) return undefined;
   const host = hostId(textOf(given, 'host') ?? before?.host, '');
-  const flags = { ...(invitation === undefined ? before?.flags : {}), ...flagsToKeep(given) };
-  let { gateway } = before ?? {};
-  const ways = [invitation, gateway].filter((way) => way !== undefined);
+  let gateway: Invitation | undefined;
+  let flags = before?.flags;
+  const ways = [invitation, before?.gateway].filter((way) => way !== undefined);
   for (const way of ways)
     try {
       gateway = await fetchSite(folder, way, host);
+      if (way === invitation) flags = {};
       break;
     } catch (error) {
       if (before?.host !== host || !(error instanceof NbosError)) throw error;
-      const next = way === ways.at(-1) ? 'the site file of the last start' : 'its own key';
-      printNote(given, `this host goes on with ${next}: ${error.message}. ${error.hint}`);
+      const next = way === ways.at(-1) ? 'the site file of its last start' : 'its own key';
+      printNote(given, `this host goes on with ${next}: ${error.message}. ${error.hint}`.trim());
     }
-  const joined = { host, gateway: gateway!, flags };
+  if (gateway === undefined) void fetchLater(folder, before!);
+  const joined = {
+    host,
+    gateway: gateway ?? before!.gateway,
+    flags: { ...flags, ...flagsToKeep(given) },
+  };
   await writeWhole(join(folder, 'joined.json'), JSON.stringify({ v: FORMAT, ...joined }));
   return argumentsOf(given, joined);
+}
+
+/**
+ * Hosts that start together with their gateway, as after a loss of power, find nobody to ask. They
+ * fetch the file once they can, so that the next start has it, and say if it has changed.
+ */
+async function fetchLater(folder: string, { gateway, host }: Joined): Promise<void> {
+  const copy = (): Promise<string> => readFile(join(folder, 'site.json'), 'utf8').catch(() => '');
+  const used = await copy();
+  for (let waitMs = FIRST_WAIT_MS; ; waitMs = Math.min(2 * waitMs, LONGEST_WAIT_MS)) {
+    await sleep(waitMs, undefined, { ref: false });
+    if (await succeeds(fetchSite(folder, gateway, host))) break;
+  }
+  if ((await copy()) !== used)
+    process.stderr.write('the site file has changed: restart this agent to apply it\n');
 }
 
 /** The same from what is stored, for commands that change nothing. */

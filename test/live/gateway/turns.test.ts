@@ -71,6 +71,7 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   assert.equal([...kit.agents.runs.values()], [1, 1]);
   // Two GPUs for 61 s, and two for 20 s.
   assert.is(Math.round(kit.brain.quotas.usageOf('ann').gpuHours.used * 3600), 162);
+  assert.is(Math.round(kit.brain.quotas.history().sinceStart.get('ann')!), 162);
 });
 
 test("is interrupted without waiting for the neighbour's slice, which then goes on", async () => {

@@ -19,6 +19,7 @@ import { testWithPart } from '../../skip.ts';
 import * as here from '../commands/run-here.ts';
 import { works } from '../commands/run-nbos.ts';
 import { type Started, startNbos, stopNbos, whyNoKernel } from '../commands/started.ts';
+import { FakeEngine } from '../doctor/fake-engine.ts';
 import { NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
 
 /** One site, on IPv6 with TLS below a path. Each test goes on from the one before. */
@@ -138,6 +139,14 @@ testWithPart(test, MISSING, 'a host fetches the changed site file when it starts
   assert.match(refusal, /--trust-network/);
   const copy = readFileSync(at('share', 'nbos', 'joined', 'site.json'), 'utf8');
   assert.is(JSON.parse(copy).workspace, at('work'));
+});
+
+testWithPart(test, MISSING, 'a host builds the usual image if its engine lacks it', async () => {
+  const engine = await FakeEngine.start();
+  const words = ['agent', '--docker', engine.address, '--gpus-per-host', '0'];
+  await start(words).then(() => assert.unreachable('this engine builds nothing'), String);
+  await engine.stop();
+  assert.ok(engine.asked.includes('POST /build'), engine.asked.join());
 });
 
 test.run();
