@@ -18,8 +18,8 @@ export type NotebookReply =
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 
 export interface NotebookStatus {
-  state: 'starting' | 'idle' | 'waiting' | 'running' | 'hibernated';
-  /** why the first cell waits; '' when none does */
+  state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
+  /** why the first cell waits or is suspended; '' otherwise */
   reason: string;
   /** of the process that runs cells; '' when there is none */
   host: string;
@@ -34,8 +34,11 @@ export interface NotebookStatus {
     /** false where the policy gives a kernel the same GPUs for its whole life */
     canChange: boolean;
   };
-  /** GPU memory of the process, `parked` in host memory or not; null until CUDA has started */
-  gpuMemory: { mb: number; parked: boolean } | null;
+  /**
+   * While a cell holds whole GPUs, what is in use of their `ofMb`. Otherwise what the process had
+   * after its last cell, `parked` in host memory or not; null until CUDA has started.
+   */
+  gpuMemory: { mb: number; ofMb: number | null; parked: boolean } | null;
   variables: {
     /** false for languages other than Python */
     replicated: boolean;

@@ -326,6 +326,8 @@ export interface KernelPosition {
   store?: { saved: boolean; since: number; bytes: number };
   /** the GPUs that its running cell holds have done nothing for so long; left out: they work */
   gpuIdleMs?: number;
+  /** of the whole GPUs that its running cell holds, as the driver told a few seconds ago */
+  gpuMemory?: { usedMb: number; totalMb: number };
   /** what the process keeps of the host's GPUs; left out until CUDA has started in it */
   kept?: KeptCards;
   /** its cell stands still, and holds no GPUs */

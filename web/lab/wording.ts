@@ -8,8 +8,13 @@ export function gpusText(gpus: number): string {
 }
 
 function sizeText(mb: number): string {
-  if (mb < 1) return `${Math.ceil(mb * 1000)} kB`;
+  if (mb < 1) return 'under 1 MB';
   return mb < 1000 ? `${Math.round(mb)} MB` : `${(mb / 1000).toFixed(1)} GB`;
+}
+
+function memoryText({ mb, ofMb }: NonNullable<NotebookStatus['gpuMemory']>): string {
+  // In the units of nvidia-smi, in which a card of 80 GB has 80.
+  return `${(mb / 1024).toFixed(1)}${ofMb === null ? '' : ` of ${Math.round(ofMb / 1024)}`} GB`;
 }
 
 function hoursText(hours: number): string {
@@ -18,12 +23,13 @@ function hoursText(hours: number): string {
 
 /** Chooses the colour of the dot. */
 export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'none' {
-  if (state === 'waiting') return 'waits';
+  if (state === 'waiting' || state === 'suspended') return 'waits';
   return gpus.held > 0 ? 'holds' : 'none';
 }
 
 function stateText({ state, gpus: { held, asked, each } }: NotebookStatus): string {
   if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
+  if (state === 'suspended') return 'Suspended';
   if (held > 0) return `Holding ${gpusText(held)}`;
   if (state === 'hibernated') return 'Hibernated';
   if (state === 'starting') return 'Starting';
@@ -42,7 +48,7 @@ export function summaryOf(status: NotebookStatus): string[] {
   const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     stateText(status),
-    ...(gpuMemory === null ? [] : [sizeText(gpuMemory.mb)]),
+    ...(gpuMemory === null ? [] : [memoryText(gpuMemory)]),
     savedText(status),
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
   ];
@@ -55,14 +61,14 @@ export function detailsOf(status: NotebookStatus): string[] {
   const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
   return [
     stateSentence(status),
-    ...(gpuMemory === null ? [] : [`GPU memory: ${sizeText(gpuMemory.mb)}${where}.`]),
+    ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
     ...savedSentences(status),
     `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,
   ];
 }
 
 function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
-  if (state === 'waiting') return reason.charAt(0).toUpperCase() + reason.slice(1);
+  if (reason !== '') return reason.charAt(0).toUpperCase() + reason.slice(1);
   if (state === 'hibernated') return 'The next cell wakes this kernel with its variables.';
   if (state === 'starting') return 'The kernel is starting.';
   const on = host === '' ? '' : ` on ${host}`;
@@ -74,7 +80,8 @@ function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
 function savedSentences({ state, variables }: NotebookStatus): string[] {
   const { replicated, bytes, unsaved, pin } = variables;
   if (!replicated) return ['Only the variables of Python kernels are saved.'];
-  const when = state === 'running' ? ', as they were before this cell' : '';
+  const when =
+    state === 'running' || state === 'suspended' ? ', as they were before this cell' : '';
   return [
     `Saved variables: ${sizeText(bytes / 1e6)}${when}.`,
     ...(pin === '' ? [] : [`Pinned to its host by ${pin}.`]),

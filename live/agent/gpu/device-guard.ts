@@ -59,6 +59,8 @@ export interface KernelDevices {
   watch(pid: number, now: number): DeviceClaim | undefined;
   /** ms for which all devices that the kernel has for itself have done nothing */
   idleMs?(): number;
+  /** Memory of the devices that the running cell has for itself, at the last look. */
+  memory?(): { usedMb: number; totalMb: number } | undefined;
   /** The replica is gone from this host. */
   forget(ended?: Promise<unknown>): void;
 }
@@ -85,6 +87,7 @@ export class DeviceGuard {
   readonly #denied = new Map<string, Promise<void> | undefined>();
   /** performance.now() since which the devices of a kernel have done nothing */
   readonly #idleSince = new Map<string, number>();
+  readonly #memory = new Map<string, { usedMb: number; totalMb: number }>();
   #looking = false;
   #lookAt = 0;
   #failed = '';
@@ -141,6 +144,7 @@ export class DeviceGuard {
       },
       release: (cell) => {
         this.#idleSince.delete(kernel);
+        this.#memory.delete(kernel);
         gpus.withdraw(kernel);
         this.#close(kernel, gpus.release(kernel, cell));
       },
@@ -181,6 +185,7 @@ export class DeviceGuard {
         const since = this.#idleSince.get(kernel);
         return since === undefined ? 0 : performance.now() - since;
       },
+      memory: () => (gpus.holders().includes(kernel) ? this.#memory.get(kernel) : undefined),
       forget: (ended) => {
         unbind(ended);
         this.#forget(kernel);
@@ -273,6 +278,7 @@ export class DeviceGuard {
   #forget(kernel: string): void {
     this.gpus.forget(kernel);
     this.#denied.delete(kernel);
+    this.#memory.delete(kernel);
     this.#claims.delete(kernel);
     this.#pids.delete(kernel);
   }
@@ -332,12 +338,22 @@ export class DeviceGuard {
     }
   }
 
-  /** Sees which kernels have devices that do nothing. */
+  /** Sees which kernels have devices that do nothing, and how full those are. */
   async #lookAtWork(): Promise<void> {
-    const busy = (await this.#access?.busy?.()) ?? [];
+    const [busy = [], used = []] = await Promise.all([
+      this.#access?.busy?.(),
+      this.#access?.usedMb?.(),
+    ]);
     const holders = this.gpus.holders();
     for (const kernel of new Set(holders)) {
       if (kernel === undefined) continue;
+      const sum = (mb: readonly (number | undefined)[]): number =>
+        holders.reduce(
+          (all, each, id) => (each === kernel ? all + (mb[id] ?? Number.NaN) : all),
+          0,
+        );
+      const memory = { usedMb: sum(used), totalMb: sum(this.#access?.memoryMb ?? []) };
+      if (memory.usedMb + memory.totalMb > 0) this.#memory.set(kernel, memory);
       const isIdle = holders.every((each, id) => each !== kernel || busy[id] === 0);
       if (!isIdle) this.#idleSince.delete(kernel);
       else if (!this.#idleSince.has(kernel)) this.#idleSince.set(kernel, performance.now());

@@ -436,8 +436,10 @@ export class KernelReplica implements Replica, GroupMachine {
 
   position(): KernelPosition {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
+    const gpuMemory = this.#options.devices.memory?.();
     return {
       ...this.#reporter.position(),
+      ...(gpuMemory && { gpuMemory }),
       ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}),
       ...this.#kept(),
     };

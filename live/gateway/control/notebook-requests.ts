@@ -118,20 +118,16 @@ export class NotebookRequests {
 
   #status(kernel: LiveKernel, page: string): NotebookStatus {
     const { quotas, notices } = this.#options;
-    const state = stateOf(kernel);
-    const front = kernel.front();
-    const kept = front?.position?.kept;
     const suspended = kernel.running ? suspendedText(this.#options.loop, kernel.running) : '';
+    const state = suspended === '' ? stateOf(kernel) : 'suspended';
+    const reason = state === 'waiting' ? notices.reasonOf(kernel) : suspended;
     const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
     return {
-      state: suspended === '' ? state : 'waiting',
-      reason: (state === 'waiting' ? notices.reasonOf(kernel) : suspended).replace(
-        'NotebookOS: ',
-        '',
-      ),
-      host: front?.host ?? '',
+      state,
+      reason: reason.replace('NotebookOS: ', ''),
+      host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
-      gpuMemory: kept === undefined ? null : { mb: kept.keptMb, parked: kept.state === 'parked' },
+      gpuMemory: gpuMemoryOf(kernel),
       variables: variablesOf(kernel),
       hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
       noHibernation: whyAwake(kernel),
@@ -164,6 +160,14 @@ function stateOf(kernel: LiveKernel): NotebookStatus['state'] {
   if (kernel.waiting().length > 0) return 'waiting';
   if (kernel.isAsleep) return 'hibernated';
   return kernel.state === 'idle' ? 'idle' : 'starting';
+}
+
+function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
+  const { gpuMemory: live, kept } = kernel.front()?.position ?? {};
+  if (live !== undefined) return { mb: live.usedMb, ofMb: live.totalMb, parked: false };
+  return kept === undefined
+    ? null
+    : { mb: kept.keptMb, ofMb: null, parked: kept.state === 'parked' };
 }
 
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {

@@ -59,6 +59,9 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
     lines(long.client, training).at(-1)!,
     /suspended for (18|19|20).0 s so far.*Nothing is lost/,
   );
+  const asked = long.client.ask('nbos_notebook_request', {}, {}, 'control');
+  const toolbar = await long.client.reply(asked, 'nbos_notebook_reply');
+  assert.equal([toolbar['state'], (toolbar['gpus'] as { held: number }).held], ['suspended', 0]);
   kit.agents.end(quick.id);
   await until(() => !long.run()!.isSuspended, 'it goes on');
   await until(

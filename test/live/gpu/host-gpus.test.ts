@@ -233,7 +233,12 @@ test('a device used without CUDA being told of is taken from its user when anoth
 
 test('devices that do nothing while a cell has them are told, until one of them works', async () => {
   let busy = [0, 7];
-  const access = { ...fakeAccess({}, []), busy: async () => busy };
+  const access = {
+    ...fakeAccess({}, []),
+    busy: async () => busy,
+    usedMb: async () => [900, 5],
+    memoryMb: [8_000, 8_000],
+  };
   const guard = new DeviceGuard(2, access, pino({ level: 'silent' }));
   const of = guard.devicesOf('k1');
   of.take(1, [0], WHOLE);
@@ -242,6 +247,7 @@ test('devices that do nothing while a cell has them are told, until one of them 
   await guard.look();
   await new Promise((resolve) => setTimeout(resolve, 5));
   assert.ok(of.idleMs!() > 0);
+  assert.equal(of.memory!(), { usedMb: 900, totalMb: 8_000 });
   busy = [1, 0];
   await guard.look();
   assert.is(of.idleMs!(), 0);
@@ -249,6 +255,7 @@ test('devices that do nothing while a cell has them are told, until one of them 
   await guard.look();
   of.release(1);
   assert.is(of.idleMs!(), 0, 'the cell has ended');
+  assert.is(of.memory!(), undefined);
 });
 
 test('a look that fails is told once, and the next one comes', async () => {

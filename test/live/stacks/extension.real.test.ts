@@ -43,10 +43,18 @@ function writeNotebook(name: string, kernel: string, sources: readonly string[])
 
 test.before(async () => {
   if (missing !== '') return;
-  const settings = ['--set', 'replicas=1', '--set', 'gpuHoursPerWeek=20', ...PATIENT];
+  const settings = [
+    '--set',
+    'replicas=1',
+    '--set',
+    'gpuHoursPerWeek=20',
+    '--policy',
+    'fair',
+    ...PATIENT,
+  ];
   system = await System.up(['--python', JUPYTER_PYTHON, '--hosts', '1', ...settings]);
   writeNotebook('train.ipynb', 'nbos', [
-    `weights = bytes(40_000_000)\n${held('trained')}`,
+    `# nbos: background\nweights = bytes(40_000_000)\n${held('trained')}`,
     'import socket\nlistener = socket.create_server(("127.0.0.1", 0))',
     'print("size", len(weights))',
   ]);
@@ -116,53 +124,65 @@ async function choose(label: string): Promise<void> {
   await page.locator('.nbos-Menu').getByText(label, { exact: true }).click();
 }
 
-testWithPart(test, missing, 'JupyterLab: chosen, awaited, held, pinned, hibernated', async () => {
-  await page.goto(`${url}/lab/tree/train.ipynb?token=lab-token`);
-  await says('1 GPU on demand');
-  await choose('2 GPUs');
-  await says('2 GPUs on demand');
-  const { client: neighbour } = await system.notebook({ KERNEL_GPUS: '1' });
-  neighbour.execute(`print("in")\n${held('left')}`);
-  await neighbour.printed('in\n');
-  await run(0);
-  await says('Waiting for 2 GPUs');
-  await cell(0).getByText('begin it with %%gpus 1').waitFor(WAIT);
-  await picture('waiting');
-  writeFileSync(join(folder, 'left'), '');
-  await says('Holding 2 GPUs');
-  // The button of a reloaded page needs kernel_info, which the busy kernel cannot answer.
-  await page.keyboard.press('Control+s');
-  await page.reload();
-  await says('Holding 2 GPUs');
-  await page.locator('.jp-Notebook-ExecutionIndicator[data-status=busy]').waitFor(WAIT);
-  await button().click();
-  await page.locator('.nbos-Menu .lm-mod-toggled').getByText('2 GPUs').waitFor(WAIT);
-  await picture('holding');
-  await page.keyboard.press('Escape');
-  writeFileSync(join(folder, 'trained'), '');
-  await run(1);
-  await says('Pinned');
-  await button().click();
-  await picture('pinned');
-  await page.keyboard.press('Escape');
-  await says('2 GPUs on demand');
-  await choose('Hibernate');
-  await page.locator('.jp-Dialog').getByText('would be lost').waitFor(WAIT);
-  await page.locator('.jp-Dialog').getByRole('button', { name: 'Hibernate' }).click();
-  await says('Hibernated');
-  await choose('No GPU');
-  await picture('hibernated');
-  const { kernels } = await system.status();
-  assert.is(kernels.find(({ path }) => path.endsWith('train.ipynb'))?.state, 'asleep');
-  await run(2);
-  await cell(2).getByText('size 40000000').waitFor(WAIT);
-  await says('No GPU');
-  const opened = page.context().waitForEvent('page');
-  await choose('Open the Dashboard');
-  const dashboard = await opened;
-  await dashboard.waitForURL(`${system.url}/`);
-  await dashboard.close();
-});
+testWithPart(
+  test,
+  missing,
+  'JupyterLab: chosen, awaited, held, suspended, pinned, hibernated',
+  async () => {
+    await page.goto(`${url}/lab/tree/train.ipynb?token=lab-token`);
+    await says('1 GPU on demand');
+    await choose('2 GPUs');
+    await says('2 GPUs on demand');
+    const { client: neighbour } = await system.notebook({ KERNEL_GPUS: '1' });
+    neighbour.execute(`print("in")\n${held('left')}`);
+    await neighbour.printed('in\n');
+    await run(0);
+    await says('Waiting for 2 GPUs');
+    await cell(0).getByText('begin it with %%gpus 1').waitFor(WAIT);
+    await picture('waiting');
+    writeFileSync(join(folder, 'left'), '');
+    await says('Holding 2 GPUs');
+    // The button of a reloaded page needs kernel_info, which the busy kernel cannot answer.
+    await page.keyboard.press('Control+s');
+    await page.reload();
+    await says('Holding 2 GPUs');
+    await page.locator('.jp-Notebook-ExecutionIndicator[data-status=busy]').waitFor(WAIT);
+    await button().click();
+    await page.locator('.nbos-Menu .lm-mod-toggled').getByText('2 GPUs').waitFor(WAIT);
+    await picture('holding');
+    await page.keyboard.press('Escape');
+    neighbour.execute(held('left again'));
+    await says('Suspended');
+    await button().click();
+    await picture('suspended');
+    await page.keyboard.press('Escape');
+    writeFileSync(join(folder, 'left again'), '');
+    await says('Holding 2 GPUs');
+    writeFileSync(join(folder, 'trained'), '');
+    await run(1);
+    await says('Pinned');
+    await button().click();
+    await picture('pinned');
+    await page.keyboard.press('Escape');
+    await says('2 GPUs on demand');
+    await choose('Hibernate');
+    await page.locator('.jp-Dialog').getByText('would be lost').waitFor(WAIT);
+    await page.locator('.jp-Dialog').getByRole('button', { name: 'Hibernate' }).click();
+    await says('Hibernated');
+    await choose('No GPU');
+    await picture('hibernated');
+    const { kernels } = await system.status();
+    assert.is(kernels.find(({ path }) => path.endsWith('train.ipynb'))?.state, 'asleep');
+    await run(2);
+    await cell(2).getByText('size 40000000').waitFor(WAIT);
+    await says('No GPU');
+    const opened = page.context().waitForEvent('page');
+    await choose('Open the Dashboard');
+    const dashboard = await opened;
+    await dashboard.waitForURL(`${system.url}/`);
+    await dashboard.close();
+  },
+);
 
 testWithPart(test, missing, 'Notebook 7: a refused cell stops Run All', async () => {
   await page.goto(`${url}/notebooks/all.ipynb`);
