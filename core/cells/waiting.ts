@@ -64,8 +64,10 @@ function countOnHosts(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   if (!awaitsOwnCard(state, session, execution) && execution.turn?.isBackground !== true)
     nominate(state, execution);
-  if (execution.nominated !== -1) noteReason(execution, 'scaled-out');
-  const step = execution.nominated === -1 ? STEP.queue : STEP.provisioning;
+  // A fixed cluster does not scale out. Live, its pending hosts are places that nobody has joined.
+  const scalesOut = execution.nominated !== -1 && !state.config.fixed;
+  if (scalesOut) noteReason(execution, 'scaled-out');
+  const step = scalesOut ? STEP.provisioning : STEP.queue;
   if (execution.step !== step && !execution.started) enterStep(execution, step, state.now);
 }
 

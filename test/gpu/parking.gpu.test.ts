@@ -141,4 +141,21 @@ onPretend(
   },
 );
 
+test('the toolbar is told the memory of the card, during a cell and after it', async () => {
+  const { client, id } = notebook;
+  const memory = async () => {
+    const { content } = await client.ask('control', 'nbos_notebook_request');
+    return content['gpuMemory'] as { mb: number; ofMb: number | null } | null;
+  };
+  const code = "wide = torch.empty(2 ** 24, device='cuda')\n__import__('time').sleep(600)";
+  const running = client.execute(code, { limitMs: CELL_MS });
+  await host.system.until('the driver has told it', async () => {
+    const { mb = 0, ofMb = null } = (await memory()) ?? {};
+    return mb >= 64 && ofMb !== null && ofMb > mb;
+  });
+  await host.system.fetch(`/api/kernels/${id}/interrupt`, { method: 'POST' });
+  await running.done;
+  await host.system.until('the process keeps it', async () => (await memory())?.ofMb === null);
+});
+
 test.run();

@@ -126,6 +126,16 @@ test('a waiting cell says what helps, and the toolbar follows every state', asyn
   assert.match(await lineOf(client.run('print 1', { cellId: 'b' })), /begin it with %%gpus 0/);
 });
 
+test('a cell does not wait "for a new host" where hosts merely could join', async () => {
+  const { id, client } = await notebook({ hosts: 5, connected: ['h1', 'h2', 'h3'] });
+  for (let at = 0; at < 3; at++) (await notebook()).client.run('%%gpus 2\nhang');
+  await until(() => kit.agents.runs.size === 3, 'no GPU is free');
+  client.run('print 1');
+  const { sessions, executions } = kit.brain.loop.core.state;
+  const { active } = sessions[kit.brain.table.get(id)!.session]!;
+  assert.is(executions.slots[active]!.reason, 'waited-for-gpus');
+});
+
 test('the toolbar neither keeps a kernel awake nor wakes it', async () => {
   const { id, client } = await notebook({ limits: { hibernateAfterMin: 0.05 } });
   await statuses(client, ['print 1']);
