@@ -215,6 +215,9 @@ function bySacrifice(a: Execution, b: Execution): number {
 /** Whether the cell would fit if these had given their GPUs back. Works on a copy of the host. */
 function fitsWithout(claimant: Execution, { host, cards }: Place, victims: readonly Execution[]) {
   const { need, session } = claimant;
+  const held = 1000 * countBits(host.heldDevices);
+  const most = victims.reduce((sum, each) => sum + each.need.gpuMillis, host.idle.gpuMillis + held);
+  if (most < need.gpuMillis) return false;
   const left: Host = {
     ...host,
     idle: copyVector(host.idle),

@@ -106,6 +106,25 @@ finally:
   assert.is(await notebook.printed(PID), pid);
 });
 
+test('a running cell that has the shared memory of NCCL is not suspended', async () => {
+  const training = notebook.client.execute(`# nbos: background
+import mmap, tempfile, time
+with tempfile.NamedTemporaryFile(prefix='nccl-', dir='/dev/shm') as file:
+    file.truncate(1)
+    with mmap.mmap(file.fileno(), 1) as shared:
+        print('trains', flush=True)
+        time.sleep(3600)`);
+  await host.system.until('it trains', async () => textOf(training.outputs).includes('trains'));
+  const evicted = host.evict();
+  const isRefused = async () =>
+    (await (await host.system.fetch('/nbos/journal')).text()).includes('"why":"unparkable"');
+  await host.system.until('the host refuses', isRefused);
+  await host.system.json(`/api/kernels/${notebook.id}/interrupt`, { method: 'POST' });
+  assert.is((await training.done)['ename'], 'KeyboardInterrupt');
+  await evicted;
+  await notebook.printed('del file, shared');
+});
+
 onPretend(test, 'only a cell that names a tensor copies it, once', async () => {
   const copied = async (): Promise<number> => Number(await notebook.printed(`print(${COPIED_MB})`));
   const before = await copied();

@@ -145,7 +145,7 @@ export class FakePeers implements Peers {
   }
 
   gatewaySilentMs(): number {
-    return 0;
+    return this.#of.world.gatewaySilentMs;
   }
 
   hearsGateway(host: string): boolean {

@@ -41,9 +41,17 @@ def measure() -> dict:
     else:
         used = CARDS.driver.synchronize(waits=False)[1]
     reason = why_not_park((), is_exempt=is_fork_without_cuda)
+    if not reason and has_communicator():
+        reason = 'it has an NCCL communicator'
     if not reason and used > host_room():
         reason = 'the host or the container has too little free memory'
     return {'reason': reason, 'usedMb': used >> 20}
+
+
+def has_communicator() -> bool:
+    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
+    with open('/proc/self/maps') as file:
+        return '/dev/shm/nccl-' in file.read()
 
 
 def is_fork_without_cuda(pid: int) -> bool:

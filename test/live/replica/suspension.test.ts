@@ -1,0 +1,70 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { HostGpus } from '../../../core/cards/host-gpus.ts';
+import { decisionOf, nextEpoch, started } from './driver.ts';
+import { startOf, submitOf } from './world.ts';
+
+/** A cell of five seconds that has been suspended after its first. */
+async function suspended() {
+  const world = await started();
+  const host = world.hosts[0]!;
+  const cards = { areFree: true };
+  Object.assign(host.devices, { reclaim: () => (cards.areFree ? [] : undefined) });
+  const replica = host.replica!;
+  replica
+    .propose([submitOf(0, 'x=1;sleep 5000'), startOf(0, 1, nextEpoch(), 1)])
+    .catch(() => undefined);
+  await world.run(1_000);
+  const answer = await replica.suspend(1, 0);
+  assert.ok('devices' in answer && host.python!.paused && replica.position().isSuspended);
+  assert.equal(await replica.suspend(1, 0), answer, 'asked again');
+  return { world, host, replica, cards };
+}
+
+test('a suspended cell stands still until its own cards are free', async () => {
+  const { world, replica, cards } = await suspended();
+  cards.areFree = false;
+  const resumed = replica.resume(1);
+  await world.run(30_000);
+  assert.is(decisionOf(world, 0), undefined);
+  cards.areFree = true;
+  await world.run(10_000, () => decisionOf(world, 0) !== undefined);
+  assert.equal([(await resumed).isResumed, decisionOf(world, 0)?.type], [true, 'end']);
+  await world.close();
+});
+
+test('a request about another attempt changes nothing', async () => {
+  const { world, host, replica } = await suspended();
+  assert.equal(
+    [await replica.resume(2), await replica.suspend(2, 0)],
+    [{ isResumed: false }, { refused: 'busy' }],
+  );
+  assert.ok(host.python!.paused);
+  await world.close();
+});
+
+test('it goes on by itself when the gateway has been silent for a minute', async () => {
+  const { world } = await suspended();
+  world.gatewaySilentMs = 59_000;
+  assert.not.ok(await world.run(10_000, () => decisionOf(world, 0) !== undefined));
+  world.gatewaySilentMs = 61_000;
+  assert.ok(await world.run(10_000, () => decisionOf(world, 0) !== undefined));
+  await world.close();
+});
+
+test("a host's book gives a suspended cell its own cards back, and never ends it for memory", () => {
+  const gpus = new HostGpus(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
+  assert.equal(gpus.take('long', 0, [1]), [1]);
+  assert.equal(gpus.suspend('long', 0, 800), [1]);
+  assert.equal(gpus.take('quick', 0, [0, 1]), [0, 1]);
+  gpus.bind('quick', [0, 1]);
+  gpus.describe('quick', { usedMb: 500, canPark: true });
+  assert.is(gpus.reclaim('long', 0), undefined);
+  gpus.release('quick', 0);
+  assert.is(gpus.reclaim('long', 0), undefined);
+  assert.equal(gpus.askedBy('long'), [{ kernel: 'quick', way: 'restart' }]);
+  gpus.unbind('quick');
+  assert.equal(gpus.reclaim('long', 0), [1]);
+});
+
+test.run();
