@@ -11,6 +11,7 @@ import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
 import type { Subject } from '../../live/doctor/subject.ts';
 import { type Arguments, isSet, numberOf, printResult, textOf } from '../arguments.ts';
 import { describedDocker } from './options/docker-options.ts';
+import { describedGrants } from './options/grant-options.ts';
 import { dataFolder, servedFolder } from './serve/cluster-file.ts';
 import { storedArguments } from './site/joined.ts';
 import { readSite } from './site/site-file.ts';
@@ -81,6 +82,7 @@ function described(given: Arguments): Subject {
     python: textOf(given, 'python') ?? '',
     env: process.env,
     certificate,
+    grants: describedGrants(given),
     triesGpus: isSet(given, 'gpu'),
   };
 }

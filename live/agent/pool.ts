@@ -93,7 +93,7 @@ export class Processes {
 
   /** A process that is not started; `pooled` names one to take, if it is there and fits. */
   make(options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>, pooled: string): KernelRuntime {
-    const { userId: user, spec, isEnvironment = false } = options.meta;
+    const { userId: user, kernel, spec, isEnvironment = false } = options.meta;
     const own = this.environments.take(options.meta);
     const taken = own ?? this.#pooled.get(pooled);
     // The scheduler has given its process away, and starts another one.
@@ -101,7 +101,8 @@ export class Processes {
     this.#pooled.delete(pooled);
     this.#user = userOf(options.meta);
     const grants = this.#grants;
-    const grant = grants && ((stop: AbortSignal) => grants.of({ user, spec, isEnvironment }, stop));
+    const grant =
+      grants && ((stop: AbortSignal) => grants.of({ user, kernel, spec, isEnvironment }, stop));
     const whole = { ...options, grant, directory: this.#folder(), orphanMs: this.#orphanMs };
     return this.#runtimes.make(whole, taken);
   }
@@ -125,7 +126,7 @@ export class Processes {
     user: KernelUser,
     onDeath: (exit: string) => void,
   ): Promise<PooledKernel> {
-    const wish = { user: user.userId, spec, isPooled: true };
+    const wish = { user: user.userId, spec };
     const rights = await this.#grants?.of(wish, this.#closed.signal);
     return this.#runtimes.startPooled({
       ...{ pooled, spec, argv, env, user, rights, onDeath },

@@ -26,6 +26,8 @@ export interface ProbeRun {
 }
 
 export interface ProbeOf {
+  /** the interpreter in the image; left out: python3 */
+  python?: string | undefined;
   engine: Engine;
   docker: DockerSettings;
   workspace: string;
@@ -80,7 +82,7 @@ async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'sock
 }
 
 async function probeCreation(
-  { docker, workspace, seccomp }: ProbeOf,
+  { docker, workspace, seccomp, python = 'python3' }: ProbeOf,
   user: string,
   { name, directory }: { name: string; directory: string },
 ): Promise<Docker.ContainerCreateOptions> {
@@ -94,7 +96,7 @@ async function probeCreation(
     },
     {
       ...{ name, kind: 'probe', directory, env: {}, cwd: workspace, niced: false },
-      argv: ['python3', '-c', PROBE, workspace, directory],
+      argv: [python, '-c', PROBE, workspace, directory],
       mounts: [
         bindOf(directory),
         ...(await workspaceMountOf({ workspace, workspaceMount: mount, system })),

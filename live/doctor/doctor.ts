@@ -6,6 +6,7 @@ import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
 import { GPUS } from './checks/gpus.ts';
+import { ACCOUNTS, DATASETS, ENVIRONMENTS } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
@@ -33,6 +34,9 @@ export const CHECKS: readonly Check[] = [
   VOLUME,
   GPUS,
   IMAGE,
+  ACCOUNTS,
+  ENVIRONMENTS,
+  DATASETS,
   GPU_TRIALS,
   STORE,
   PORTS,

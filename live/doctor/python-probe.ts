@@ -122,9 +122,14 @@ export function localProbe(
 }
 
 /** What the probe means for the workspace, and for how changed state is found. */
-export function probeTold({ uid, write, lock, pages, linux, shmMb }: Probed): Told[] {
+export function probeTold(
+  { uid, write, lock, pages, linux, shmMb }: Probed,
+  hasAccounts = false,
+): Told[] {
   const told: Told[] = [];
-  if (write !== '')
+  if (hasAccounts)
+    told.push(ok('kernels write in the workspace with the rights of their accounts'));
+  else if (write !== '')
     told.push(
       problem(
         `kernels (uid ${uid}) cannot write to the workspace: ${write}`,

@@ -2,6 +2,7 @@ import type { DockerSettings } from '../agent/container/docker-settings.ts';
 import type { Engine } from '../agent/container/engine.ts';
 import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
 import type { Address } from '../client/running.ts';
+import type { GrantSettings } from '../grants/settings.ts';
 
 /** What is looked at: parts that the command line did not name are undefined or ''. */
 export interface Subject {
@@ -23,6 +24,8 @@ export interface Subject {
   /** TCP ports that shall be free here */
   ports: readonly number[];
   python: string;
+  /** the site's accounts, environments and data sets */
+  grants?: GrantSettings;
   env: NodeJS.ProcessEnv;
   /** leases, parking and moves are tried on idle cards */
   triesGpus?: boolean;

@@ -169,7 +169,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     },
     onNotice: (host, notice, frames) => {
       if (notice.t !== 'want-grant') brain.notice(host, notice, frames);
-      else void grants.answer(notice).then((answer) => links.tell(host, answer));
+      else
+        void grants.answer(notice).then((answer) => {
+          const kernel = brain.table.get(notice.wish.kernel ?? '');
+          if (kernel !== undefined) kernel.refusal = answer.refusal ?? '';
+          links.tell(host, answer);
+        });
     },
     onHeard: (host) => brain.hosts.heard(host),
     onLost: (host) => brain.gone(host),

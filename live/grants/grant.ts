@@ -50,8 +50,8 @@ export interface GrantWish {
   spec: string;
   /** `spec` was an environment when the kernel was made, and must still be one */
   isEnvironment?: boolean;
-  /** the process is prewarmed, and needs no secrets */
-  isPooled?: boolean;
+  /** left out for a prewarmed process, which gets no secrets */
+  kernel?: string;
 }
 
 /** An environment as hosts prepare it. */

@@ -54,7 +54,7 @@ export function connectText(system: Connectable): string {
 /** What users of this system can do to each other, and to its machine. */
 function trusted(cluster: ClusterFile): string[] {
   const { docker, joins, workspace, sharedWorkspace, trustUsers } = cluster;
-  const isAlone = docker === undefined && joins === undefined;
+  const isAlone = docker === undefined && joins === undefined && !cluster.grants?.accounts;
   const facts: [boolean, string][] = [
     [sharedWorkspace, `All users read and change all of ${workspace} (--shared-workspace)`],
     [

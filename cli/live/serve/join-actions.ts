@@ -160,8 +160,9 @@ async function runtimesOf(
   const { limits } = describedOptions(given);
   const kernelEnv = describedKernelEnv(given) ?? [];
   checkKernelEnv(kernelEnv, log);
+  const grants = describedGrants(given);
   if (docker !== undefined) {
-    if (describedGrants(given).accounts === undefined) checkWorkspace(docker, workspace, log);
+    if (grants.accounts === undefined) checkWorkspace(docker, workspace, log);
     return containersOf({
       docker,
       workspace,
@@ -183,7 +184,7 @@ async function runtimesOf(
       'Add --docker, or --trust-network when all who use the system may be this user here.',
     );
   return processesOf(
-    { workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits },
+    { workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits, grants },
     join(data, 'hosts', id),
     log,
   );

@@ -91,13 +91,15 @@ function runtimesOf(
 
 /** Kernels as processes of the host with this `folder`. @throws NbosError python-missing, file-not-found */
 export async function processesOf(
-  cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits'>,
+  cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
   folder: string,
   log: Logger,
 ): Promise<KernelFactory> {
   const { workspace } = cluster;
   workspaceFolder(workspace);
-  const python = await findPython({ python: cluster.python, outer: process.env, cwd: workspace });
+  // Root must run no Python that a user has put in the workspace.
+  const cwd = cluster.grants?.accounts === undefined ? workspace : '/';
+  const python = await findPython({ python: cluster.python, outer: process.env, cwd });
   const host = {
     outer: process.env,
     named: cluster.kernelEnv,

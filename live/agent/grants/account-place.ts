@@ -51,7 +51,9 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
       const outer = variablesOf(account, host);
-      return launchOf({ ...host, outer, userSite: '' }, options, packagesAs(account));
+      // Python would import from a folder that others write in. The helper goes there later.
+      const cwd = options.language === 'python' ? '/' : options.cwd;
+      return launchOf({ ...host, outer, userSite: '' }, { ...options, cwd }, packagesAs(account));
     },
     socketsOf: ({ account }) => account && SOCKETS,
     isolates: ({ account }) => account !== undefined,
@@ -122,13 +124,6 @@ async function startAs(account: Account, options: ProcessOptions, data: string) 
  * see the kernel's variables: they travel under other names, and a shell of the account sets them.
  */
 function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: ProcessOptions) {
-  const setpriv = SETPRIV.find(existsSync);
-  if (setpriv === undefined)
-    throw new NbosError(
-      'kernel-failed',
-      'this host has no setpriv, which starts kernels as their accounts',
-      'Install util-linux, or run kernels in containers.',
-    );
   const names = Object.keys(env);
   const odd = names.find((name) => !VARIABLE_NAME.test(name));
   if (odd !== undefined)
@@ -145,7 +140,18 @@ function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: P
   const limited = ['--inh-caps=-all', '--no-new-privs'];
   const shell = ['/bin/sh', '-c', script.join('; '), 'sh', cwd, reached[0] || '/'];
   return {
-    argv: [setpriv, ...ids, ...limited, '--', ...shell, ...argv],
+    argv: [findSetpriv(), ...ids, ...limited, '--', ...shell, ...argv],
     env: Object.fromEntries(names.map((name, at) => [`NBOS_${at}`, env[name]!])),
   };
+}
+
+/** @throws NbosError kernel-failed */
+export function findSetpriv(): string {
+  const path = SETPRIV.find(existsSync);
+  if (path !== undefined) return path;
+  throw new NbosError(
+    'kernel-failed',
+    'this host has no setpriv, which starts kernels as their accounts',
+    'Install util-linux, or run kernels in containers.',
+  );
 }

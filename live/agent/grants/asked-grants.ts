@@ -28,7 +28,11 @@ export class AskedGrants {
     this.#tell = tell;
   }
 
-  /** Rejects `kernel-failed` when the gateway refuses, `kernel-died` once `stop` is aborted. */
+  /**
+   * A kernel that is refused asks on, since an account or an environment may come back, and the
+   * gateway tells its user. A prewarmed process rejects `kernel-failed`. Both reject `kernel-died`
+   * once `stop` is aborted.
+   */
   of(wish: GrantWish, stop: AbortSignal): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const id = ++this.#ids;
@@ -62,7 +66,9 @@ export class AskedGrants {
   }
 
   take({ id, grant, refusal = '' }: Extract<GatewayNotice, { t: 'grant' }>): void {
-    this.#open.get(id)?.settle(grant ?? new NbosError('kernel-failed', refusal));
+    const question = this.#open.get(id);
+    if (grant !== undefined || question?.wish.kernel === undefined)
+      question?.settle(grant ?? new NbosError('kernel-failed', refusal));
   }
 
   close(): void {

@@ -78,7 +78,7 @@ async function packagesOf(
   makePlace = packagePlace,
 ): Promise<PackagePlace | undefined> {
   const [program] = argv;
-  if (workspace === '' || language !== 'python' || program === undefined) return undefined;
+  if (user.packages === '' || language !== 'python' || program === undefined) return undefined;
   try {
     return await makePlace(program, user, outer);
   } catch (error) {

@@ -97,6 +97,7 @@ class PooledProcess implements PooledKernel {
     const hasVariables = Object.entries(env).every(([name, value]) => meta.env[name] === value);
     return (
       hasVariables &&
+      (!meta.isEnvironment || meta.spec === this.#options.spec) &&
       this.#kernel?.dead === '' &&
       meta.hashSeed === hashSeed &&
       meta.language === language &&

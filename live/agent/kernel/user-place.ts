@@ -28,9 +28,12 @@ export function placeOf(
   account?: Account,
 ): UserPlace {
   if (workspace === '') return { reached: [''], packages: '' };
-  // Who has all of the workspace may still be unable to write at its top.
-  if (folders === undefined && account?.folder)
-    return { reached: [workspace], packages: join(workspace, account.folder, '.nbos') };
+  // The top of the workspace may be closed to an account, or open to all the others.
+  if (folders === undefined && account !== undefined)
+    return {
+      reached: [workspace],
+      packages: account.folder && join(workspace, account.folder, '.nbos'),
+    };
   if (folders === undefined) {
     const ours = join(workspace, '.nbos');
     return { reached: [workspace], packages: join(ours, userId), earlierPackages: ours };

@@ -46,13 +46,17 @@ export const SAME_WORKSPACE: Check = {
   name: 'same files',
   after: 'gateway',
   applies: (subject) => subject.gateway !== undefined && isFolderHere(subject),
-  async look({ gateway, workspace }) {
+  async look({ gateway, workspace, grants }) {
     const mark = `.nbos-doctor-${randomBytes(6).toString('hex')}`;
     const file = join(workspace, mark);
     try {
       await writeFile(file, '', { flag: 'wx' });
     } catch (error) {
-      throw unwritable(file, error);
+      if (grants?.accounts === undefined) throw unwritable(file, error);
+      // As where NFS squashes root.
+      return [
+        warning(`no mark can be written in ${workspace}`, 'Compare the mounts of hosts by hand.'),
+      ];
     }
     try {
       const sights = await new AdminClient(gateway!).workspaceSights(mark);

@@ -27,7 +27,11 @@ export const IMAGE: Check = {
     if (lack !== undefined) return [lack];
     const { python, ipykernel, libc } = probed;
     const found = ok(`${image}: Python ${python}, ipykernel ${ipykernel}, ${libc}`);
-    return [found, ...socketTold(probed, run.socketSeen), ...probeTold(probed)];
+    return [
+      found,
+      ...socketTold(probed, run.socketSeen),
+      ...probeTold(probed, subject.grants?.accounts !== undefined),
+    ];
   },
 };
 

@@ -19,14 +19,14 @@ const SHARED: Readonly<Record<number, string>> = {
 export const WORKSPACE: Check = {
   name: 'workspace',
   applies: isFolderHere,
-  async look({ workspace, join, engine }) {
+  async look({ workspace, join, engine, grants }) {
     const folder = await stat(workspace).catch(() => undefined);
     if (folder === undefined)
       return [problem(`${workspace} does not exist`, 'Create or mount it, or name another.')];
     if (!folder.isDirectory()) return [problem(`${workspace} is no folder`, 'Name a folder.')];
     const mayWrite = await succeeds(access(workspace, constants.W_OK));
     // In containers it is another user who works there: the image's check tells.
-    if (!mayWrite && engine === undefined)
+    if (!mayWrite && engine === undefined && grants?.accounts === undefined)
       return [problem(`${workspace} cannot be written by this user`, 'Change its owner or mode.')];
     const { type } = await statfs(workspace);
     const shared = SHARED[type];

@@ -103,6 +103,7 @@ export class WaitNotices {
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
     if (kernel.lostQuorum) return 'NotebookOS: waiting: too few replicas of this kernel answer.';
+    if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
     if (kernel.restoring) {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;

@@ -22,7 +22,7 @@ export class Grants {
   }
 
   /** @throws NbosError account-refused, spec-unknown */
-  async of({ user, spec, isEnvironment, isPooled }: GrantWish): Promise<Grant> {
+  async of({ user, spec, isEnvironment, kernel }: GrantWish): Promise<Grant> {
     const { settings, accounts, secrets } = this.#parts;
     const { environments = {}, datasets: all = {} } = settings();
     const environment = Object.hasOwn(environments, spec) ? environments[spec] : undefined;
@@ -44,7 +44,7 @@ export class Grants {
       ...(account && { account }),
       ...(container && { container }),
       ...(datasets.length > 0 && { datasets }),
-      ...(!isPooled && { secrets: secrets.valuesOf(user) }),
+      ...(kernel !== undefined && { secrets: secrets.valuesOf(user) }),
     };
   }
 
@@ -56,7 +56,10 @@ export class Grants {
   }
 
   /** Never rejects. */
-  async answer({ id, wish }: Extract<AgentNotice, { t: 'want-grant' }>): Promise<GatewayNotice> {
+  async answer({
+    id,
+    wish,
+  }: Extract<AgentNotice, { t: 'want-grant' }>): Promise<Extract<GatewayNotice, { t: 'grant' }>> {
     try {
       return { t: 'grant', id, grant: await this.of(wish) };
     } catch (error) {

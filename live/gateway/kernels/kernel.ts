@@ -36,6 +36,8 @@ export class LiveKernel implements Line {
   everReady: boolean;
   failedStarts = 0;
   lastFailure = '';
+  /** why the site lets no process of it start now, '' when it does */
+  refusal = '';
   /** told under its first cell; '' for nothing */
   notice = '';
 

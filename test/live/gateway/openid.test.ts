@@ -3,7 +3,10 @@ import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { Accounts } from '../../../live/gateway/grants/accounts.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/gateway/grants/directory.ts';
 import { OPENID_SETTINGS } from '../../../live/gateway/openid/provider.ts';
+import { ACCOUNTS } from '../../../live/grants/settings.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { CLIENT, FakeProvider, type ProviderKind } from './fake-provider.ts';
 import { type Served, served } from './http-server.ts';
@@ -13,7 +16,7 @@ const ADA = { email: 'Ada@example.org', email_verified: true, groups: ['lab'] };
 let provider: FakeProvider;
 let http: Served;
 
-async function start(settings: object = {}, limits = {}): Promise<void> {
+async function start(settings: object = {}, limits = {}, accounts?: Accounts): Promise<void> {
   const port = await freePort();
   const openid = OPENID_SETTINGS.parse({
     issuer: provider.url,
@@ -23,7 +26,7 @@ async function start(settings: object = {}, limits = {}): Promise<void> {
     allow: { groups: ['lab'] },
     ...settings,
   });
-  http = await served({ port, openid, limits });
+  http = await served({ port, openid, limits, accounts });
 }
 
 test.before.each(async () => {
@@ -246,6 +249,23 @@ test('a session has an end, and a provider that is away lets nobody in', async (
   await start();
   await provider.stop();
   assert.match((await browser.open('/nbos/sign-in')).text, /provider does not answer/);
+});
+
+test('a sign-in brings its Unix account, and fails without one', async () => {
+  const accounts = new Accounts({
+    settings: () => ACCOUNTS.parse({ from: 'claims' }),
+    ...{ directory: SYSTEM_DIRECTORY, workspace: '/home' },
+    own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },
+    file: { read: () => undefined, write: () => {} },
+  });
+  await start({}, {}, accounts);
+  const browser = new Browser();
+  assert.match((await browser.signIn()).text, /no number in the claim uidNumber/);
+  assert.is((await browser.open('/')).status, 403);
+  provider.person = { ...ADA, uidNumber: 2001, gidNumber: 2002 };
+  assert.is((await browser.signIn()).status, 303);
+  const { uid, gid } = await accounts.of('ada@example.org');
+  assert.equal([uid, gid], [2001, 2002]);
 });
 
 test.run();

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
+import type { Finding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines, type TestEngines } from '../container/engines.ts';
 import { ANN, BOB, LAB, missingRoot, Site } from './site-kit.ts';
@@ -96,5 +97,36 @@ testWithPart(
     assert.match(asked.body.hint, IMAGE);
   },
 );
+
+testWithPart(test, missing, 'the doctor checks the three sections', async () => {
+  const file = site.make(
+    'checked.json',
+    0,
+    0,
+    0o644,
+    JSON.stringify({
+      ...{ workspace: site.homes, docker: { engine: engines.all[0]!.engine }, accounts: {} },
+      environments: { large: { image: IMAGE }, odd: { image: IMAGE, python: '/no/python' } },
+      datasets: { gone: { path: '/no/such' } },
+    }),
+  );
+  const { stdout } = await site.system.nbos([
+    'doctor',
+    '--config',
+    file,
+    '--json',
+    '--data',
+    site.system.data,
+  ]);
+  const problems = (JSON.parse(stdout) as Finding[]).filter(
+    ({ level, check }) =>
+      level === 'problem' && /image|accounts|environments|data sets/.test(check),
+  );
+  assert.equal(
+    problems.map(({ found }) => found.split(':')[0]),
+    ['odd', 'gone'],
+    stdout,
+  );
+});
 
 test.run();

@@ -14,6 +14,7 @@ const missing = missingRoot || missingDebianJupyter;
 const CLEO = 61_003;
 let site: Site;
 let settings: object;
+let ofOther: Awaited<ReturnType<Site['kernel']>>;
 
 test.before(async () => {
   if (missing !== '') return;
@@ -101,7 +102,8 @@ testWithPart(test, missing, 'an environment is a kernelspec with its own Python'
   const { body } = await site.ask('bob', 'GET', '/api/kernelspecs');
   assert.is(body.kernelspecs.other.spec.display_name, 'Other');
   const kernel = await site.kernel('bob', { name: 'other' });
-  await kernel.run('import sys');
+  ofOther = kernel;
+  await kernel.run('import sys; kept = 7');
   const facts = `[os.getuid(), os.environ["FLAVOUR"], any("/other/lib" in p for p in sys.path),
     "DATASET_LAB_DATA" in os.environ]`;
   assert.equal(await kernel.value(facts), [BOB, 'other', true, false]);
@@ -149,12 +151,21 @@ testWithPart(test, missing, 'a secret reaches the kernels of its user, and no fi
   await are('');
 });
 
-testWithPart(test, missing, 'a change of the file applies without a restart', async () => {
-  site.describe({ ...settings, environments: { third: { python: DEBIAN_PYTHON, prewarm: 0 } } });
-  await site.system.until('the environments have changed', async () => {
-    const { kernelspecs } = (await site.ask('bob', 'GET', '/api/kernelspecs')).body;
-    return 'third' in kernelspecs && !('other' in kernelspecs);
-  });
+testWithPart(test, missing, 'a kernel outlives the removal of its environment', async () => {
+  const offered = (wanted: boolean) =>
+    site.system.until(`the environment is offered: ${wanted}`, async () => {
+      const { kernelspecs } = (await site.ask('bob', 'GET', '/api/kernelspecs')).body;
+      return 'other' in kernelspecs === wanted;
+    });
+  site.describe({ ...settings, environments: {} });
+  await offered(false);
+  await ofOther.sleep();
+  const kept = ofOther.value('kept');
+  await site.system.until('the cell is told why it waits', async () =>
+    JSON.stringify(await site.system.kernel(ofOther.id)).includes('is not offered any more'),
+  );
+  site.describe(settings);
+  assert.is(await kept, 7);
 });
 
 test.run();

@@ -1,0 +1,81 @@
+import { stat } from 'node:fs/promises';
+import { findSetpriv } from '../../agent/grants/account-place.ts';
+import { findPython } from '../../agent/kernel/python.ts';
+import type { EnvironmentSettings } from '../../grants/settings.ts';
+import { runProbe } from '../container-probe.ts';
+import { hasSeccomp, infoOf } from '../engine-info.ts';
+import { type Check, ok, problem, problemOf, type Told, warning } from '../finding.ts';
+import { lackIn, probedIn } from '../python-probe.ts';
+import type { Subject } from '../subject.ts';
+
+/** Whether an agent started like this command could run kernels as their users. */
+export const ACCOUNTS: Check = {
+  name: 'accounts',
+  applies: ({ grants }) => grants?.accounts !== undefined,
+  async look({ engine }) {
+    if (process.getuid?.() !== 0)
+      return [problem('only root can run kernels as their users', 'Start the agent as root.')];
+    if (engine === undefined) findSetpriv();
+    return [ok('kernels can run as their users')];
+  },
+};
+
+export const ENVIRONMENTS: Check = {
+  name: 'environments',
+  after: ['engine', 'volume'],
+  limitMs: 600_000,
+  applies: ({ grants }) => Object.keys(grants?.environments ?? {}).length > 0,
+  async look(subject) {
+    const told: Told[] = [];
+    for (const [name, environment] of Object.entries(subject.grants?.environments ?? {})) {
+      const one = await environmentTold(subject, environment).catch(problemOf);
+      told.push({ ...one, found: `${name}: ${one.found}` });
+    }
+    return told;
+  },
+};
+
+async function environmentTold(subject: Subject, wanted: EnvironmentSettings): Promise<Told> {
+  const { engine, docker, workspace, env } = subject;
+  const { python, image = docker?.image } = wanted;
+  if (engine === undefined || docker === undefined || image === undefined) {
+    if (image !== undefined)
+      return problem('it has an image, and kernels are processes', 'Add --docker.');
+    const found = await findPython({ python: python ?? '', outer: env, cwd: '/' });
+    return ok(`${found.path}: Python ${found.version}, ipykernel ${found.ipykernel}`);
+  }
+  const seccomp = hasSeccomp(await infoOf(engine));
+  const probe = { engine, docker: { ...docker, image }, workspace, seccomp, python };
+  const run = await runProbe(probe).catch((error) => {
+    if (error.code !== 'image-missing' || image.startsWith('notebookos/')) throw error;
+  });
+  if (run === undefined)
+    return warning(
+      `${image} is not here yet`,
+      `The agent pulls it; docker pull ${image} tries now.`,
+    );
+  if (run.code !== 0)
+    return problem(`its Python does not start in ${image}: ${run.words}`, 'Check "python".');
+  const probed = probedIn(run.output, `image ${image}`);
+  return (
+    lackIn(probed, image) ?? ok(`${image}: Python ${probed.python}, ipykernel ${probed.ipykernel}`)
+  );
+}
+
+export const DATASETS: Check = {
+  name: 'data sets',
+  applies: ({ grants }) => Object.keys(grants?.datasets ?? {}).length > 0,
+  look: ({ grants }) =>
+    Promise.all(
+      Object.entries(grants?.datasets ?? {}).map(([name, { path }]) =>
+        stat(path).then(
+          () => ok(`${name}: ${path}`),
+          ({ code }) =>
+            problem(
+              `${name}: ${path}: ${code}`,
+              'Mount it: containers of its users need it to start.',
+            ),
+        ),
+      ),
+    ),
+};
