@@ -41,6 +41,8 @@ gateway:
   # Names of 3 or 5 nodes with agents. They start a second gateway, which takes over within seconds, and
   # decide which of the two serves: more than half of them must be there.
   voters: []
+  # Listen on both families of addresses. Needed where pods have IPv6 addresses only, or first.
+  ipv6: false
   # More words for `nbos gateway`, such as --policy=notebookos or --set=hibernateAfterMin=10.
   args: []
   storage: {size: 10Gi, className: ""}

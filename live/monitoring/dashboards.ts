@@ -119,7 +119,7 @@ const NOTEBOOKS: Board = {
         description: 'Used by cells within the time that is shown above',
         unit: 'h',
       },
-      `sort_desc(sum by (user) (${over('nbos_user_gpus_committed')}) ${HOURS})`,
+      'sort_desc(sum by (user) (increase(nbos_user_gpu_seconds_total[$__range])) / 3600)',
       'GPU-hours',
     ),
     graph(

@@ -54,8 +54,9 @@ spec:
             - --quiet
             - --data=/data/nbos
             - --keys=/run/secrets/nbos/gateway.keys
-            - --listen=0.0.0.0:7400
-            - --host=0.0.0.0
+            {{- $all := ternary "[::]" "0.0.0.0" .Values.gateway.ipv6 }}
+            - --listen={{ $all }}:7400
+            - --host={{ $all }}
             - --port=8888
             # The ingress has the certificate.
             - --behind-proxy
