@@ -54,16 +54,14 @@ test('the metadata of a cell is bounded like its code', async () => {
 test("waiting code is bounded over all of a user's kernels", async () => {
   const kit = startKit({ limits: { kernelQueueBytes: 100_000, userQueueBytes: 150_000 } });
   try {
-    const one = new Client('a').attach(kit.brain, await create(kit));
+    const busy = await create(kit);
+    const one = new Client('a').attach(kit.brain, busy);
     const two = new Client('b').attach(kit.brain, await create(kit));
     const large = { x: 'x'.repeat(80_000) };
-    const [first, refused, small] = [
-      one.run('print 1', large),
-      two.run('print 1', large),
-      two.run('print 1'),
-    ];
+    const [first, refused] = [one.run('hang', large), two.run('print 1', large)];
     assert.match(String((await two.reply(refused))['evalue']), 'userQueueBytes');
-    assert.is((await two.reply(small))['status'], 'ok');
+    assert.is((await two.reply(two.run('print 1')))['status'], 'ok');
+    await kit.brain.kernels.interrupt(busy);
     await one.reply(first);
     assert.is((await two.reply(two.run('print 1', large)))['status'], 'ok');
   } finally {
