@@ -28,6 +28,9 @@ import { denied, identityOf, missing, type Place, partsOf, type View, Walk } fro
 const UPLOAD = '.nbos-upload-';
 /** An upload that got no chunk for so long is removed when the next one begins in its folder. */
 const ABANDONED_MS = 86_400_000;
+const TRASH = '.nbos-deleted-';
+/** A folder that was deleted so long ago is removed with the next deletion beside it. */
+const TRASH_MS = 7 * 86_400_000;
 
 export interface Entry {
   /** last part of the path, '' for the folder itself */
@@ -218,7 +221,10 @@ export class Workspace {
     });
   }
 
-  /** A link goes, and not what it leads to. A folder goes with up to `most` entries in it. */
+  /**
+   * A link goes, and not what it leads to. A folder with up to `most` entries in it gets a hidden
+   * name beside its old one, as Jupyter Server moves it to the trash.
+   */
   async remove(path: string, most: number): Promise<void> {
     if (partsOf(path).length === 0)
       throw new Refusal(400, 'The workspace itself cannot be deleted');
@@ -228,7 +234,18 @@ export class Workspace {
       // Else a folder would be emptied and then stay.
       if (!(await isWritable({ ...place, name: '' }))) throw denied(path);
       const limits = { entries: most, bytes: Number.POSITIVE_INFINITY };
-      await deleteTree(place.folder, await this.#treeOf(place, path, limits));
+      const { folder, name } = place;
+      const tree = await this.#treeOf(place, path, limits);
+      if (tree.below.length === 0) await deleteTree(folder, tree);
+      else await rename(folder.at(name), folder.at(`${TRASH}${Date.now()}-${name.slice(0, 50)}`));
+      for (const old of await namesIn(folder, path, most).catch(() => [])) {
+        const deletedAt = old.startsWith(TRASH)
+          ? Number.parseInt(old.slice(TRASH.length), 10)
+          : NaN;
+        if (!(deletedAt < Date.now() - TRASH_MS)) continue;
+        const expired = this.#treeOf({ folder, name: old }, path, limits);
+        await succeeds(expired.then((each) => deleteTree(folder, each)));
+      }
       await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
     });
   }

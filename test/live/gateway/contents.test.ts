@@ -1,5 +1,14 @@
 import { createHash } from 'node:crypto';
-import { lstat, mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises';
+import {
+  lstat,
+  mkdir,
+  readdir,
+  readFile,
+  rename,
+  stat,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -164,6 +173,12 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.equal((await readdir(at('a/b/a/b'))).sort(), ['.ipynb_checkpoints', 'text', 'up']);
   assert.ok((await lstat(at('a/b/a/b/up'))).isSymbolicLink());
   assert.is((await ask('DELETE', 'a/b')).status, 204);
+  const [trash] = await readdir(at('a'));
+  assert.is(await readFile(at(`a/${trash}/text`), 'utf8'), 'text');
+  await rename(at(`a/${trash}`), at('a/.nbos-deleted-1-b'));
+  await writeFile(at('a/other'), '');
+  await ask('DELETE', 'a/other');
+  assert.equal(await readdir(at('a')), []);
   assert.equal((await readdir(join(http.folder, '..'))).sort(), ['keys', 'secret', 'work']);
   await writeFile(at('a/large'), 'x'.repeat(2_000));
   assert.is((await ask('POST', '', { copy_from: 'a' })).status, 400);
