@@ -327,7 +327,7 @@ export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): v
     throw new NbosError(
       'policy-invalid',
       `${policyName} ${what}: it runs in simulations only`,
-      'Choose notebookos, reservation, batch-fcfs or lcp.',
+      'Choose notebookos, fair, reservation, batch-fcfs or lcp.',
     );
   if (policy.container === 'session' || hasStore) return;
   throw new NbosError(
