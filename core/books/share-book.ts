@@ -6,13 +6,13 @@ export interface Share {
   readonly user: number;
   weight: number;
   priority: number;
-  /** what the user's running cells count for now */
+  /** GPUs of the user's running cells; background cells count in part */
   charged: number;
   /** moving average of `charged` */
   lately: number;
   /** moving average of the GPUs in first slices, which may come out of turn */
   early: number;
-  /** the averages hold for this moment */
+  /** when the averages were last updated */
   at: number;
 }
 
@@ -22,32 +22,32 @@ export const URGENCY = { interrupted: 0, starved: 1, fresh: 2, none: 3, backgrou
 /** The part of an execution that taking turns needs. Plain data. */
 export interface Turn {
   isBackground: boolean;
-  /** Its place in the queue. These three change only when the whole queue is sorted again. */
+  /** The cell's place in the queue. These three change only when the queue is sorted again. */
   urgency: number;
   priority: number;
-  /** its user's `lately` for each unit of weight */
+  /** the user's `lately` divided by the user's weight; lower comes first */
   standing: number;
-  /** what it adds to its user's `charged` */
+  /** the cell's part of its user's `charged` */
   charged: number;
   /** end of the slice that was added to its user's `early`; -1 for none */
   earlyUntil: number;
-  /** when its code last started or went on */
+  /** when the cell last got its GPUs */
   runsSince: number;
-  /** since when its code is being stopped, stands still or is being restored; -1 while it runs */
+  /** when the current suspension was asked for; -1 while the cell's code runs */
   stoppedAt: number;
-  /** of the suspensions that are over */
+  /** total length of the cell's earlier suspensions */
   suspendedMs: number;
-  /** time that it has held GPUs for parking and restoring */
+  /** time that the cell has held GPUs for parking and restoring */
   overheadMs: number;
   /** GPU memory without contexts, as its host last told */
   usedMb: number;
   /** the cards that its process returns to, as a bit set */
   devices: number;
-  /** its host is not asked to suspend or resume it before this moment, as after a refusal */
+  /** no suspension or resumption before this moment: set after a refusal and after adoption */
   refusedUntil: number;
-  /** it is not suspended before this moment, because it starved or was interrupted */
+  /** a cell that starved or was interrupted is not suspended again before this moment */
   protectedUntil: number;
-  /** An interrupt reaches only a cell that runs. The first one gets it its GPUs back at once. */
+  /** A paused process cannot handle an interrupt, so the first one resumes the cell at once. */
   interrupt: 'none' | 'waits' | 'served' | 'waits-again';
 }
 
@@ -100,7 +100,7 @@ export function shareOf({ config, now, shares }: Books, user: number): Share {
   return share;
 }
 
-/** What so many slices on these GPUs add to `early`. */
+/** The amount that running for `slices` time slices on these GPUs adds to `early`. */
 export function earlyOf(gpuMillis: number, slices: number): number {
   return (gpuMillis * slices) / EARLY_SLICES;
 }

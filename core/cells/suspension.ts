@@ -17,9 +17,9 @@ import { rateOf, updateRates } from './rates.ts';
  * same process and on the same cards. It keeps its ticket throughout.
  */
 
-/** After a refusal that may pass, such as that of a cell whose code has not begun. */
+/** Backoff after a refusal that may pass, as when the cell's code has not begun. */
 const ASK_AGAIN_MS = 1_000;
-/** After any other refusal. */
+/** Backoff after a host has said that the cell cannot be parked. */
 const REFUSED_MS = 600_000;
 
 /** The cell has its GPUs from now on, which counts against its user's share. */
@@ -106,7 +106,7 @@ export function parked(state: State, event: ExecutionParked): void {
   if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
 }
 
-/** The run goes on without GPUs. */
+/** Releases the GPUs of a cell that is suspended, without ending its run. */
 export function giveBack(state: State, execution: Execution): void {
   countRunning(state, state.hosts[execution.host]!, execution, -1);
   endTurn(state, execution);
