@@ -7,7 +7,7 @@ export type Arguments = Readonly<Record<string, unknown>>;
 export type Program = Argv;
 export type OptionTable = Readonly<Record<string, Options>>;
 
-/** Aborted by the first Ctrl-C; whatever takes long hears it, drops its temporaries and ends. */
+/** Aborted by the first Ctrl-C or SIGTERM. Long operations listen to it, clean up and stop. */
 export const interruption = new AbortController();
 
 /** Adds `nbos NAME …` to a program; `run` is called with checked arguments. */
@@ -56,7 +56,7 @@ export function count(name: string, min: number, describe: string, more: Options
   return wholeNumber(name, [min, Number.MAX_SAFE_INTEGER], describe, more);
 }
 
-/** An option that takes a TCP port; from 0 where any free one will do. */
+/** An option that takes a TCP port. `min` 0 allows port 0, which means any free port. */
 export function tcpPort(min: 0 | 1, describe: string): Options {
   return wholeNumber('port', [min, 65_535], describe);
 }
@@ -103,7 +103,7 @@ export function flag(describe: string): Options {
   return { type: 'boolean', describe };
 }
 
-/** Defaults are given as text, so that one path checks them and what a user types. */
+/** Wraps a parser and rejects a repeated option. Defaults are text, so they are parsed too. */
 function once<T>(name: string, read: (text: string) => T): (given: unknown) => T | undefined {
   return (given) => {
     if (given === undefined) return undefined;
@@ -119,7 +119,7 @@ export function textOf(given: Arguments, name: string): string | undefined {
   return value === undefined ? undefined : String(value);
 }
 
-/** The text of an option or positional that yargs demanded. */
+/** The text of a required option or positional argument. */
 export function demandedText(given: Arguments, name: string): string {
   const text = textOf(given, name);
   if (text === undefined) throw new NbosError('usage', `--${name} must be given`);
@@ -136,7 +136,7 @@ export function isSet(given: Arguments, name: string): boolean {
   return Array.isArray(value) ? value.at(-1) === true : value === true;
 }
 
-/** What --NAME or --no-NAME says; undefined without either. */
+/** True for --NAME, false for --no-NAME, undefined if neither is given. */
 export function switchOf(given: Arguments, name: string): boolean | undefined {
   return given[name] === undefined ? undefined : isSet(given, name);
 }
@@ -147,7 +147,7 @@ export function wordsOf(given: Arguments, name: string): string[] {
   return Array.isArray(value) ? value.map(String) : [String(value)];
 }
 
-/** What `--policies a,b,c` and its like hold. */
+/** Parses a comma-separated value, as in `--policies a,b,c`. */
 export function commaList(name: string, text: string): string[] {
   const words = text.split(',').map((each) => each.trim());
   if (words.some((each) => each === '') || words.length === 0)
@@ -161,7 +161,7 @@ export function printResult(given: Arguments, text: string, json: unknown): void
   else if (!isSet(given, 'quiet')) process.stdout.write(text.endsWith('\n') ? text : `${text}\n`);
 }
 
-/** A remark for people, on stderr, so that output stays what it is. */
+/** Prints a note to stderr, which keeps stdout clean for the result. */
 export function printNote(given: Arguments, text: string): void {
   if (!isSet(given, 'quiet')) process.stderr.write(`${text}\n`);
 }

@@ -1,6 +1,6 @@
 import { flag, type OptionTable } from './arguments.ts';
 
-/** What the simulator's commands still accept, print and write, because scripts of users rely on it. */
+/** Deprecated flags, JSON fields and outputs that are kept because users' scripts rely on them. */
 export const DEPRECATED_IN_COMMANDS = [
   { name: 'compare --check', use: 'simulate --check' },
   {

@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+// The entry point of `nbos`: parses the command line, handles signals and prints errors.
 import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { nearestWord } from '../core/config/suggest.ts';
@@ -9,11 +10,11 @@ import { interruption, type Program } from './arguments.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
-/** Commands that hold a trace or its results in memory, and then end. */
+/** Batch commands that hold a trace or its results in memory. Their heap usage is watched. */
 const OFFLINE = /^(trace|simulate|compare|experiment|plan|report|fidelity|demo)$/;
 const SEE_HELP = 'Add --help to see what there is.';
 
-/** package.json lies beside the source and above the build. */
+/** Reads package.json, whose relative path differs between the source and the build. */
 function version(): string {
   const places = ['../package.json', '../../package.json'].map(
     (at) => new URL(at, import.meta.url),
@@ -22,7 +23,7 @@ function version(): string {
   return (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version;
 }
 
-/** The whole program. */
+/** Builds the yargs parser with all commands. */
 function build(words: readonly string[]): Program {
   const program: Program = yargs([...words])
     .scriptName('nbos')
@@ -44,7 +45,7 @@ function build(words: readonly string[]): Program {
   return program;
 }
 
-/** What yargs says about the command line, with a suggestion for an unknown word. */
+/** Converts a yargs message into a usage error, with a suggestion for an unknown word. */
 function usageError(message: string, at: Program): NbosError {
   const unknown = /^Unknown (argument|command)s?: (.+)$/.exec(message);
   const known = knownWords(at);
@@ -69,7 +70,7 @@ function usageError(message: string, at: Program): NbosError {
   );
 }
 
-/** yargs counts the words that are not there; people want to know which. */
+/** Names the missing positional argument; yargs only reports a count. */
 function missingWord(message: string, at: Program): NbosError | undefined {
   const [, got] = /^Not enough non-option arguments: got (\d+)/.exec(message) ?? [];
   if (got === undefined) return undefined;
@@ -81,7 +82,7 @@ function missingWord(message: string, at: Program): NbosError | undefined {
   return new NbosError('usage', `${name} is missing: ${usage.replace('$0', 'nbos')}`, SEE_HELP);
 }
 
-/** The other complaints of yargs, in the form of all errors. */
+/** Converts the remaining yargs messages into usage errors. */
 function usageFault(message: string): NbosError {
   const missing = /^Missing required arguments?: (.+)$/.exec(message);
   if (missing !== null) {
@@ -155,7 +156,7 @@ function oneLine(text: string): string {
   return text.replaceAll(/\s*\n\s*/g, ' ');
 }
 
-/** The operating system's refusals that reach us unwrapped: disk, permissions, memory. */
+/** Formats file system errors that were not wrapped in an NbosError. */
 function systemFault(error: unknown): string | undefined {
   const { code, path, message } = error as NodeJS.ErrnoException;
   if (typeof code !== 'string') return undefined;
@@ -173,7 +174,7 @@ function systemFault(error: unknown): string | undefined {
   return meaning === undefined ? undefined : `${meaning}: ${path ?? oneLine(message)}`;
 }
 
-/** A reader that closed the pipe (`| head`) has what it wanted. */
+/** Exits successfully when the reader closes the pipe, as `| head` does. */
 function quietOnClosedPipe(stream: NodeJS.WriteStream): void {
   stream.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') process.exit(0);
@@ -185,7 +186,7 @@ quietOnClosedPipe(process.stdout);
 quietOnClosedPipe(process.stderr);
 for (const signal of ['SIGINT', 'SIGTERM'] as const)
   process.on(signal, () => {
-    // The second one does not wait for anything.
+    // A second signal exits immediately.
     if (interruption.signal.aborted) process.exit(INTERRUPTED);
     interruption.abort();
   });

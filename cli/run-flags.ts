@@ -17,7 +17,7 @@ import {
   wordsOf,
 } from './arguments.ts';
 
-/** Flags of every command that runs a cluster; each stands for the option named beside it. */
+/** Flags of every command that simulates a cluster. FLAG_OPTIONS maps them to options. */
 export const RUN_FLAGS: OptionTable = {
   hosts: count('hosts', 1, 'most hosts at once'),
   'gpus-per-host': count('gpus-per-host', 0, 'GPUs of a host'),

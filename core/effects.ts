@@ -3,10 +3,11 @@ import type { TimerKind } from './events.ts';
 import type { Reason } from './record/reasons.ts';
 
 /**
- * What must be done. `step` returns effects in the order in which they must be performed; the list
- * and everything in it is valid until the next step, so a driver that keeps one copies it. A
- * driver answers each effect that names an outcome with exactly one of its outcome events, unless
- * a later effect (`stop-container`, `abort`, `release-host`) made it pointless.
+ * An action that the scheduler asks its driver (simulator or gateway) to perform. `step` returns
+ * effects in the order in which they must be performed. The list and its contents are valid only
+ * until the next step, so a driver must copy any effect that it keeps. A driver answers each effect
+ * that names an outcome with exactly one of its outcome events, unless a later effect
+ * (`stop-container`, `abort`, `release-host`) made the answer pointless.
  */
 export type Effect =
   | ProvisionHost
@@ -46,11 +47,11 @@ export interface StartContainer {
   /** session it is for; -1 for the prewarm pool */
   session: number;
   /**
-   * 'cold': from nothing; 'prewarmed': a started container is taken; 'same': it last ran this
-   * session
+   * 'cold': a new container; 'prewarmed': taken from the pool; 'same': taken from the pool, and
+   * last used by this session
    */
   start: 'cold' | 'prewarmed' | 'same';
-  /** execution and attempt it is for (the key of its draw), or -1 */
+  /** the cell that waits for the container, or -1; with `attempt`, keys the random draws */
   cell: number;
   attempt: number;
 }
@@ -65,10 +66,10 @@ export interface JoinReplica {
   container: number;
   host: number;
   session: number;
-  /** whether it goes through Raft (three commits) or only reads the kernel's checkpoint */
+  /** true if the replica joins through Raft (three commits), false if it only reads a checkpoint */
   commits: boolean;
   readState: boolean;
-  /** cell for which it is done, or -1; with `attempt` the key of its draws */
+  /** the cell that waits for the replica, or -1; with `attempt`, keys the random draws */
   cell: number;
   attempt: number;
 }
@@ -92,13 +93,16 @@ export interface Execute {
   readState: boolean;
   loadDevice: boolean;
   unloadDevice: boolean;
-  /** 'critical' holds the GPUs until it is done */
+  /** with 'critical', the cell holds its GPUs until the state is written */
   writeState: 'none' | 'background' | 'critical';
-  /** run time received before, when it goes on after a suspension; else 0 */
+  /** run time that the cell had before it was suspended; 0 for a fresh run */
   servedMs: number;
   /** work per wall time */
   rate: number;
-  /** what the books expect of the host; undefined where they do not follow kept GPU memory */
+  /**
+   * how the scheduler expects the host to free the cell's GPUs; undefined if the GPU memory of idle
+   * processes is not tracked
+   */
   cards: CardPlan | undefined;
 }
 export interface CardPlan {
@@ -107,7 +111,7 @@ export interface CardPlan {
    * `rebuilt` on other cards, or was ended for a neighbour and gets its state `reloaded`.
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
-  /** sessions whose idle processes give way */
+  /** sessions whose idle processes are parked or restarted to free the GPUs */
   readonly parked: readonly number[];
   readonly restarted: readonly number[];
 }
@@ -125,7 +129,7 @@ export interface Suspend {
   ticket: number;
 }
 /**
- * The cell's process is parked and paused where it is. Outcome: `execution-parked` or
+ * Parks the cell's process and pauses it in the middle of the cell. Outcome: `execution-parked` or
  * `suspension-refused`, unless the cell ends first.
  */
 export interface ParkExecution {
@@ -137,7 +141,9 @@ export interface ParkExecution {
   /** the host refuses if the process has more GPU memory than this, without contexts */
   mostMb: number;
 }
-/** The cell has its cards again. Outcome: `execution-resumed`, unless the cell ends first. */
+/**
+ * Resumes a parked cell on its own GPUs. Outcome: `execution-resumed`, unless the cell ends first.
+ */
 export interface ResumeExecution {
   kind: 'resume-execution';
   execution: number;
@@ -167,14 +173,14 @@ export interface WriteCheckpoint {
   session: number;
 }
 /**
- * The processes of an idle kernel are to end. If they can, `replica-recovering` follows for each,
- * and `container-started` once a cell has brought it back.
+ * Ends the processes of an idle kernel. On success, `replica-recovering` follows for each replica,
+ * and `container-started` once a cell has woken that replica.
  */
 export interface Hibernate {
   kind: 'hibernate';
   session: number;
 }
-/** An execution has ended, in whatever way. `execution` is the book's own record. */
+/** Answers a cell, whatever its status. `execution` is the scheduler's record, not a copy. */
 export interface Reply {
   kind: 'reply';
   session: number;
@@ -182,7 +188,7 @@ export interface Reply {
   status: 'completed' | 'aborted' | 'rejected';
   execution: Readonly<Execution>;
 }
-/** Something for the record; only when facts are asked for. */
+/** An entry for reports, which needs no action. Emitted only with the option `facts`. */
 export interface Fact {
   kind: 'fact';
   fact: FactKind;

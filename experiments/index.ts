@@ -1,4 +1,5 @@
 /// <reference types="node" preserve="true" />
+// The library entry point of the package: load traces, simulate and compare policies, and report.
 export type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 export { type ErrorCode, NbosError } from '../core/errors.ts';
 export type { Policy } from '../core/policies/policy.ts';

@@ -1,4 +1,4 @@
-/** For work that nobody waits for: when it fails, `what` is logged with the error and `fields`. */
+/** Handles a promise that nobody awaits: on failure, logs `what` with the error and `fields`. */
 export function inBackground(
   log: { warn(fields: object, message: string): void },
   what: string,

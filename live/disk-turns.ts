@@ -2,18 +2,18 @@ import type { FileHandle } from 'node:fs/promises';
 import pLimit from 'p-limit';
 
 /**
- * Syncs of large files take a thread of the pool for seconds, and Raft's writes need one too: so
- * few of them run at a time in a process.
+ * Limits concurrent syncs of large files. Each blocks a libuv pool thread for seconds, and Raft's
+ * writes need those threads too.
  */
 export const inDiskTurn = pLimit(2);
 
 /**
- * Bytes of a large file that may wait in memory for the disk. A sync of any other file, such as
- * Raft's log, can take as long as writing all that waits: 370 MB held others up for 300 ms.
+ * Most unsynced bytes of a large file. Syncing any other file, such as Raft's log, can take as long
+ * as flushing all of them: 370 MB delayed other syncs by 300 ms.
  */
 const MOST_UNSYNCED_BYTES = 4 << 20;
 
-/** Writes pieces one after the other to `file`, and syncs whenever much has come. */
+/** Returns a function that appends to `file`, and syncs every MOST_UNSYNCED_BYTES. */
 export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> {
   let unsynced = 0;
   return async (piece) => {

@@ -4,16 +4,16 @@ import { constants } from 'node:os';
 export interface Exit {
   code: number | null;
   signal?: string | null;
-  /** the kernel ended it because its memory limit was reached */
+  /** the OS killed it for reaching its memory limit */
   outOfMemory?: boolean;
-  /** the last lines of what it wrote */
+  /** the last lines of its output */
   words?: string;
 }
 
 export interface ExitDiagnosis {
   /** one clause: the code or signal and what it means */
   cause: string;
-  /** what to do, '' where nothing is wrong or nothing can be said */
+  /** what to do; '' if nothing is wrong or there is no advice */
   advice: string;
 }
 
@@ -25,7 +25,7 @@ interface Meaning {
 const NATIVE =
   'Look for an extension module or native library in its last words; try another version of it.';
 
-/** Codes as shells and engines give them: 128 and the signal's number for a signal. */
+/** By exit code, as shells and container engines report it: a signal is 128 plus its number. */
 const MEANINGS: Readonly<Record<number, Meaning>> = {
   0: { means: 'ended by itself', advice: '' },
   125: {
@@ -65,7 +65,7 @@ const OUT_OF_MEMORY: Meaning = {
   advice: 'Raise --memory-mb, or work on less data at once.',
 };
 
-/** What the last words of a process say that its code does not. First fit counts. */
+/** Diagnoses from a process's last output, which override the exit code's. First match wins. */
 const TOLD: readonly (readonly [RegExp, Meaning])[] = [
   [
     /No module named '?ipykernel/,
@@ -128,13 +128,13 @@ export function diagnoseExit(exit: Exit): ExitDiagnosis {
   return { cause: `${named}: ${meaning.means}`, advice: meaning.advice };
 }
 
-/** What agents log of each death, with `kernel` and `exit`. */
+/** The message that agents log, with `kernel` and `exit`, when a kernel process dies. */
 export const DEATH_LOGGED = 'a kernel process has died';
 
-/** Joins how a process ended and what it wrote last. */
+/** Separates a process's exit status from its last output, in one-line reports. */
 export const LAST_WORDS = '; its last words: ';
 
-/** What to do about an end that was told in one line, as agents tell and log it. */
+/** The advice for an exit in the one-line form that agents report and log. */
 export function adviceFor(told: string): string {
   const [how = '', words = ''] = told.split(LAST_WORDS);
   const code = /exit code (\d+)/.exec(how)?.[1];

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { NbosError } from '../core/errors.ts';
 import type { KernelStore } from './stores/kernel-store.ts';
 
-/** Something that nobody needs any more. */
+/** Something that garbage collection may delete. */
 export interface Garbage {
   readonly what: string;
   readonly why: string;
@@ -12,10 +12,10 @@ export interface Garbage {
 }
 
 /**
- * Kernels in a store that belong to no notebook: they were shut down while the store could not be
- * reached. Those that have changed within `keepMs` are left out, since they may be new.
- * `foreign` are those whose tables this system cannot open: a host's URL may lead to the store of
- * another system when it is used on the gateway's machine.
+ * Finds kernels in a store that the gateway does not know, such as those shut down while the store
+ * was unreachable. Skips those changed within `keepMs`, which may be new. `foreign` lists those
+ * whose tables this system cannot open: on the gateway's machine, a host's store URL may lead to
+ * another system's store.
  */
 export async function strayKernels(
   store: Pick<KernelStore, 'name' | 'usage' | 'remove' | 'latestTable'>,
@@ -40,7 +40,7 @@ export async function strayKernels(
   return { strays, foreign };
 }
 
-/** Logs of processes that are no more, and what restored backups have moved aside. */
+/** Finds log files, and folders left by backup restores, that are older than `keepMs`. */
 export async function oldFiles(data: string, keepMs: number): Promise<Garbage[]> {
   const logs = await namesIn(join(data, 'logs'));
   const asides = (await namesIn(data)).filter((name) => /^(before-restore|restoring)-/.test(name));

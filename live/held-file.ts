@@ -4,8 +4,8 @@ import { dirname } from 'node:path';
 const { O_RDWR, O_CREAT, O_NOFOLLOW } = constants;
 
 /**
- * A small private file that is made now and written later, then also by a process that has become a
- * user who may not open it. It is empty until then.
+ * A small private file that is opened now and written later, so that the process can still write it
+ * after it has dropped its privileges. It is empty until then.
  */
 export class HeldFile {
   readonly #file: number;
@@ -15,7 +15,7 @@ export class HeldFile {
     this.#file = openSync(path, O_RDWR | O_CREAT | O_NOFOLLOW, 0o600);
   }
 
-  /** Takes the place of all that it holds. */
+  /** Replaces the file's content. */
   write(text: string): void {
     ftruncateSync(this.#file);
     writeSync(this.#file, text, 0);

@@ -2,8 +2,8 @@ import type { NumberOption, OptionGroup } from '../core/config/option.ts';
 
 type Bounds = Partial<Pick<NumberOption, 'min' | 'max' | 'type'>>;
 /**
- * Limits of one part of the live system by name: the default and what it means. Unless its bounds
- * say otherwise, a limit is at least 1, or at least 0 if that is its default.
+ * A component's limits by name: default, description and bounds. Unless its bounds say otherwise, a
+ * limit is at least 1, or at least 0 if that is its default.
  */
 type Written = Readonly<Record<string, readonly [value: number, meaning: string, bounds?: Bounds]>>;
 type Limits<W extends Written> = { readonly [K in keyof W]: number };
@@ -13,19 +13,19 @@ const MOST = 1e15;
 const MOST_TIMER_MS = 2e9;
 
 export const OR_ZERO: Bounds = { min: 0 };
-/** For a time that is only compared with the clock. */
+/** For a duration that is never passed to a timer, and so may exceed MOST_TIMER_MS. */
 export const NO_TIMER: Bounds = { max: MOST };
-/** Hosts take a second of silence for a broken network. */
+/** For heartbeat intervals: hosts treat a second of silence as a network failure. */
 export const BEAT: Bounds = { max: 500 };
 
 /** The default of `hostAnswerMs`. */
 export const HOST_ANSWER_MS = 10_000;
-/** A move is answered within so long. Node's `fetch` waits five minutes for an answer. */
+/** Upper bound of `moveMs`. Node's `fetch` waits only five minutes for a response. */
 export const MOST_MOVE_MS = 290_000;
-/** What a slow disk and a slow network manage. Time limits grow with the size at this rate. */
+/** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
 export const SLOW_BYTES_PER_MS = 10_000;
 
-/** The unit is the end of the name. */
+/** A limit's unit is given by the suffix of its name. */
 const UNITS: readonly (readonly [end: string, unit: string])[] = [
   ['Ms', 'ms'],
   ['Min', 'minutes'],

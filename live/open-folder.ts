@@ -4,21 +4,21 @@ import { join } from 'node:path';
 import { NbosError } from '../core/errors.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
-/** Linux shows here the files that this process has open, and leads from there to them. */
+/** On Linux, this directory has a link to each file that the process has open. */
 const OWN_FILES = '/proc/self/fd';
 
 /**
- * Whether an open folder can stand for its path. Where it cannot (macOS), paths are looked up anew
- * at each call: that is safe only as long as nobody but our own user changes folders.
+ * Whether paths can be resolved relative to an open folder. If not (macOS), each call resolves the
+ * whole path, which is safe only while no other user can change the folders.
  */
 export const holdsFolders = existsSync(OWN_FILES);
 
-/** Linux's O_PATH, which Node does not name: it needs no right to list the folder. */
+/** Linux's O_PATH, for which Node has no constant. It needs no read permission on the folder. */
 const TO_PASS = holdsFolders ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
 
 /**
- * A folder that is held open. What lies in it is reached through it, as with `openat`, which Node
- * does not have: whoever exchanges a folder of its path for a link meanwhile gains nothing.
+ * An open folder handle, which emulates `openat` (Node has none). Entries are reached through the
+ * handle, so swapping a folder on its path for a symbolic link has no effect.
  */
 export class OpenFolder {
   readonly #handle: FileHandle;
@@ -34,25 +34,25 @@ export class OpenFolder {
     return new OpenFolder(await open(path, TO_PASS), path);
   }
 
-  /** Opens a folder in this one. Rejects ENOTDIR for a link, wherever it leads. */
+  /** Opens a subfolder. Rejects with ENOTDIR for a symbolic link, whatever its target. */
   async enter(name: string): Promise<OpenFolder> {
     const path = this.at(name);
     return new OpenFolder(await open(path, TO_PASS | O_NOFOLLOW), path);
   }
 
-  /** What node:fs takes for `name` in this folder; the call itself must not follow links. */
+  /** The path to pass to node:fs for `name` in this folder. The call must not follow links. */
   at(name: string): string {
     if (name === '' || name === '.' || name === '..' || /[/\0]/.test(name))
       throw new NbosError('request-invalid', `${JSON.stringify(name)} is no name of a file`);
     return join(this.here, name);
   }
 
-  /** What node:fs takes for the folder itself. */
+  /** The path to pass to node:fs for the folder itself. */
   get here(): string {
     return holdsFolders ? `${OWN_FILES}/${this.#handle.fd}` : this.#path;
   }
 
-  /** Its path without links. */
+  /** The folder's path, with symbolic links resolved. */
   async realPath(): Promise<string> {
     return holdsFolders ? readlink(this.here) : this.#path;
   }

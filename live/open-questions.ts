@@ -3,13 +3,13 @@ interface Asker<Answer> {
   reject(error: Error): void;
 }
 
-/** Questions that wait for an answer from a `Party`, such as a host, each with a time limit. */
+/** Pending requests to a `Party`, such as a host, each with a timeout. */
 export class OpenQuestions<Party, Answer> {
   readonly #open = new Map<unknown, Asker<Answer> & { party: Party; timer: NodeJS.Timeout }>();
 
   /**
-   * Rejects with `late()` after `ms`, and with whatever `send` throws. No other open question may
-   * have the same `id`.
+   * Registers a request, and resolves with its answer. Rejects with `late()` after `ms`, or with
+   * whatever `send` throws. `id` must be unique among pending requests.
    */
   expect(
     party: Party,
@@ -29,7 +29,9 @@ export class OpenQuestions<Party, Answer> {
     });
   }
 
-  /** Closes a question for the caller to settle. A late or repeated answer finds none. */
+  /**
+   * Removes a pending request for the caller to settle. Undefined for a late or repeated answer.
+   */
   take(party: Party, id: unknown): Asker<Answer> | undefined {
     const question = this.#open.get(id);
     if (question === undefined || question.party !== party) return undefined;
@@ -38,7 +40,7 @@ export class OpenQuestions<Party, Answer> {
     return question;
   }
 
-  /** The same for all questions to one party, or to all parties. */
+  /** Like `take`, for all requests to one party, or to all parties. */
   takeAll(only?: Party): (Asker<Answer> & { party: Party })[] {
     const taken = [...this.#open].filter(([, { party }]) => only === undefined || party === only);
     for (const [id, { party }] of taken) this.take(party, id);

@@ -22,10 +22,10 @@ export const LIVE_OPTIONS = {
   ...INBOX_OPTIONS,
 };
 
-/** Values given for some of them, by name. */
+/** Overrides of some of these limits, by name. */
 export type GivenLimits = Readonly<Record<string, number>>;
 
-/** The first limit must be at least so many times the second. */
+/** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */
 const AT_LEAST = [
   ['suspectMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
   ['hostGoneMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],

@@ -1,4 +1,4 @@
-/** For a caller that does not care why `work` fails. */
+/** Resolves with whether `work` succeeds, discarding its error. */
 export function succeeds(work: Promise<unknown>): Promise<boolean> {
   return work.then(
     () => true,

@@ -1,4 +1,4 @@
-/** The result of `work`. When it takes longer than `ms`, that of `late`; an error is thrown. */
+/** Resolves as `work` does or, after `ms`, with `late()`. Rejects if that returns an Error. */
 export async function within<T>(work: Promise<T>, ms: number, late: () => T | Error): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const limit = new Promise<T>((resolve, reject) => {

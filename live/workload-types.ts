@@ -1,10 +1,10 @@
 /**
- * Workloads: traces that are played on a system as its users would. The gateway keeps the list.
- * Each is played by a process of its own, which reports once a second and reads in the answer what
- * it is to do. docs/reference/http-api.md lists the routes.
+ * Workloads: traces that are replayed against a system as if by its users. The gateway keeps the
+ * list. Each has its own player process, which reports once a second and gets its orders in the
+ * response. docs/reference/http-api.md lists the routes.
  */
 
-/** Moments at which charts of a workload have values, from its start to a little after its end. */
+/** Number of time columns in a workload's charts, from its start to a little after its end. */
 export const CHART_COLUMNS = 240;
 
 /** What a session did at each moment of the chart, a letter each: see `LETTERS`. */
@@ -13,7 +13,7 @@ export interface SessionRow {
   letters: string;
   /** id of its kernel; '' while it has none */
   kernel: string;
-  /** why its last cell that waited for long did so; '' for none */
+  /** why its last long-waiting cell waited; '' for none */
   reason: string;
   /** host of its last cell; '' when that is not known */
   host: string;
@@ -35,9 +35,9 @@ export interface CellCounts {
   lost: number;
 }
 
-/** How a workload is compared with the simulator at its end. */
+/** The comparison of a finished workload with its simulation. */
 export interface Comparison {
-  /** for people who do not read tables */
+  /** a summary of the table in prose */
   words: string;
   heads: readonly string[];
   rows: readonly (readonly string[])[];
@@ -45,11 +45,11 @@ export interface Comparison {
 
 export type Outcome = 'done' | 'stopped' | 'failed';
 
-/** What a player tells of itself. */
+/** A player's progress report to the gateway. */
 export interface PlayerReport {
   /** HOST/PID of its process */
   player: string;
-  /** its first report: it asks for the name */
+  /** true in the first report, which claims the workload's name */
   isFirst: boolean;
   /** name of the trace, for people */
   trace: string;
@@ -61,7 +61,7 @@ export interface PlayerReport {
   sessions: { total: number; open: number };
   /** GPUs that run cells of this workload, a value for each column so far */
   live: readonly number[];
-  /** the same of a simulation of this trace on this cluster; empty while there is none */
+  /** like `live`, from a simulation of this trace on this cluster; empty until there is one */
   simulated: readonly number[];
   /** rows that have changed, by session */
   rows: Readonly<Record<string, SessionRow>>;
@@ -69,12 +69,12 @@ export interface PlayerReport {
   outcome?: { state: Outcome; reason: string; comparison?: Comparison | undefined } | undefined;
 }
 
-/** What is wanted of a player. */
+/** The gateway's response to a player's report. */
 export interface PlayerOrders {
   speed: number;
   isPaused: boolean;
   isStopped: boolean;
-  /** rows that the gateway has: fewer than were sent when it has started again meanwhile */
+  /** number of rows that the gateway has; fewer than were sent if it has restarted */
   rows: number;
   /** hosts on which the sessions of this report ran last */
   hosts: Readonly<Record<string, string>>;
@@ -91,7 +91,7 @@ export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outco
   reason: string;
   startedAt: string;
   comparison?: Comparison | undefined;
-  /** only where one workload was asked for, as `live` and `simulated` */
+  /** only in the response for a single workload, like `live` and `simulated` */
   rows?: Readonly<Record<string, SessionRow>>;
 }
 
@@ -110,14 +110,14 @@ export type Oversize = 'error' | 'drop' | 'clip';
 export interface ChangeWorkload {
   speed?: number;
   isPaused?: boolean;
-  /** its notebooks are shut down, and it cannot go on */
+  /** shuts its notebooks down; a stopped workload cannot be resumed */
   isStopped?: true;
 }
 
-/** A trace that may be played: from a folder that the operator named, uploaded, or made up. */
+/** A trace that may be replayed: from one of the operator's folders, uploaded or synthetic. */
 export interface TraceFile {
   name: string;
-  /** it was uploaded or made up, and may be replaced */
+  /** it is uploaded or synthetic, and may be replaced */
   isOwn: boolean;
 }
 

@@ -3,13 +3,13 @@ import { link, open, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 
 export interface WriteOptions {
-  /** exactly these rights; left out: for the owner only */
+  /** the exact file mode, regardless of the umask; 0o600 by default */
   mode?: number;
-  /** false for what is of no use after a crash of the machine */
+  /** false skips fsync, for files that need not survive a machine crash */
   durable?: boolean;
 }
 
-/** Replaces a file whole or not at all: after a crash or on a full disk the old one is there. */
+/** Replaces a file atomically: after a crash or on a full disk, the old one is intact. */
 export async function writeWhole(
   path: string,
   content: string | Uint8Array,
@@ -18,7 +18,7 @@ export async function writeWhole(
   await written(path, content, options, (part) => rename(part, path));
 }
 
-/** The same, unless there is such a file. False when there is: it stays as it is. */
+/** Creates a file atomically. Returns false, and changes nothing, if it already exists. */
 export async function writeFirst(
   path: string,
   content: string | Uint8Array,
@@ -34,7 +34,7 @@ export async function writeFirst(
   return isNew;
 }
 
-/** Writes under a hidden name that nobody can have made a link of, and has `name` put it in place. */
+/** Writes a temporary file with an unguessable name, and calls `name` to move it into place. */
 async function written(
   path: string,
   content: string | Uint8Array,
@@ -58,7 +58,7 @@ async function written(
   if (durable) await syncFolder(dirname(path));
 }
 
-/** Makes the names in a folder outlive a crash of the machine. */
+/** Syncs a directory, so that its entries survive a machine crash. */
 export async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, 'r');
   await folder.sync().finally(() => folder.close());

@@ -8,19 +8,20 @@ import type { Run } from './run.ts';
 const BYTES_PER_MB = 1e6;
 
 /**
- * The time that kept GPU memory costs: parking, restoring, restarting and saving. The scheduler has
- * decided who gives way. Every cell with GPUs is taken to change its whole model.
+ * Models the time to park, restore, restart and save processes that keep GPU memory. The scheduler
+ * has already decided which processes give up their GPUs. Assumes that every GPU cell changes its
+ * whole model.
  */
 export class CardCosts {
   readonly #config: Config;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
-  /** by session: its last run with GPUs; cell -1 before the first */
+  /** by session: cell and container of the last run with GPUs; -1 before the first */
   readonly #cell: Int32Array;
   readonly #container: Int32Array;
-  /** by session: when the writing of its state began; infinite while saving is put off */
+  /** by session: when writing its state began; Infinity while the save is deferred */
   readonly #writingAt: Float64Array;
-  /** by session: when a save that was put off starts by itself, unless a cell comes first */
+  /** by session: when a deferred save starts, unless another cell comes first */
   readonly #idleAt: Float64Array;
   /** by session: time that saving may take, earned by the cells since the last save */
   readonly #creditMs: Float64Array;
@@ -54,7 +55,7 @@ export class CardCosts {
     return Math.round(Math.max(ms, ownMs) + Math.max(0, loadMs));
   }
 
-  /** Processes on different cards give way at the same time. */
+  /** Time until the other processes have freed the GPUs. They do so in parallel. */
   #clearMs({ parked, restarted }: CardPlan, now: number): number {
     let ms = 0;
     for (const other of parked) ms = Math.max(ms, this.#parkMs(other, now));
@@ -82,7 +83,9 @@ export class CardCosts {
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 
-  /** What is unsaved is copied off the card first, and written while the process is parked. */
+  /**
+   * Time to park a process. Unsaved state is copied off the GPU first, and written while parked.
+   */
   #parkMs(session: number, now: number): number {
     const isUnsaved = this.#writingAt[session] === Number.POSITIVE_INFINITY;
     if (isUnsaved) this.untilSavedMs(session, now);
@@ -90,7 +93,7 @@ export class CardCosts {
     return copyMs + this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
   }
 
-  /** Another process needs the session's state: starts a save that was put off. */
+  /** Time until the session's state is saved. Starts the save if it was deferred. */
   untilSavedMs(session: number, now: number): number {
     if (this.#writingAt[session] === Number.POSITIVE_INFINITY) {
       this.#writingAt[session] = Math.min(now, this.#idleAt[session]!) + this.#copyMs(session);
@@ -99,7 +102,7 @@ export class CardCosts {
     return Math.max(0, this.#writingAt[session]! + this.#writeMs(session) - now);
   }
 
-  /** The copy off the card with which the run's lease ends; 0 when saving is put off. */
+  /** Time to copy the model off the GPU at the end of the lease; 0 if the save is deferred. */
   unloadMs({ session, cell, workMs }: Run): number {
     const copyMs = this.#latencies.deviceUnloadMs(this.#traits.model(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
@@ -111,7 +114,7 @@ export class CardCosts {
     return this.#creditMs[session]! + saveShare * workMs >= copyMs + this.#writeMs(session, cell);
   }
 
-  /** A run with GPUs has given them back. Returns what its process keeps. */
+  /** Records the end of a run with GPUs. Returns the facts about the process that stays on them. */
   released({ session, cell, container, workMs }: Run, now: number): ProcessFacts {
     this.#cell[session] = cell;
     this.#container[session] = container;
@@ -142,7 +145,7 @@ export class CardCosts {
   }
 }
 
-/** What an agent would report of a start that went as planned; undefined when nothing happened. */
+/** The `CardWork` that an agent would report for this plan; undefined if there was no work. */
 export function workOf({ start, parked, restarted }: CardPlan): CardWork | undefined {
   const process = start === 'reloaded' ? 'rebuilt' : start === 'new' ? 'kept' : start;
   if (process === 'kept' && parked.length + restarted.length === 0) return undefined;

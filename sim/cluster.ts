@@ -19,13 +19,13 @@ import type { EventHeap } from './heap.ts';
 import { newRun, type Run } from './run.ts';
 
 /**
- * The hosts, containers and stores of the simulator: answers each effect with its outcome after a
- * drawn delay. It decides nothing.
+ * The simulated hosts, containers and stores. Answers each effect with its outcome event after a
+ * random delay, and makes no scheduling decisions.
  */
 export class SimCluster {
   /** runs under way, by execution slot */
   readonly runs: Run[] = [];
-  /** parts of the joins under way, by container */
+  /** by container: the durations of the two phases of a join in progress */
   readonly joins = new Map<number, { migrationMs: number; stateReadMs: number }>();
   /** sessions whose next elections fail, with how many */
   readonly yieldNext = new Map<number, number>();
@@ -48,7 +48,7 @@ export class SimCluster {
   private readonly leftAt = new Map<number, number>();
   /** when each data set is on each host, by host x data sets + data set */
   private readonly datasetReady = new Map<number, number>();
-  /** by host: when the states that are on their way to it have arrived */
+  /** by host: when its network link finishes the state transfers in progress */
   private readonly linkFreeAt = new Map<number, number>();
   private readonly hasFaults: boolean;
   private readonly renews: boolean;
@@ -142,7 +142,7 @@ export class SimCluster {
 
   private startContainer(effect: StartContainer, now: number): void {
     const { session, container, host, cell, attempt, start } = effect;
-    // Pool containers are told apart by their ordinal, the others by what they are for.
+    // The draw key: a pool container's id, or else the session, cell and attempt.
     const [a, b, c] = session === -1 ? [POOL, container, 0] : [session, cell, attempt];
     if (session !== -1) this.fetchDataset(session, Math.max(0, cell), host, now);
     if (session !== -1) this.startedFor[session] = container;
@@ -299,7 +299,10 @@ export class SimCluster {
     return waits + this.latencies.stateWriteMs(bytes, run.session, run.cell, run.attempt);
   }
 
-  /** The commit of small state, where the reply is after it; the log of one replica has its own. */
+  /**
+   * Time to commit a cell's small state, if the reply waits for that. A kernel with a single
+   * replica commits to its own log.
+   */
   private smallCommitMs({ session, cell, attempt, voters, writeState }: Run): number {
     const isCommitted = writeState === 'background' || (writeState === 'none' && voters <= 1);
     if (!isCommitted || this.config.replyAfter === 'run') return 0;
@@ -337,7 +340,7 @@ export class SimCluster {
     const run = this.runs[execution]!;
     if (run.ticket !== ticket || now >= run.endAt) return; // it is ending by itself
     if (now < run.startAt) {
-      // User code has not begun: what was under way is cut short.
+      // User code has not begun: truncate the steps before it at the present moment.
       run.stateReadMs = Math.min(run.stateReadMs, now - run.executedAt);
       const read = run.stateReadMs;
       run.electionMs = Math.min(run.electionMs, now - run.executedAt - read);

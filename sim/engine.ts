@@ -50,9 +50,9 @@ export class Engine {
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
-  /** by session: the containers whose processes the policy has had ended */
+  /** by session: the containers whose processes the policy has hibernated */
   private readonly hibernated = new Map<number, number[]>();
-  /** random faults, and returns of devices, that are in the heap */
+  /** number of random faults and device recoveries in the heap */
   private pendingFaults = 0;
 
   constructor(
@@ -104,12 +104,12 @@ export class Engine {
     return totals.sessionsOpen === 0 && sessions.length === this.trace.sessions.count;
   }
 
-  /** Whether more that may free or ask for GPUs happens at this moment. */
+  /** Whether the batch continues: another event that may free or request GPUs is due at `at`. */
   private hasMore(at: number): boolean {
     return this.heap.peekAtMs() === at && this.heap.peekPriority() <= PRIORITY.cell;
   }
 
-  /** Gives the core an event and performs its effects; from outside, one at the present moment. */
+  /** Gives core an event and performs its effects. Outside callers must use the current time. */
   dispatch(event: Event): void {
     const { at } = event;
     this.observer.before(at);
@@ -334,8 +334,8 @@ export class Engine {
   }
 
   /**
-   * A random fault strikes only while users are there and something else is under way: their
-   * processes have no end, but a run must have one.
+   * Whether to drop a random fault, because all users have left or only faults remain in the heap.
+   * Each fault schedules the next, so the run would otherwise never end.
    */
   private strikesNobody(): boolean {
     return this.heap.size === this.pendingFaults || this.everybodyLeft();

@@ -1,6 +1,7 @@
 /**
- * The kinds of events in the simulator's heap, with what `a` and `b` hold. In one millisecond lower
- * priorities come first: what frees capacity, before what asks for it, before scaling rounds.
+ * The kinds of events in the simulator's heap, with the meaning of their arguments `a` and `b`.
+ * Within one millisecond, lower priorities come first: events that free capacity, then those that
+ * request it, then scaling rounds.
  */
 export const KIND = {
   hostUp: 0, // a: host
@@ -20,7 +21,7 @@ export const KIND = {
   hibernated: 14, // a: session
   turn: 15, // a: execution, b: ticket
   fault: 16, // a: index in the fault plan
-  // random faults, and what ends them, come last
+  // Random faults and their recoveries must come last: the engine tests `kind > KIND.fault`.
   hostLoss: 17, // a: host
   deviceFault: 18, // a: host, b: how many it had before
   deviceBack: 19, // a: host, b: device

@@ -11,8 +11,8 @@ import type { Trace } from '../traces/native/trace.ts';
 type Fate = 'fits' | 'spread' | 'rejected';
 
 /**
- * The trace as a run under this policy and configuration takes it. Notes say what was dropped or
- * clipped, what is spread over several hosts, and what asks for GPUs that no host has.
+ * Adapts a trace to the cluster of this policy and configuration. Adds notes on cells that were
+ * dropped, clipped or spread over several hosts, or that ask for a GPU type no host has.
  * @throws NbosError trace-oversize
  */
 export function fitToCluster(

@@ -2,15 +2,16 @@ import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 
 /**
- * Only the simulator knows how long a cell will run, so results of a policy that reads `expectedMs`
- * are marked. It is looked for in the policy's code: watching every read would slow all policies.
+ * Detects policies that read `expectedMs`. Only the simulator knows run times in advance, so their
+ * results are flagged. The policy's source is searched, because intercepting reads would slow every
+ * policy down.
  */
 const READ = /\bexpectedMs\b/;
 
-/** Guarded policies whose own code reads it; the guards hide that code. */
+/** Guarded policies that read `expectedMs`. Their wrappers hide the source from the search. */
 const READERS = new WeakSet<Policy>();
 
-/** Remembers of `guarded` what the functions of `policy`, and the text of its file, say. */
+/** Flags `guarded` if the functions of the original `policy`, or its file, read `expectedMs`. */
 export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
   const code = fileText.replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, '');
   if (READ.test(code) || reads(policy)) READERS.add(guarded);

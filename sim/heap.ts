@@ -47,7 +47,7 @@ export class EventHeap {
     return this.#used > 2 ? Math.min(left, this.#times[2]!) : left;
   }
 
-  /** Priority of the least event; there is one. */
+  /** Priority of the next event. The heap must not be empty. */
   peekPriority(): number {
     let least = 0;
     if (this.#open) {
@@ -118,7 +118,7 @@ export class EventHeap {
     let at = 0;
     for (let child = 1; child < used; child = 2 * at + 1) {
       if (child + 1 < used) {
-        // Which sibling is less is a coin toss: added as a number it costs no mispredicted branch.
+        // The comparison is unpredictable, so add it as a number to avoid a mispredicted branch.
         const leftMs = times[child]!;
         const rightMs = times[child + 1]!;
         if (leftMs === rightMs) child += Number(ranks[child + 1]! < ranks[child]!);

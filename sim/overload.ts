@@ -27,7 +27,7 @@ export function everyoneWaits(state: State): boolean {
   });
 }
 
-/** What can be told before a run about load that the cluster cannot carry; one sentence each. */
+/** Warnings, known before the run, that the load exceeds the cluster. One sentence each. */
 export function overloadWarnings(
   trace: Trace,
   policy: Policy,

@@ -4,7 +4,7 @@ import { noteForesight } from './foresight.ts';
 
 type Pure = (...values: never[]) => unknown;
 
-/** What each function of a policy must return, in words, and whether a value is that. */
+/** For each policy function: a description of its valid results, and a test for them. */
 const RETURNS: Readonly<
   Record<string, readonly [words: string, fits: (value: unknown) => boolean]>
 > = {
@@ -42,9 +42,9 @@ function isHosts(value: unknown): boolean {
 }
 
 /**
- * The same policy, with functions that report what goes wrong in them as a fault of the policy,
- * with file and line: else it would look like a bug of the scheduler, which calls them.
- * @param where names the policy where an error does not tell its place
+ * Wraps a policy's functions, so that an exception or invalid result is reported as the policy's
+ * fault, with file and line. Otherwise it would look like a bug in the scheduler.
+ * @param where names the policy if the error has no source location
  */
 export function guardPolicy(policy: Policy, where: string): Policy {
   const guarded: Record<string, unknown> = { ...policy };

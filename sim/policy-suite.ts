@@ -9,7 +9,7 @@ import type { Trace } from '../traces/native/trace.ts';
 import { configFor } from './policy-file.ts';
 import { type RunResult, simulate } from './simulate.ts';
 
-/** What a check found: '' when all is well. */
+/** The result of one check. `fault` is '' if the check passed. */
 export interface SuiteOutcome {
   readonly check: string;
   readonly fault: string;
@@ -22,8 +22,9 @@ interface Check {
 }
 
 /**
- * The suite that every policy passes, built in or a stranger's: small workloads drain, twice alike,
- * with the invariants of the books checked after every step, under contention and faults too.
+ * The conformance suite for built-in and user policies. Small workloads must finish and be
+ * reproducible, also under contention and faults. The scheduler's invariants are checked after
+ * every step.
  */
 export async function runPolicySuite(
   policy: Policy,
@@ -92,7 +93,9 @@ function play(
   return simulate({ trace, policy, config, check: true, signal });
 }
 
-/** Every cell is answered, and each of those not completed for a reason that `may` allows. */
+/**
+ * Checks that every cell completed or ended in a status listed in `may`. Returns '' or the fault.
+ */
 function allAnswered({ summary, warnings }: RunResult, may: readonly string[] = []): string {
   const stuck = warnings.find((warning) => warning.includes('cannot drain'));
   if (stuck !== undefined) return stuck;

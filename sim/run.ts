@@ -3,7 +3,7 @@ import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../co
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 
-/** One run of an execution on its host: what was drawn for it and how far it is. Reused by slot. */
+/** One simulated run of an execution: its drawn durations and progress. Reused for each slot. */
 export interface Run {
   /** 0 when void */
   ticket: number;
@@ -14,7 +14,7 @@ export interface Run {
   host: number;
   voters: number;
   writeState: 'none' | 'background' | 'critical';
-  /** its process stays on its cards afterwards, and is then as `keeps` says */
+  /** the process stays on its GPUs after the run; `keeps` then describes it */
   staysOnCards: boolean;
   keeps: ProcessFacts | undefined;
   cards: CardWork | undefined;
@@ -35,11 +35,11 @@ export interface Run {
   deviceUnloadMs: number;
   /** state write that holds the GPUs */
   writeMs: number;
-  /** GPUs are free; -1 when that is past or void */
+  /** when the GPUs become free; -1 once released, or if the release was cancelled */
   releaseAt: number;
   commitMs: number;
   replyMs: number;
-  /** what comes of the suspension in place, or of the resumption, that is under way */
+  /** the outcome to deliver for the suspension or resumption in progress */
   turn: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
 }
 

@@ -15,7 +15,7 @@ import { Output, type OutputOptions } from './record/output.ts';
 import { type Explained, Recorder } from './record/recorder.ts';
 import { type Summary, summarize } from './record/summary.ts';
 
-/** Events between two looks at the clock, the signal and the terminal. */
+/** Number of events between progress reports and checks of the abort signal. */
 const SLICE = 20_000;
 const YEAR_MS = 365.25 * 86_400_000;
 /** Scaling decides at intervals, so a run takes time for each year even if nothing happens in it. */
@@ -26,7 +26,7 @@ export interface SimulateOptions extends OutputOptions {
   readonly check?: boolean;
   /** collect why this cell waited and which hosts were refused; stops once it is answered */
   readonly explain?: { readonly session: number; readonly cell: number };
-  /** cells of which sessions the measures of cells count; default: all */
+  /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
   readonly onProgress?: ((doneCells: number, totalCells: number) => void) | undefined;
   /** how the trace was read; kept in run.json for the report */
@@ -35,7 +35,7 @@ export interface SimulateOptions extends OutputOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Wall times, ms; outside of everything that is compared byte by byte. */
+/** Wall-clock times, ms. They vary, so they are excluded from byte-for-byte comparisons. */
 export interface RunTimings extends Readonly<Record<string, number>> {
   readonly prepareMs: number;
   readonly engineMs: number;
@@ -178,8 +178,8 @@ async function drive(
 }
 
 /**
- * Whether nothing is left but work that waits, while hosts that never come up are asked for again
- * and again: looked at when a whole slice brought no cell and no reply.
+ * Whether only waiting work is left, as when hosts keep failing to come up and are requested for
+ * ever. Checked when a whole slice of events had no submission and no reply.
  */
 function isStuck({ workload, core }: Engine): boolean {
   return workload.isExhausted && everyoneWaits(core.state);

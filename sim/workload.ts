@@ -10,7 +10,7 @@ import type { EventHeap } from './heap.ts';
  * time, whatever became of the ones before. At most one submission per session is in the heap.
  */
 export class Workload {
-  /** submission that is under way to the scheduler, per session, ms */
+  /** by session: when the latest cell is or was submitted, ms */
   readonly submittedAt: Float64Array;
   /** cells submitted so far */
   submitted = 0;
@@ -33,7 +33,7 @@ export class Workload {
     return this.opened === this.trace.sessions.count;
   }
 
-  /** Whether no cell comes any more unless a session that waits is answered. */
+  /** Whether no further cell will be submitted until a waiting one is answered. */
   get isExhausted(): boolean {
     return this.allOpened && (!this.open || this.submitted === this.trace.cells.count);
   }

@@ -1,3 +1,5 @@
+// Workload traces: `loadTrace` reads any supported format into a `Trace` (native/trace.ts).
+
 export { CsvWriter, escapeCsv } from './files/csv.ts';
 export { ReportTable, RunFolder, type RunRecord, readReport, readRun } from './files/run-folder.ts';
 export { detectFormat } from './formats/detect.ts';

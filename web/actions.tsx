@@ -8,14 +8,14 @@ import type { NotebookRow } from './rows.ts';
 /** Something that a user can do to a notebook. */
 interface Action {
   readonly title: string;
-  /** what happens, and what is lost by it */
+  /** confirmation text: what will happen, and what will be lost */
   readonly warning: (row: NotebookRow) => string;
-  /** what the notebook holds is lost */
+  /** true if the action loses the values that cannot be saved (`NotebookRow.held`) */
   readonly losesHeld: boolean;
-  /** why it cannot be done now; '' when it can */
+  /** why the action is unavailable now; '' if it is available */
   readonly whyNot: (row: NotebookRow) => string;
   readonly doing: string;
-  /** Resolves with what was done. */
+  /** Performs the action, and resolves with a success message. */
   readonly run: (id: string, target: string) => Promise<string>;
 }
 
@@ -94,7 +94,7 @@ const ACTIONS = {
 } as const satisfies Record<string, Action>;
 type Name = keyof typeof ACTIONS;
 
-/** What the user has done here, for the notebook's row and the list of activity. */
+/** An action that the user took on this page, shown in the notebook's row and under Activity. */
 export interface Deed {
   readonly number: number;
   readonly at: number;
@@ -105,7 +105,7 @@ export interface Deed {
 }
 
 const MOST_DEEDS = 100;
-/** A notebook's row tells so long of a success; a failure stays there. */
+/** How long a notebook's row shows a success message. Failures do not expire. */
 const TOLD_MS = 60_000;
 /** newest first */
 export const deeds = signal<readonly Deed[]>([]);
@@ -129,11 +129,11 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   }
 }
 
-/** What became of the last thing that was done to the notebook. */
+/** The result of the user's last action on a notebook. */
 export function Outcome({ id }: { id: string }) {
   const last = deeds.value.find((each) => each.id === id);
   const isOld = last?.state === 'done' && Date.now() - last.at > TOLD_MS;
-  // Beside a moment of the past it would contradict what the notebook did then.
+  // Hide it while a past moment is shown, where it would contradict the notebook's state.
   const deed = isOld || view.value?.isPast ? undefined : last;
   return (
     <small role="status" class={deed === undefined ? 'hidden' : `outcome ${deed.state}`}>
@@ -169,7 +169,7 @@ function forget(): void {
   asked.value = undefined;
 }
 
-/** Asks before anything is done; `hosts` are those that a copy may move to. */
+/** Confirmation dialog for an action. `hosts` are the possible migration targets. */
 export function Question({ hosts }: { hosts: readonly string[] }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const question = asked.value;
@@ -181,7 +181,7 @@ export function Question({ hosts }: { hosts: readonly string[] }) {
   const { title, warning, losesHeld } = ACTIONS[name];
   const targets = hosts.filter((host) => !row.hosts.includes(host));
   const isStuck = name === 'move' && targets.length === 0;
-  // Closing gives the focus back to where it was.
+  // Closing the dialog restores the previous focus.
   const end = (): void => dialog.current?.close();
   const send = (event: SubmitEvent): void => {
     event.preventDefault();

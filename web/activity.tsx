@@ -9,7 +9,7 @@ const SHOWN_LINES = 100;
 const wanted = signal('');
 const kind = signal<Kind>('all');
 
-/** What has happened, newest first, with reasons. */
+/** The activity log: events with their reasons, newest first. */
 export function Activity({
   happenings,
   open,

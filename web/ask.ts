@@ -1,13 +1,13 @@
 import { NbosError } from '../core/errors.ts';
 
-/** A change may wait for a process to start on another host. */
+/** Request timeout. An action may have to wait for a process to start on another host. */
 const LIMIT_MS = 130_000;
 
 /**
- * One request to the gateway. The browser sends the page's cookie along, and the gateway accepts
- * it from its own pages only.
- * @returns the answer, undefined where it is empty
- * @throws NbosError with a sentence for people
+ * Sends a request to the gateway. It is authenticated by the page's cookie, which the gateway
+ * accepts only from its own pages.
+ * @returns the parsed response, or undefined if it is empty
+ * @throws NbosError with a message for the user
  */
 export async function ask<T>(path: string, method = 'GET', body?: unknown): Promise<T> {
   const asked = fetch(path, {

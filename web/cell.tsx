@@ -21,14 +21,14 @@ const PARTS: Readonly<Record<Part, string>> = {
 
 interface CellProps {
   cell: CellView;
-  /** what the gateway still knows of it */
+  /** the gateway's record of the cell, if it still has one */
   record: CellRecord | undefined;
-  /** where its output can be asked for; '' when it cannot */
+  /** URL path of the cell's output; '' if unavailable */
   path: string;
   isFirst: boolean;
 }
 
-/** One cell: its way from submission to reply, why it waited, and what it printed. */
+/** One cell: its steps from submission to reply, why it waited, and its output. */
 export function Cell({ cell, record, path, isFirst }: CellProps) {
   const { status } = cell;
   const isOpen = status === 'waiting' || status === 'running';
@@ -64,7 +64,7 @@ export function Cell({ cell, record, path, isFirst }: CellProps) {
   );
 }
 
-/** The way as one bar, its steps as long as they took, and in words. */
+/** A stacked bar of the cell's step durations, with a legend. */
 function Way({ cell, total }: { cell: CellView; total: number }) {
   const parts = (Object.keys(PARTS) as Part[]).flatMap((part) => {
     const steps = cell.steps.filter(({ step }) => STEP_WORDS[step][0] === part);

@@ -4,7 +4,7 @@ import type { GpuView } from './model/view.ts';
 import type { HostRow, HostRowState, NotebookRow } from './rows.ts';
 import { choose } from './state.tsx';
 
-/** The sign on GPUs that nobody holds, by the state of their host, and what it means. */
+/** For each host state: the symbol shown on the host's free GPUs, and its meaning. */
 const SIGNS: Readonly<Record<HostRowState, readonly [sign: string, meaning: string]>> = {
   up: ['', 'free'],
   reserved: ['…', 'kept for a cell that has waited long'],
@@ -24,7 +24,7 @@ const TITLES: Readonly<Record<HostRowState, string>> = {
   coming: 'starting',
 };
 
-/** More hosts than this are drawn smaller, so that all are seen at once. */
+/** Above this many hosts, they are drawn smaller so that all fit on the screen. */
 const MANY = 24;
 
 /** Every host as a row of its GPUs, each with the notebook whose cell holds it. */
@@ -84,7 +84,7 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holde
 interface GpuProps {
   gpu: GpuView;
   place: string;
-  /** what is to be said of its host */
+  /** the host's status note */
   note: string;
   state: HostRowState;
   holder: Holder | undefined;

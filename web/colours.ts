@@ -1,6 +1,6 @@
 const COLOURS = 8;
 
-/** Colours by id of a notebook: the one that the fewest others have. */
+/** Colour index by notebook id. A new notebook gets the least used colour. */
 const given = new Map<string, number>();
 
 /** The same notebook has the same colour everywhere, for as long as the page is open. */
@@ -15,7 +15,7 @@ export function colourOf(id: string): string {
   return `colour${colour}`;
 }
 
-/** Two characters for each notebook by its id, different ones as far as the names allow. */
+/** Assigns each notebook a two-character label, unique where the names allow. Keyed by id. */
 export function lettersOf(notebooks: readonly { id: string; name: string }[]): Map<string, string> {
   const taken = new Set<string>();
   const pairs = notebooks.map(({ id, name }) => {
@@ -27,7 +27,7 @@ export function lettersOf(notebooks: readonly { id: string; name: string }[]): M
   return new Map(pairs);
 }
 
-/** Names such as s058 and Untitled12 differ in their numbers, most others at the beginning. */
+/** Candidate labels, best first. Names such as s058 and Untitled12 differ in their numbers. */
 function choicesFor(name: string): string[] {
   const file = name
     .split('/')

@@ -4,14 +4,14 @@ import type { SystemStatus } from '../live/admin-types.ts';
 const EVERY_MS = 1_000;
 const LIMIT_MS = 5_000;
 
-/** What the gateway told last. */
+/** The latest status from the gateway. */
 export const status = signal<SystemStatus | undefined>(undefined);
 /** Why the page is not up to date; '' when it is. */
 export const trouble = signal('');
 
 /**
- * Looks at the system again and again, for as long as the page is open and seen. A run that has
- * ended has no status.
+ * Polls the system's status while the page is visible. Stops if the page shows a finished run,
+ * which has no status.
  */
 export async function follow(): Promise<void> {
   for (let since = new Date(); ; ) {
@@ -30,7 +30,7 @@ export async function follow(): Promise<void> {
   }
 }
 
-/** The answer, or why there is none; undefined where no system runs. */
+/** The status, or an error message; undefined if there is no live system. */
 async function ask(): Promise<SystemStatus | string | undefined> {
   const asked = fetch('nbos/status', { signal: AbortSignal.timeout(LIMIT_MS) });
   const response = await asked.catch(() => undefined);

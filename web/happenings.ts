@@ -2,7 +2,7 @@ import { reasonText } from '../core/record/reasons.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
 import { gpusText, nameOf } from './words.ts';
 
-/** What the list can be narrowed to. */
+/** Filters of the activity log. */
 export const KINDS = {
   all: 'Everything',
   cells: 'Cells',
@@ -27,19 +27,19 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   resume: 'cells',
 };
 
-/** One line of the list. */
+/** One line of the activity log. */
 export interface Line {
   readonly key: string;
   readonly at: number;
   readonly kind: Kind;
-  /** the notebook that it is about, when its user may see that */
+  /** id of the notebook concerned; '' for a host event */
   readonly notebook: string;
   readonly name: string;
   readonly text: string;
   readonly isBad: boolean;
 }
 
-/** In words, each cause once: with a host go all copies that were there. */
+/** Converts events to log lines. Replicas lost with their host get no lines of their own. */
 export function linesOf(happenings: readonly Happening[]): Line[] {
   const placeOf = ({ at, host }: Happening): string => `${at} ${host}`;
   const lost = new Set(happenings.filter(({ kind }) => kind === 'host-down').map(placeOf));
@@ -48,7 +48,7 @@ export function linesOf(happenings: readonly Happening[]): Line[] {
     .flatMap(lineOf);
 }
 
-/** Nothing for what concerns only somebody else's notebook. */
+/** Returns no line for an event about another user's notebook. */
 function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];

@@ -4,15 +4,15 @@ import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts'
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
-  /** of everybody */
+  /** totals over all users */
   totals: ViewTotals | undefined;
-  /** notebooks that sleep */
+  /** number of hibernated notebooks */
   asleep: number;
-  /** a moment of the past is shown: there is nothing to do about it */
+  /** a past moment is shown, so faults and advice are omitted */
   isPast: boolean;
 }
 
-/** Is it healthy, how busy is it, and what is there to do? */
+/** The health summary: faults with advice, and the cluster's load. */
 export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps) {
   const faults = isPast ? [] : faultsOf(hosts, notebooks);
   const inUse = hosts.filter(({ state }) => !['lost', 'unused', 'coming'].includes(state)).length;

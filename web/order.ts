@@ -5,15 +5,15 @@ import { STATE_WORDS } from './words.ts';
 interface Sorting {
   readonly title: string;
   readonly of: (row: NotebookRow) => string | number;
-  /** its values stay as they are: a notebook that comes later goes where it belongs */
+  /** the column's values never change, so new rows can be sorted into place */
   readonly isSteady?: true;
-  /** large values are looked for first */
+  /** sort descending by default */
   readonly isLargeFirst?: true;
 }
 
 const STATES = Object.keys(STATE_WORDS);
 
-/** The columns of the table of notebooks, and by what each sorts. */
+/** The columns of the notebook table, with their sort keys. */
 export const COLUMNS = {
   name: { title: 'Notebook', of: ({ name }) => name, isSteady: true },
   user: { title: 'Owner', of: ({ user }) => user, isSteady: true },
@@ -26,11 +26,11 @@ export const COLUMNS = {
 export type Column = keyof typeof COLUMNS;
 
 export const sorted = signal<{ by: Column; isDown: boolean }>({ by: 'name', isDown: false });
-/** Places by id, from when the order was chosen: rows do not move while their values change. */
+/** Row positions by id, frozen at sorting time so that rows do not jump as values change. */
 let places: ReadonlyMap<string, number> = new Map();
 const ORDER = new Intl.Collator('en', { numeric: true });
 
-/** A second time turns the order round. */
+/** Sorts by a column. Choosing the same column again reverses the order. */
 export function sortBy(by: Column, rows: readonly NotebookRow[]): void {
   const { by: before, isDown } = sorted.value;
   sorted.value = { by, isDown: by === before ? !isDown : 'isLargeFirst' in COLUMNS[by] };
@@ -39,7 +39,9 @@ export function sortBy(by: Column, rows: readonly NotebookRow[]): void {
   places = new Map(order.map(({ id }, at) => [id, at]));
 }
 
-/** The rows that have all of the words, in the order that was chosen; later ones are last. */
+/**
+ * The rows that match all search words, in sorted order. Rows without a frozen position are last.
+ */
 export function inOrder(rows: readonly NotebookRow[], words: string): NotebookRow[] {
   const wanted = words.toLowerCase().split(/\s+/);
   const text = ({ name, user, state, host }: NotebookRow): string =>

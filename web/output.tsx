@@ -4,16 +4,16 @@ import { textOf } from '../live/gateway/api/output-text.ts';
 import { ask } from './ask.ts';
 
 const AGAIN_MS = 1_000;
-/** Long outputs are asked for less often: the pause is so many times what an answer takes. */
+/** The poll interval is at least this multiple of the response time, to go easy on long outputs. */
 const PAUSES = 10;
 const NEAR_PX = 10;
 const MOST_CHARS = 20_000;
 const IMAGES = ['image/png', 'image/jpeg'] as const;
-/** What terminals take for colours and moves. */
+/** ANSI escape sequences for colours and cursor movement. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: that is what they begin with
 const ESCAPES = /\u001b\[[0-9;]*[A-Za-z]/g;
 
-/** What a cell has printed so far, as the gateway keeps it; followed while the cell runs. */
+/** A cell's output so far, polled from the gateway while the cell runs. */
 export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   const outputs = useMemo(() => signal<readonly unknown[] | undefined>(undefined), [path]);
   useEffect(() => {
@@ -42,7 +42,7 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   );
 }
 
-/** Keeps the end in sight, unless somebody has scrolled up to read. */
+/** Scrolls to the end of the output, unless the user has scrolled up. */
 function useEnd(now: unknown) {
   const box = useRef<HTMLDivElement>(null);
   const end = useRef(0);

@@ -2,12 +2,12 @@ import { chosen } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';
 import { STATE_WORDS } from './words.ts';
 
-/** A sign stands before each word, since not everybody sees its colour. */
+/** A notebook's state. A symbol precedes the word, because colour alone is not accessible. */
 export function State({ state }: Pick<NotebookRow, 'state'>) {
   return <span class={`state ${state}`}>{STATE_WORDS[state]}</span>;
 }
 
-/** Marks a notebook everywhere and opens its details; a second time closes them. */
+/** Selects a notebook and opens its details, or deselects it if it is already selected. */
 export function choose(id: string): void {
   chosen.value = chosen.value === id ? '' : id;
 }

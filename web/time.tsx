@@ -6,7 +6,7 @@ import { answer, chart, isOver, moment, run, span, view } from './model/model.ts
 import { WhatIfForm } from './what-if.tsx';
 
 const HEIGHT = 220;
-/** px between two moments on the axis */
+/** Minimum distance between labels on the time axis, in px. */
 const WIDEST_MOMENT = 90;
 const SPANS: readonly (readonly [ms: number, name: string])[] = [
   [600_000, '10 minutes'],
@@ -15,22 +15,22 @@ const SPANS: readonly (readonly [ms: number, name: string])[] = [
   [7 * 86_400_000, '1 week'],
   [Number.MAX_SAFE_INTEGER, 'all'],
 ];
-/** Moments before this are no dates: simulated runs begin at 0. */
+/** Times before this are offsets, not dates: simulated runs begin at 0. */
 const FIRST_DATE_MS = 86_400_000 * 3_650;
 
-/** A moment for people: a date, or how long after the beginning of a simulated run. */
+/** Formats a time as a date, or as an offset from the start of a simulated run. */
 export function momentText(atMs: number): string {
   if (atMs > FIRST_DATE_MS)
     return new Date(atMs).toLocaleString([], { dateStyle: 'medium', timeStyle: 'medium' });
   return `day ${1 + Math.floor(atMs / 86_400_000)}, ${new Date(atMs).toISOString().slice(11, 19)}`;
 }
 
-/** The same without the date. */
+/** Like `momentText`, without the date. */
 export function clockText(atMs: number): string {
   return atMs > FIRST_DATE_MS ? new Date(atMs).toLocaleTimeString() : momentText(atMs);
 }
 
-/** The slider of time. It stays at the top of the window, beside whatever it changes. */
+/** The time slider, which stays at the top of the window while the page scrolls. */
 export function TimeBar() {
   const at = moment.value;
   const now = chart.value;
@@ -55,7 +55,7 @@ function go(to: number | undefined): void {
   moment.value = to;
 }
 
-/** How the cluster was used, and the way to any moment of the past. */
+/** The usage chart. Clicking it shows the page at that past moment. */
 export function Time() {
   const now = chart.value;
   return (
@@ -115,7 +115,7 @@ function hours(value: number): string {
   return `${value.toLocaleString([], digits)} GPU-hours`;
 }
 
-/** A saving needs a run of another policy, so only that of a run's report is called one. */
+/** GPU-hour totals. A saving is shown only from a run's report, since it needs a baseline run. */
 function Hours({ totals }: Chart) {
   const { provisionedGpuHours, heldGpuHours, reservedGpuHours } = totals;
   const saved = run.value?.saved;
@@ -167,7 +167,7 @@ const LINES: readonly Line[] = [
   },
 ];
 
-/** What was tried, at the chart's moments: the chart has moved on since. */
+/** Resamples a what-if series to the chart's current times, which have advanced since. */
 function tried(times: readonly number[], line: 'provisioned' | 'bound') {
   const { times: own = [], [line]: values = [] } = answer.value ?? {};
   if (own.length < 2) return undefined;
@@ -180,7 +180,7 @@ function Lines() {
   const plot = useRef<UPlot>(undefined);
   useSignalEffect(() => {
     const now = chart.value;
-    // The mark moves with the shown moment.
+    // Reading the signal here redraws the marker whenever the shown moment changes.
     const at = moment.value;
     if (now === undefined || place.current === null) return;
     const width = place.current.clientWidth;
@@ -245,7 +245,7 @@ function newPlot(place: HTMLElement, width: number): UPlot {
   );
 }
 
-/** A colour of the style sheet as a canvas takes it: light or dark, as the page is now. */
+/** Resolves a CSS variable to a colour for the canvas, in the current light or dark theme. */
 function colourOf(place: HTMLElement, name: string): string {
   const probe = place.appendChild(document.createElement('i'));
   probe.style.color = `var(${name})`;
@@ -256,7 +256,7 @@ function colourOf(place: HTMLElement, name: string): string {
 
 const range: UPlot.Range.Function = (_, __, most) => [0, Math.max(1, (most ?? 0) * 1.05)];
 
-/** A moment on the axis, as short as the distance to the next one allows. */
+/** An axis label, with only as much precision as the tick interval needs. */
 function shortMoment(atMs: number, stepMs: number): string {
   if (atMs <= FIRST_DATE_MS) {
     const [day = '', time = ''] = momentText(atMs).split(', ');

@@ -4,7 +4,7 @@ import { POLICIES } from '../core/policies/index.ts';
 import type { WhatIfAnswer } from './model/chart.ts';
 import { answer, chart, view, wanted } from './model/model.ts';
 
-/** The options that change results most: their words, and how many of their own units make one. */
+/** The options with the most effect: label, and factor from the form's unit to the option's. */
 const CHANGEABLE = {
   bufferHosts: ['spare hosts', 1],
   replicas: ['copies of each notebook', 1],
@@ -16,7 +16,7 @@ const CHANGEABLE = {
 } as const;
 type Changeable = keyof typeof CHANGEABLE;
 
-/** What the form holds; '' for as it is. */
+/** The form's values; '' means unchanged. */
 const policy = signal('');
 const hosts = signal('');
 const option = signal<Changeable | ''>('');
@@ -35,7 +35,7 @@ function start(event: Event): void {
   };
 }
 
-/** Tries the work of the chart on another cluster; the chart shows what becomes of it, dashed. */
+/** Form that simulates the chart's work on a changed cluster. Results appear as dashed lines. */
 export function WhatIfForm() {
   const isTrying = wanted.value !== undefined && answer.value === undefined;
   return (
@@ -78,7 +78,7 @@ export function WhatIfForm() {
   );
 }
 
-/** One option besides, with its value. */
+/** Fields for one additional option and its value. */
 function OptionFields() {
   const name = option.value;
   const choose = (next: Changeable | ''): void => {
@@ -115,7 +115,7 @@ function OptionFields() {
   );
 }
 
-/** Compares two simulations with each other; the recorded figures stand apart. */
+/** Compares the scenario with the simulated baseline. Recorded figures are listed separately. */
 function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
   if (trouble !== '') return <p class="trouble">{trouble}</p>;
   const real = chart.value?.totals;

@@ -3,7 +3,7 @@ import type { DelayStep, RunStep } from '../core/record/columns.ts';
 import { reasonText } from '../core/record/reasons.ts';
 import type { CellView } from './model/view.ts';
 
-/** What a notebook does, those first that somebody watches. */
+/** Labels of notebook states, in sort order: the most active first. */
 export const STATE_WORDS = {
   running: 'Running',
   waiting: 'Waiting',
@@ -13,7 +13,7 @@ export const STATE_WORDS = {
   asleep: 'Asleep',
 } as const;
 
-/** What people call a notebook: its path, else the beginning of its kernel's id. */
+/** A notebook's display name: its path, else the start of its kernel id. */
 export function nameOf({ path, id }: { path: string; id: string }): string {
   return path === '' ? `kernel ${id.slice(0, 8)}` : path;
 }
@@ -28,12 +28,12 @@ export function bytesText(bytes: number): string {
   return `${(bytes / 1e9).toFixed(1)} GB`;
 }
 
-/** A time that people wait or have waited: no fractions from ten seconds on. */
+/** Formats a waiting time, rounded to whole seconds from ten seconds on. */
 export function timeText(ms: number): string {
   return formatDuration(ms < 10_000 ? ms : Math.round(ms / 1_000) * 1_000).replace('.0 s', ' s');
 }
 
-/** What a step of a cell's way is to its user. */
+/** The phases into which a cell's steps are grouped for display. */
 export type Part = 'wait' | 'prepare' | 'run' | 'finish';
 
 export const STEP_WORDS: Readonly<Record<DelayStep | RunStep, readonly [Part, string]>> = {
@@ -53,13 +53,13 @@ export const STEP_WORDS: Readonly<Record<DelayStep | RunStep, readonly [Part, st
   reply: ['finish', 'sending the reply'],
 };
 
-/** ms of the whole way until now that were not the user's own code, before that began */
+/** Total ms that the cell has spent waiting or preparing. */
 export function delayOf({ steps }: CellView): number {
   const before = steps.filter(({ step }) => !['run', 'finish'].includes(STEP_WORDS[step][0]));
   return before.reduce((sum, { ms }) => sum + ms, 0);
 }
 
-/** People do not notice less. */
+/** Shorter delays are imperceptible, and are reported as "at once". */
 const AT_ONCE_MS = 100;
 
 /** How the cell came to run, or why it does not yet, in one sentence. */

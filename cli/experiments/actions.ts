@@ -40,12 +40,13 @@ import { printImportNotes, withReadingBar } from '../trace/actions.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
 
+/** `nbos compare`: runs one trace under several policies, and prints them side by side. */
 export async function comparePolicies(given: Arguments): Promise<void> {
   const policies = commaList('policies', demandedText(given, 'policies'));
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { notes, recordedOn } = await loadSource(given, source);
-  // Notes about work head the table.
+  // Notes that affect a share of the work are printed above the table instead.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
@@ -72,7 +73,7 @@ export async function comparePolicies(given: Arguments): Promise<void> {
 
 function namesOf(given: Arguments): Names {
   const pairs = wordsOf(given, 'name').map((text) => {
-    // The label of a policy with options has an equals sign itself.
+    // Split at the last equals sign: the label of a policy with options contains one too.
     const [, policy, name] = /^(.+)=(.+)$/.exec(text) ?? [];
     if (name !== undefined) return [policy, name];
     throw new NbosError('usage', `--name: expected POLICY=NAME, found "${text}"`);
@@ -80,7 +81,7 @@ function namesOf(given: Arguments): Names {
   return Object.fromEntries(pairs);
 }
 
-/** Compares with a bar of runs and warnings above it. */
+/** Runs the comparison with a progress bar, and prints warnings above the bar. */
 async function withBar(given: Arguments, options: CompareOptions): Promise<ComparedPolicies> {
   const bar = startProgress('comparing', { unit: 'runs', quiet: isSet(given, 'quiet') });
   try {
@@ -125,7 +126,7 @@ function studyFor(given: Arguments): Study {
   });
 }
 
-/** Says what the importers assumed of the trace files of a study, each file once. */
+/** Prints the importers' notes on a study's trace files, once per file. */
 async function noteTraces(given: Arguments, { matrices }: Study): Promise<void> {
   const said = new Set<LoadedTrace>();
   for (const { spec } of matrices.flatMap(({ traces }) => traces)) {
@@ -168,6 +169,7 @@ export async function showExperiment(given: Arguments): Promise<void> {
   });
 }
 
+/** `nbos experiment run`: performs a study's missing runs, and writes its reports. */
 export async function runOneExperiment(given: Arguments): Promise<void> {
   const study = studyFor(given);
   const out = textOf(given, 'out') ?? join('results', study.name);

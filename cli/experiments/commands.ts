@@ -23,7 +23,7 @@ type Action =
   | 'reportOn'
   | 'demonstrate';
 
-/** The actions load the simulator and the figures; only the one that is wanted pays for it. */
+/** Imports the actions lazily, because they load the simulator and the figure code. */
 function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
@@ -36,7 +36,7 @@ const EXPERIMENT: OptionTable = {
   },
 };
 
-/** What the experiments that come with the program take. */
+/** Flags of the built-in experiments. */
 const STUDY: OptionTable = {
   trace: word('workload of a built-in experiment but scale (default: a synthetic one)'),
   seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),

@@ -47,7 +47,7 @@ export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo
   return { trace, compared, report: join(out, 'report.html'), hosts: HOSTS };
 }
 
-/** Tells the trace of an earlier demonstration from a folder of the user's, which must stay. */
+/** Distinguishes an earlier demo's trace from a user's folder, which must not be replaced. */
 function holdsDemoTrace(folder: string): boolean {
   if (!existsSync(join(folder, HEADER_FILE))) return false;
   return (

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { NbosError } from '../../core/errors.ts';
 
-/** The Kubernetes cluster that a pod is in, and the files by which the pod's account is known. */
+/** The Kubernetes API server of this pod, and the directory of its service account's files. */
 export interface Cluster {
   host: string;
   port: string;
@@ -14,7 +14,7 @@ export interface Cluster {
 const ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
 const ANSWER_MS = 10_000;
 
-/** @throws NbosError usage outside of a pod; `option` is what needs one */
+/** @throws NbosError usage outside a pod; the message names `option` */
 export function clusterOf(env: NodeJS.ProcessEnv, option: string): Cluster {
   const host = env['KUBERNETES_SERVICE_HOST'];
   if (host !== undefined)
@@ -26,7 +26,7 @@ export function clusterOf(env: NodeJS.ProcessEnv, option: string): Cluster {
   );
 }
 
-/** Asks the cluster to create or change something in the namespace of this pod. */
+/** Sends a request to the Kubernetes API for a resource in this pod's namespace. */
 export async function askCluster(
   { host, port, account }: Cluster,
   method: 'POST' | 'PATCH',

@@ -1,6 +1,6 @@
 import { flag, type OptionTable, tcpPort, word } from '../arguments.ts';
 
-/** What `nbos doctor` looks at, beside the engine of --docker. */
+/** Flags of `nbos doctor`, in addition to the Docker flags. */
 export const DOCTOR_FLAGS: OptionTable = {
   config: word(
     'site file, which gives the flags below; a host that joined by invitation has its own',

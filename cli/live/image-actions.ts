@@ -11,10 +11,10 @@ import {
   textOf,
 } from '../arguments.ts';
 
-/** What engines take as a name with a tag. */
+/** A Docker image reference of the form NAME:TAG. */
 const IMAGE = /^[a-z0-9][a-z0-9._/:-]*:[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 
-/** `nbos image build` */
+/** `nbos image build`: builds the kernel image, unless it is up to date. */
 export async function buildKernelImage(given: Arguments): Promise<void> {
   const tag = textOf(given, 'tag') ?? DEFAULT_IMAGE;
   if (!IMAGE.test(tag))

@@ -8,8 +8,8 @@ const TOKEN_BYTES = 24;
 const [CREATED, EXISTS] = [201, 409];
 
 /**
- * Makes a Kubernetes secret of the keys in a folder and a new token for the first administrator.
- * False when there is one of that name: it stays as it is.
+ * Creates a Kubernetes secret from the keys in a folder and a new token for the first
+ * administrator. Returns false, and changes nothing, if the secret already exists.
  * @throws NbosError request-invalid when the cluster refuses it
  */
 export async function makeSecret(name: string, keys: string, cluster: Cluster): Promise<boolean> {

@@ -32,7 +32,7 @@ import { loadWithProgress, printImportNotes } from '../trace/actions.ts';
 import { importRequest, windowRequest } from '../trace/flags.ts';
 import { comparison, simulatedUsage } from './replay-simulated.ts';
 
-/** How much longer than its own time a cell may take: it may wait for GPUs for long. */
+/** How long a cell may take beyond its duration in the trace. It may wait long for GPUs. */
 const PATIENCE_MS = 600_000;
 
 /** A workload that is being played. */
@@ -43,13 +43,13 @@ interface Played {
   readonly clock: WorkloadClock;
   readonly progress: Progress;
   readonly reporter: Reporter;
-  /** aborted with an NbosError that says why the workload ends before its time */
+  /** aborted, with an NbosError as the reason, when the workload is stopped early */
   readonly stop: AbortController;
 }
 
 /**
- * `nbos replay`: a trace as load of a running system, then its reports. The gateway lists it as a
- * workload, through which it can be paused, resumed, stopped and made faster.
+ * `nbos replay`: plays a trace against a running system, then writes reports. The gateway lists the
+ * replay as a workload, which can be paused, resumed, stopped and sped up.
  */
 export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise<void> {
   const out = demandedText(given, 'out');
@@ -130,7 +130,7 @@ async function playAndWrite(
   return compared;
 }
 
-/** No default of the option: `nbos replay speed NAME` alone must not change a workload. */
+/** Not a yargs default, because `nbos replay speed NAME` without --speed must change nothing. */
 function speedOf(given: Arguments): number {
   return numberOf(given, 'speed') ?? 60;
 }
@@ -144,8 +144,8 @@ function nameFrom(out: string): string {
 }
 
 /**
- * The parts of a journal from the one that ran at `began` (ms since the epoch) on: what the system
- * did under earlier gateways belongs to no replay.
+ * Cuts a journal to the part that was current at `began` (ms since the epoch) and all later parts.
+ * Activity under earlier gateways is not part of the replay.
  */
 export function partsSince(journal: string, began: number): string {
   const lines = journal.split('\n');
@@ -175,7 +175,8 @@ export function clientOf(given: Arguments): AdminClient {
 
 async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
   const path = demandedText(given, 'trace');
-  // Else large sessions may yet be left out, by --window or --most-sessions.
+  // Pass the host size only for these modes: --window or --most-sessions may still exclude
+  // oversized sessions.
   const isFitted = ['drop', 'clip', 'spread'].includes(textOf(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
   const request = { ...importRequest(given), ...hosts };
@@ -186,7 +187,7 @@ async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
   return isCut ? sample(trace, window) : trace;
 }
 
-/** Live systems do not limit what cells take besides GPUs. */
+/** A host type that limits only GPUs, as live systems do. */
 function hostOf(gpus: number): HostType {
   const most = Number.MAX_SAFE_INTEGER;
   const unlimited = { cpuMillis: most, memoryMb: most, vramMb: most, maxHosts: 1 };
@@ -203,7 +204,7 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
   const interrupt = (): void => stop.abort();
   interruption.signal.addEventListener('abort', interrupt);
   const limit = limitMs === undefined ? undefined : setTimeout(() => end.abort(), limitMs);
-  // Every session listens to it.
+  // Every session adds a listener to this signal.
   setMaxListeners(0, signal);
   let unopened = played.sessions.filter(({ openAtMs }) => openAtMs === 0).length;
   if (unopened === 0) clock.start();

@@ -15,13 +15,13 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { interruption } from '../arguments.ts';
 
 const SLICE = 20_000;
-/** A simulation that takes longer is left out: the users of the workload wait for it. */
+/** Timeout for the preview simulation, which delays the start of the workload. */
 const PATIENCE_MS = 10_000;
 const SEEDS = 5;
 
 /**
- * GPUs that would run cells if the trace were played on the simulated cluster, by column of a chart
- * that ends at `endMs`. Empty where that takes too long.
+ * Simulates the trace on this cluster and returns the busy GPUs for each column of a chart that
+ * ends at `endMs`. Empty on timeout.
  */
 export async function simulatedUsage(
   original: Trace,
@@ -31,7 +31,7 @@ export async function simulatedUsage(
   const { policy } = await resolvePolicy(system.policy);
   const given = system.config as PartialConfig;
   const config = configFor(policy, given, { loop: 'closed', untilMs: 0 });
-  // Played cells ask for GPUs alone.
+  // Replayed cells request only GPUs.
   const shapes = original.shapes.map(({ gpuMillis }) => vector(0, 0, gpuMillis, 0));
   const trace = { ...original, shapes };
   const usage = new Usage(endMs, CHART_COLUMNS);
@@ -54,7 +54,7 @@ export async function simulatedUsage(
   return usage.values();
 }
 
-/** What `nbos fidelity` says of a run, as a table and in words, after the `warnings` about the run. */
+/** The result of `nbos fidelity` for a run, as a table and as text that starts with `warnings`. */
 export async function comparison(folder: string, warnings: readonly string[]): Promise<Comparison> {
   const fidelity = await fidelityOf(folder, { seeds: SEEDS, signal: interruption.signal });
   const { headlines } = fidelity;

@@ -30,7 +30,10 @@ export async function removeSecret(given: Arguments): Promise<void> {
   printResult(given, `${name}: removed; ${APPLIES}`, { name });
 }
 
-/** A wrong word is not repeated or sent: it may be NAME=VALUE. @throws NbosError usage */
+/**
+ * Never echoes or sends an invalid name: it may be NAME=VALUE.
+ * @throws NbosError usage
+ */
 function nameOf(given: Arguments): string {
   const name = demandedText(given, 'name');
   if (VARIABLE_NAME.test(name)) return name;
@@ -41,7 +44,7 @@ function nameOf(given: Arguments): string {
   );
 }
 
-/** Without echo. */
+/** Prompts for the value without echoing it. */
 async function typed(name: string): Promise<string> {
   const output = new Writable({ write: (_piece, _encoding, done) => done() });
   const reader = createInterface({ input: process.stdin, output, terminal: true });

@@ -12,7 +12,7 @@ const KINDS = [
   ['state-mb', 'stateMb'],
 ] as const;
 
-/** `nbos users`: all for an administrator, oneself for others. */
+/** `nbos users`: administrators see all users, others only themselves. */
 export async function listUsers(given: Arguments): Promise<void> {
   const users = await connect().users();
   printResult(given, usersText(users), users);
@@ -33,7 +33,7 @@ export async function changeQuota(given: Arguments): Promise<void> {
   printResult(given, usersText([user]), user);
 }
 
-/** `nbos usage`: all users for an administrator, those who were removed too; oneself for others. */
+/** `nbos usage`: administrators see all users, even removed ones; others only themselves. */
 export async function showUsage(given: Arguments): Promise<void> {
   const dates = ['from', 'to'].filter((name) => given[name] !== undefined);
   const rows = await connect().usage(
@@ -42,7 +42,7 @@ export async function showUsage(given: Arguments): Promise<void> {
   printResult(given, isSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
 }
 
-/** No name begins with a character that starts a formula in a spreadsheet. */
+/** No formula escaping is needed: user names cannot begin with a formula character. */
 function usageCsv(rows: readonly MonthlyUsage[]): string {
   const lines = rows.map(
     ({ month, user, gpuHours }) => `${month},${escapeCsv(user)},${gpuHours.toFixed(6)}`,
@@ -74,7 +74,7 @@ function shareIn(option: 'weight' | 'priority', text: string): number {
 function usersText(users: readonly UserUsage[]): string {
   const rows = users.map((user) => [user.name, ...KINDS.map(([, kind]) => usedText(user[kind]))]);
   const header = ['user', 'kernels', 'GPUs', 'GPU-hours in 7 days', 'variables, MB'];
-  // An older gateway tells neither.
+  // An older gateway reports neither weight nor priority.
   if (users.every(({ weight = 1, priority = 0 }) => weight === 1 && priority === 0))
     return textTable(header, rows);
   const shares = users.map(({ weight, priority }, at) => [

@@ -27,18 +27,19 @@ import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
 
+/** `nbos simulate`: runs one trace under one policy, and prints a summary. */
 export async function simulateOne(given: Arguments): Promise<void> {
   const { policy, hash, file } = await resolvePolicy(demandedText(given, 'policy'));
   const layers = await configLayers(given);
   configFor(policy, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn } = await loadSource(given, source);
-  // Notes about work head the table.
+  // Notes that affect a share of the work are printed above the table instead.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  // The hosts that a trace was recorded on, unless the user says otherwise.
+  // Default to the hosts on which the trace was recorded.
   const config = configFor(policy, recordedOn, ...layers);
   const repeated: RunSource = {
     trace: source,
@@ -98,7 +99,7 @@ export async function explainOne(given: Arguments): Promise<void> {
   printResult(given, text, json);
 }
 
-/** Of a cell of a simulated run, of one that was recorded, or of a running notebook. */
+/** Explains a cell of a simulated run, a recorded live run or a running notebook. */
 async function explanationOf(given: Arguments): Promise<Explanation> {
   const run = demandedText(given, 'run');
   const isFolder = statSync(run, { throwIfNoEntry: false })?.isDirectory() === true;
@@ -132,7 +133,7 @@ export function listPolicies(given: Arguments): Promise<void> {
   return Promise.resolve();
 }
 
-/** What a table of two hundred options need not repeat. */
+/** Shortens a description of legal values by removing text that most options share. */
 function briefly(values: string): string {
   return values.replace(/ \(ms\), or a duration .*$/, ' ms').replace(' to 1000000000000000', '');
 }

@@ -22,7 +22,7 @@ export interface CheckAnswer {
   readonly outcome: SuiteOutcome;
 }
 
-/** After so many checks without an end, more of them would tell nothing new. */
+/** Stop after this many checks have hung or crashed: further ones would add nothing. */
 const MOST_ENDLESS = 2;
 
 /**

@@ -55,8 +55,8 @@ export async function explainJournal(given: Arguments): Promise<Explanation> {
 }
 
 /**
- * Where the scheduler answers the journal's events as recorded, it also says why hosts were
- * refused. Else the reports in `folder` explain the cell, or the journal alone.
+ * Replays the journal through the scheduler, which also explains why hosts were refused. If the
+ * replay differs from the record, falls back to the reports in `folder`, or to the journal alone.
  */
 async function explained(
   all: readonly JournalPart[],
@@ -94,7 +94,7 @@ async function explained(
   return explainFromRecord(about, reported.history, reported.past, why, reported.events);
 }
 
-/** The cell in the last of the parts that have it. The first part has its submission. */
+/** Finds the cell in the last journal part that has it. `parts[0]` has its submission. */
 function inJournal(parts: readonly JournalPart[], session: number, cell: number) {
   let found: { history: History; past: PastCell } | undefined;
   for (const part of parts) {
@@ -122,7 +122,7 @@ async function inReports(folder: string, journal: History, wanted: PastCell) {
   return undefined;
 }
 
-/** The last part in which the cell was submitted, and its numbers there. */
+/** The last journal part in which the cell was submitted, and its session and cell ids there. */
 function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted) {
   for (let at = parts.length - 1; at >= 0; at--) {
     const part = parts[at]!;

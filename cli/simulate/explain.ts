@@ -9,8 +9,8 @@ import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
 import { type RepeatableRun, repeatable, repeatRun } from './repeat.ts';
 
 /**
- * Explains one cell of a simulated run. Where repeating the run gives the recorded cells again, the
- * repetition adds why each host was refused; else the reports alone explain the cell.
+ * Explains one cell of a simulated run. If rerunning the simulation reproduces the recorded cells,
+ * the explanation includes why each host was refused. Otherwise it uses only the reports.
  * @throws NbosError as `readHistory`; usage for an unknown cell
  */
 export async function explainRun(given: Arguments): Promise<Explanation> {

@@ -27,7 +27,7 @@ export function explainFromRecord(
   return explanationOf({ ...about, source: 'record', note, hops, cell });
 }
 
-/** The rows of events.csv about a cell, under today's names; none when the run did not keep it. */
+/** A cell's rows of events.csv, with current event names. Empty if the run has no such file. */
 export async function recordedHops(folder: string, id: string, cell: number): Promise<Hop[]> {
   const table = await keptReport(folder, 'events.csv');
   if (table === undefined) return [];

@@ -27,16 +27,16 @@ export interface About {
   readonly title: string;
   /** the members that name the cell in JSON */
   readonly json: Readonly<Record<string, string | number>>;
-  /** of hosts, by number */
+  /** host names by id */
   readonly names?: ReadonlyMap<number, string>;
-  /** when a live system's scheduler began to count */
+  /** wall-clock time of a live scheduler's time 0 */
   readonly epochMs?: number;
 }
 
 export interface Account extends About {
   /**
-   * repeated: the scheduler has decided again as recorded; record: from the record alone;
-   * simulated: a new simulation that differs from the record
+   * `repeated`: a rerun that matched the record; `record`: the record alone; `simulated`: a new
+   * simulation that differs from the record
    */
   readonly source: 'repeated' | 'record' | 'simulated';
   /** one line that says why the source is not `repeated` */
@@ -46,7 +46,7 @@ export interface Account extends About {
   readonly cell: PastCell | undefined;
 }
 
-/** Collects what a scheduler says about one cell. */
+/** Collects the scheduler's facts and reply for one cell. */
 export class CellWatch {
   readonly hops: Hop[] = [];
   cell: PastCell | undefined;
@@ -73,7 +73,7 @@ export class CellWatch {
 
 export function explanationOf(account: Account): Explanation {
   const { source, note = '', cell, names } = account;
-  // A gateway keeps places for hosts that may join. Those have no names.
+  // Skip the unnamed placeholders that a gateway keeps for hosts that may join.
   const hops = account.hops.filter(
     ({ host, detail }) => !detail.endsWith(': not-up') || (names?.has(host) ?? true),
   );
@@ -91,7 +91,7 @@ export function explanationOf(account: Account): Explanation {
   };
 }
 
-/** What became of a cell, by columns of cells.csv. */
+/** A cell's outcome, keyed by the column names of cells.csv. */
 function outcomeOf(cell: PastCell) {
   const steps = DELAY_STEPS.map((step) => [`${step}_ms`, cell.steps[STEP[step]]!] as const);
   const isKnown = cell.status !== 'unknown';
@@ -114,7 +114,7 @@ function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
       ? `${formatDuration(start)} (${start} ms)`
       : new Date(epochMs + start).toISOString();
   if (cell !== undefined) lines.push(`submitted at ${moment}`);
-  // What is allocated for a cell is bound to it in the same moment: one line says both.
+  // Allocation and binding happen at the same moment, so one line covers both.
   const told = hops.filter(({ fact }) => fact !== 'allocate' && fact !== 'release');
   for (const hop of told) {
     const host = names?.get(hop.host) ?? (hop.host < 0 ? 'a host' : `host ${hop.host}`);
@@ -154,7 +154,7 @@ function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string
   }
 }
 
-/** `host: idle-gpus` in words. */
+/** Turns a refusal such as `host: idle-gpus` into a sentence. */
 function refusal(detail: string): string {
   const [what, code = what!] = detail.split(': ');
   return refusalText(code, what === 'replica');

@@ -17,7 +17,7 @@ import {
 import { configLayers } from '../run-flags.ts';
 import { loadRecorded } from './recorded.ts';
 
-/** `nbos plan`: how many hosts each policy needs for what users did. */
+/** `nbos plan`: estimates how many hosts each policy needs for a recorded workload. */
 export async function planCapacity(given: Arguments): Promise<void> {
   const target = parseTarget(demandedText(given, 'target'));
   const policies = commaList(

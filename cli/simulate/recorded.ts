@@ -31,8 +31,8 @@ export interface Recorded {
 }
 
 /**
- * What users did, as a trace: of the running system without `from`; else of a journal (a file, a
- * gateway's folder of its parts, or the one in a run folder), or of what a run was simulated with.
+ * Loads a recorded workload as a trace. Without `from`, reads the running system's journal. `from`
+ * may be a journal file, a gateway's journal folder, or the folder of a live or simulated run.
  * @throws NbosError file-not-found, journal-invalid, trace-empty, system-not-found
  */
 export async function loadRecorded(given: Arguments, from: string | undefined): Promise<Recorded> {
@@ -53,7 +53,7 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
   const trace = workloadTrace(work, from ?? 'the running system', loop);
   if (trace === undefined || trace.cells.count === 0)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
-  // As long as steps took there, as far as they occurred.
+  // Fit the simulator's latencies to the steps that the longest part recorded.
   const longest = parts.reduce(longer);
   const why = whyNotRepeated(longest);
   if (why !== '')
@@ -111,7 +111,7 @@ function textIn(path: string): string {
   );
 }
 
-/** A gateway that was killed may have left half a line, and another part follows. */
+/** Drops a partial last line, left by a killed gateway, before parts are concatenated. */
 function wholeLines(text: string): string {
   return text.slice(0, text.lastIndexOf('\n') + 1);
 }

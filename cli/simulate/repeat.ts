@@ -23,16 +23,16 @@ import { loadSource } from '../trace/source.ts';
 
 const SLICE = 20_000;
 
-/** All that a finished run was made of. */
+/** The inputs needed to simulate a finished run again. */
 export interface RepeatableRun {
   readonly trace: Trace;
   readonly policy: Policy;
-  /** its name, or path of its file */
+  /** the policy's name, or the path of its file */
   readonly policyName: string;
   readonly config: Config;
 }
 
-/** Finds the trace and the policy of a simulated run again, or says why they cannot be had. */
+/** Reloads the trace and policy of a simulated run, or returns the reason why it cannot. */
 export async function repeatable(
   given: Arguments,
   folder: string,
@@ -51,7 +51,7 @@ export async function repeatable(
     const { trace: whole } = await loadSource(given, spec, source);
     if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
       return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
-    // The same cut as in the run, so that sessions have the same numbers.
+    // Fit the trace to the cluster as the run did, so that session numbers match.
     const trace = fitToCluster(whole, policy, config, new NoteList());
     return { trace, policy, policyName: source.policy, config };
   } catch (error) {
@@ -61,7 +61,7 @@ export async function repeatable(
   }
 }
 
-/** `source` of a run.json; undefined for a run whose trace or policy was an object in a program. */
+/** `source` of a run.json; undefined if the trace or policy was an in-memory object. */
 export function sourceIn(value: unknown): RunSource | undefined {
   const source = value as Partial<RunSource> | undefined;
   const isAtHand = source?.trace === undefined || 'atHand' in source.trace;
@@ -69,15 +69,15 @@ export function sourceIn(value: unknown): RunSource | undefined {
 }
 
 export interface Repetition {
-  /** the cell whose hosts are asked why they refuse it; the repetition ends with its reply */
+  /** the cell for which hosts' refusals are recorded; the rerun may stop at its reply */
   readonly explain?: { readonly session: number; readonly cell: number };
-  /** is called with the engine before its first event, and returns who is told of each event */
+  /** receives the new engine, and returns the listener for its events */
   readonly watch: (engine: Engine) => (event: Event, effects: readonly Effect[]) => void;
 }
 
 /**
- * Simulates a run once more and compares it with its record. Returns '' when it came out the same,
- * else why it must not be shown as the record.
+ * Simulates a run again and compares the result with its record. Returns '' if they match, else the
+ * reason why the rerun cannot stand in for the record.
  * @throws NbosError interrupted
  */
 export async function repeatRun(
@@ -89,7 +89,7 @@ export async function repeatRun(
   const { trace, policy, config } = run;
   const check = new RecordCheck(history, trace);
   let isAnswered = false;
-  // The engine takes its first event in its constructor, before anybody can watch it.
+  // The engine handles its first event in its constructor, so buffer it for the listener.
   const early: Parameters<ReturnType<typeof watch>>[] = [];
   let tell: ReturnType<typeof watch> = (event, effects) => early.push([event, effects]);
   const after = (event: Event, effects: readonly Effect[]): void => {
@@ -125,7 +125,7 @@ export async function repeatRun(
   }
 }
 
-/** Compares a repetition with all that the record holds: cells in the order of their replies. */
+/** Checks a rerun against the record: each cell in reply order, then hosts and totals. */
 class RecordCheck {
   hasFailed = false;
   readonly #history: RunHistory;
@@ -162,7 +162,7 @@ class RecordCheck {
 
   end(state: State): void {
     const { hosts, summary, hasCells } = this.#history;
-    // A run of version 1 went on after its users had left, and gave hosts back then.
+    // Version 1 runs continued after the last user had left, and released hosts in that time.
     const soFar = (at: number): number => (at >= state.now ? -1 : at);
     const areHostsSame = hosts.every(({ host, upAt, endAt }) => {
       const again = state.hosts[host] ?? { upAt: -1, endAt: -1 };

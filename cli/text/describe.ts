@@ -48,7 +48,7 @@ export function descriptionText(d: Description): string {
 
 const MOST_GPU_COUNTS = 6;
 
-/** The commonest GPU counts, ascending, and the rest as one. */
+/** The most common GPU counts in ascending order, with all others merged into one entry. */
 function gpuShareText({ gpuShares }: Description): string {
   const common = new Set(
     [...gpuShares].sort((a, b) => b.share - a.share).slice(0, MOST_GPU_COUNTS),

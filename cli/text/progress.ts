@@ -8,7 +8,7 @@ const BAR_WIDTH = 24;
 export interface ProgressOptions {
   /** what is counted: `cells`, `MB`, `runs` */
   readonly unit: string;
-  /** one `unit` in the numbers given to `update`, such as 1e6 for bytes shown as MB */
+  /** divisor that converts `update`'s numbers to `unit`, such as 1e6 for bytes shown as MB */
   readonly scale?: number;
   readonly quiet?: boolean;
   readonly stream?: NodeJS.WriteStream;
@@ -24,8 +24,8 @@ export interface Progress {
 }
 
 /**
- * A bar with share, rate and time left on one line of stderr. It appears after a second, only on a
- * terminal, and is gone at the end, so that it never mixes with output.
+ * A one-line progress bar on stderr, with percentage, rate and time left. It appears after a
+ * second, only on a terminal, and is erased at the end so that it never mixes with output.
  */
 export function startProgress(label: string, options: ProgressOptions): Progress {
   const stream = options.stream ?? process.stderr;

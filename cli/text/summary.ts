@@ -5,7 +5,7 @@ import { textTable } from '../../traces/files/text-table.ts';
 
 const COUNTS = ['sessions', 'cells', 'completed', 'aborted', 'rejected', 'unfinished'] as const;
 
-/** One run as a table of two columns, and what there is to say about its work. */
+/** A run's summary as a two-column table, followed by remarks on late or unfinished work. */
 export function summaryText(summary: Summary): string {
   const counts = COUNTS.filter((name) => name === 'cells' || summary[name] !== 0);
   const rows = [

@@ -26,7 +26,7 @@ import { startProgress } from '../text/progress.ts';
 import { fitAsInRun } from './fit.ts';
 import { importRequest, tracePath, windowRequest } from './flags.ts';
 
-/** Loads a trace with a bar of bytes. */
+/** Loads a trace while showing a progress bar. */
 export function loadWithProgress(
   given: Arguments,
   path: string,
@@ -35,7 +35,7 @@ export function loadWithProgress(
   return withReadingBar(given, (onProgress) => loadTrace(path, { ...request, onProgress }));
 }
 
-/** Shows a bar of bytes while `read` loads a trace. */
+/** Shows a progress bar of the bytes read while `read` loads a trace. */
 export async function withReadingBar(
   given: Arguments,
   read: (onProgress: OnProgress) => Promise<LoadedTrace>,
@@ -85,6 +85,7 @@ function save(
   );
 }
 
+/** `nbos trace import`: converts a trace of any format into a native folder. */
 export async function importTrace(given: Arguments): Promise<void> {
   const { trace, notes, seed } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);

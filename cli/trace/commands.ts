@@ -16,13 +16,13 @@ const OUT: OptionTable = {
   replace: flag('take the place of a trace folder of that name'),
 };
 
-/** The cluster that a trace is held against. */
+/** Flags for the cluster that a trace's load is compared with. */
 const CLUSTER: OptionTable = {
   hosts: count('hosts', 1, 'hosts of the cluster that the load is compared with'),
   'gpus-per-host': count('gpus-per-host', 1, 'GPUs of such a host; default 8'),
 };
 
-/** What `simulate` would be given besides. */
+/** The flags of `simulate` that affect whether a trace fits the cluster. */
 const RUN_SETTINGS: OptionTable = {
   policy: word('policy that is to run the trace; by default any'),
   config: word('JSON file of options, such as hostTypes'),
@@ -31,7 +31,7 @@ const RUN_SETTINGS: OptionTable = {
 
 type Action = 'importTrace' | 'checkOne' | 'describeOne' | 'synthesizeOne' | 'sampleOne';
 
-/** The actions read and write; they are loaded only when one of them is wanted. */
+/** Imports the actions lazily, so that other commands do not load the trace code. */
 function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }

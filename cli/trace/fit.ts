@@ -13,8 +13,8 @@ export function recordedHosts(hostTypes: readonly HostType[] | undefined): Parti
 }
 
 /**
- * What `simulate` would do to a trace with these flags. Without --policy it takes one that spreads
- * jobs over hosts, so that it refuses only what no policy can run.
+ * Returns a function that fits a trace to the cluster as `simulate` would with these flags. The
+ * default policy spreads jobs over hosts, so only work that no policy can run is refused.
  */
 export async function fitAsInRun(given: Arguments): Promise<NonNullable<CheckedCluster['fit']>> {
   const name = textOf(given, 'policy');

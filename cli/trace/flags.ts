@@ -51,7 +51,7 @@ function flagOf(option: ImportOption): OptionTable[string] {
   }
 }
 
-/** What `loadTrace` takes besides the path, from the command line; absent flags keep defaults. */
+/** The options of `loadTrace` from the command line. Absent flags keep their defaults. */
 export function importRequest(given: Arguments): { format: TraceFormat | 'auto' } & Arguments {
   const format = textOf(given, 'format') ?? 'auto';
   if (!FORMATS.includes(format as TraceFormat))

@@ -38,7 +38,7 @@ export interface SourcedTrace {
   readonly recordedOn: PartialConfig;
 }
 
-/** Reads a trace with a bar of bytes, then changes it as its source says. */
+/** Reads a trace with a progress bar, then applies the changes in `source`. */
 export async function loadSource(
   given: Arguments,
   source: TraceSpec,

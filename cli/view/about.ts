@@ -9,7 +9,7 @@ import { readRun } from '../../traces/files/run-folder.ts';
 
 const SETTING = ['part', 'trace_label', 'cluster', 'options', 'seed'];
 
-/** The name of a run, and its saving if it lies in the runs/ of a comparison or an experiment. */
+/** A run's name and, if it belongs to a comparison or experiment, its GPU-hours saved. */
 export function aboutRun(folder: string): ViewedRun {
   const rows = resultsAbove(folder);
   const own = rows.find((row) => String(row['run']) === basename(resolve(folder)));
@@ -30,7 +30,7 @@ function resultsAbove(folder: string): Summary[] {
   try {
     return parse<Summary>(readFileSync(path), { columns: true, cast: true });
   } catch {
-    // The file may be anybody's, and the run is shown without it.
+    // The file may be unrelated to this run, which can be shown without it.
     return [];
   }
 }

@@ -19,9 +19,9 @@ const PART_EVENTS = 20_000;
 const PART_CELLS = 10_000;
 
 /**
- * Writes a simulated run into `folder`, in parts for the page. Where simulating the run again gives
- * its record, the parts are a journal as a gateway writes it; else they hold the record. Returns
- * the line that says why they hold the record, or ''.
+ * Writes a simulated run into `folder` as parts for the dashboard. If a rerun matches the record,
+ * the parts are a journal in the gateway's format, and the result is ''. Otherwise they hold the
+ * record itself, and the result is a note that says why.
  */
 export async function simulatedParts(
   given: Arguments,
@@ -45,8 +45,8 @@ export async function simulatedParts(
 }
 
 /**
- * The same for a live run. The parts of a gateway that the scheduler does not repeat are replaced
- * by the run's reports where those cover that gateway, else by what its journal holds.
+ * Like `simulatedParts`, for a live run. Journal parts that this scheduler cannot reproduce are
+ * replaced by a record: from the run's reports if they cover that gateway, else from the journal.
  */
 export async function recordedParts(folder: string, run: string): Promise<string> {
   const parts = await readJournal(run);
@@ -69,7 +69,7 @@ export async function recordedParts(folder: string, run: string): Promise<string
   return writeRecord(folder, { ...reports, hosts }, whys[replaced]!);
 }
 
-/** Divides a record by time, so that the page holds only some thousand cells at once. */
+/** Splits a record by time, so that the page holds only about PART_CELLS cells at once. */
 function writeRecord(folder: string, history: History, why: string): string {
   const note = fromRecordText(why, history);
   const { policy, config, epochMs, missing } = history;
@@ -111,7 +111,9 @@ function writePart(
   writeFileSync(join(folder, `${partName(epochMs, fromMs)}.ndjson`), text);
 }
 
-/** Writes what a simulated scheduler is given as a gateway's journal: parts with snapshots. */
+/**
+ * Writes a simulation's events in the gateway's journal format: parts that start with snapshots.
+ */
 export class PartWriter {
   readonly #folder: string;
   readonly #run: RepeatableRun;

@@ -12,14 +12,14 @@ import { hostAllowed } from '../../live/gateway/http/secret-path.ts';
 import { Parts } from '../../live/gateway/record/parts.ts';
 
 export interface ViewServer {
-  /** with the token that lets a browser in */
+  /** includes the access token */
   readonly url: string;
   close(): void;
 }
 
 /**
- * Shows the journal in a folder with the page of a live system: on the loopback only, and only to
- * who has the token. The browser swaps it for a cookie.
+ * Serves the dashboard for the journal in a folder. Listens on loopback only and requires the
+ * token, which the browser exchanges for a cookie.
  */
 export async function serveView(folder: string, port: number, run: ViewedRun): Promise<ViewServer> {
   const token = randomBytes(24).toString('hex');
@@ -36,7 +36,7 @@ export async function serveView(folder: string, port: number, run: ViewedRun): P
     context.set('user', { id: 'viewer', admin: true });
     return next();
   });
-  // There is no live system that could have one.
+  // A finished run has no live status.
   app.get('/nbos/status', (context) => context.body(null, 204));
   app.get('/nbos/run', (context) => context.json(run));
   const parts = new Parts(folder);

@@ -7,7 +7,7 @@ import { NbosError } from '../errors.ts';
 import type { TargetRequest } from '../policies/views.ts';
 import { Cluster, hostViews, notebookView } from './looks.ts';
 
-/** Questions to the policy's own functions. Each returns undefined where the policy has no say. */
+/** Calls the policy's optional hooks. An undefined result leaves the choice to the scheduler. */
 
 /** The policy's choice among the replicas that could run the cell, as an index. */
 export function askExecutor(

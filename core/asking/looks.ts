@@ -14,7 +14,7 @@ import type {
   PolicyOptions,
 } from '../policies/views.ts';
 
-/** Copies from the books for a policy. */
+/** Builds the views that a policy sees, as copies of the scheduler's state. */
 
 /** Each list is made when the policy first reads it, so a view is valid during one call only. */
 export class Cluster implements ClusterView {
@@ -67,7 +67,10 @@ export class Cluster implements ClusterView {
   }
 }
 
-/** The view of `onTimer`. Policies of earlier releases may copy or keep the members that they know. */
+/**
+ * The view for `onTimer`. Policies written for earlier releases may spread or keep the view, so the
+ * members that existed then are computed at once and made enumerable.
+ */
 export function timerView(state: State): ClusterView {
   const view = new Cluster(state);
   if (state.policy.whileIdle === true) return view;

@@ -1,6 +1,5 @@
 /**
- * What a container is for: a replica of a kernel, one execution, or the pool (idle there, or taken
- * by an execution and coming back).
+ * A container serves as a replica of a kernel, runs one execution, or belongs to the prewarm pool.
  */
 export type ContainerRole = 'replica' | 'execution' | 'pool';
 

@@ -14,9 +14,9 @@ export interface Host {
   readonly type: number;
   readonly gpuType: string;
   state: HostState;
-  /** it was not heard for a moment: it gets nothing new */
+  /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
-  /** an operator wants it out of service: a move that fails does not bring it back */
+  /** an operator ordered the drain, so a failed migration does not cancel it */
   drainOrdered: boolean;
   readonly spec: ResourceVector;
   /** spec - allocated - excluded */
@@ -28,11 +28,11 @@ export interface Host {
   freeDevices: number;
   /** bit d: device d must not be used */
   excludedDevices: number;
-  /** bit d: device d is allocated to a process that cannot let go of it, and to no cell */
+  /** bit d: no cell leases device d, but a process holds it and cannot free it */
   heldDevices: number;
   /** processes of replicas that have had GPUs here */
   readonly keepers: BookedKeeper[];
-  /** leases so far, which number the turns of the keepers */
+  /** count of leases so far; the source of `Keeper.turn` */
   turns: number;
   /** GPU-millis of each device that are in use by shares; 0 where it is whole or idle */
   readonly sharedMillis: number[];
@@ -48,11 +48,11 @@ export interface Host {
   running: number;
   /** GPU size class of the placement pool it belongs to; 0 for none */
   poolClass: number;
-  /** execution that waited too long and gets the next GPUs here, by id; -1 for none */
+  /** id of the waiting execution that gets the next free GPUs here; -1 for none */
   reservedFor: number;
-  /** session that waited too long and gets the next claim here; -1 for none */
+  /** starving session that alone may place a replica here; -1 for none */
   reservedForSession: number;
-  /** while pending: what the waiting work that counts on it will take */
+  /** for a pending host: the resources promised to waiting work */
   nominated: ResourceVector;
   /** place in the host index; -1 once gone */
   leaf: number;
@@ -60,7 +60,7 @@ export interface Host {
   upAt: number;
   endAt: number;
   end: 'up' | 'released' | 'lost' | 'failed';
-  /** since when nothing is placed here; -1 when something is */
+  /** when the host's last container left; -1 while it has containers */
   emptySince: number;
   /** GPU-millis bound to executions: `allocated` holds those of whole sessions too */
   boundGpuMillis: number;
@@ -113,7 +113,7 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
   };
 }
 
-/** What an execution or container holds on a host: the GPUs as devices where they are booked. */
+/** The GPU devices that an execution or replica holds on a host, if device ids are tracked. */
 export interface Lease {
   /** whole devices, as a bit set */
   devices: number;
@@ -164,7 +164,7 @@ function bestSharedDevice(host: Host, gpuMillis: number): number {
   return best;
 }
 
-/** Whether the very devices `wanted`, a bit set, can be leased. */
+/** Whether the specific devices in the bit set `wanted` can be leased. */
 export function devicesAreFree(host: Host, gpuMillis: number, wanted: number): boolean {
   if ((host.freeDevices & wanted) === wanted) return true;
   const used = host.sharedMillis[lowestOf(wanted)] ?? 0;
@@ -175,7 +175,7 @@ function lowestOf(devices: number): number {
   return 31 - Math.clz32(devices & -devices);
 }
 
-/** `wanted`: the very devices, as a bit set; 0 for any. */
+/** `wanted` is a bit set of specific devices to take, or 0 for any. */
 function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number): void {
   lease.devices = 0;
   lease.sharedDevice = -1;
@@ -212,7 +212,10 @@ function returnDevices(host: Host, gpuMillis: number, lease: Lease): void {
   lease.sharedDevice = -1;
 }
 
-/** Gives `need` of the host away, on the devices `wanted` if not 0; the caller has checked that it fits. */
+/**
+ * Allocates `need` on the host, on the devices `wanted` if not 0. The caller has checked that it
+ * fits.
+ */
 export function allocateOn(
   host: Host,
   need: Readonly<ResourceVector>,
@@ -240,8 +243,8 @@ export function releaseOn(
 }
 
 /**
- * Takes a device out of use. What holds it still has its lease, and `idle` is short by that until
- * the caller has ended it, as it must at once.
+ * Takes a device out of use. The caller must end any lease on the device at once: until then,
+ * `idle` is too low by that lease.
  */
 export function excludeDevice(host: Host, device: number): void {
   host.freeDevices &= ~(1 << device);

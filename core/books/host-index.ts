@@ -6,13 +6,13 @@ export type HostComparator = (a: Host, b: Host) => number;
 
 /** What a search asks for. */
 export interface HostQuery {
-  /** only hosts with this much idle are offered; null: any */
+  /** only hosts with at least these idle resources match; null for no minimum */
   readonly need: Readonly<ResourceVector> | null;
-  /** the caller's own rules, asked host by host */
+  /** the caller's own filter, called for each candidate host */
   readonly accept: (host: Host) => boolean;
-  /** only hosts whose subscribed GPU-millis and `claim` together are … */
+  /** GPU-millis that the new replica would subscribe to */
   readonly claim: number;
-  /** … at most this many times their GPU-millis are offered */
+  /** a host matches only if (subscribed + `claim`) / its GPU-millis is at most this */
   readonly mostClaimed: number;
 }
 
@@ -30,11 +30,14 @@ const BOUNDS = 6;
 const TOP_LEVEL = 31;
 
 /**
- * The hosts that are up, as the leaves of a tree in the order of their ids. Each node holds bounds
- * of its subtree for pruning; per search order its best host; and, for best fit, the set of levels
- * of idle GPUs in it, apart for hosts with and without a prewarmed container. A change marks a
- * host; marks are worked off at the next search, so that hosts that change between searches cost
- * nothing more. Search and update take O(log hosts), plus the hosts that the caller refuses.
+ * A tournament tree for finding hosts. The leaves are the hosts that are up, in id order. Each node
+ * stores resource bounds of its subtree for pruning, and the best host for each search order. For
+ * best fit, it also stores which levels (counts of idle GPUs) occur in the subtree, separately for
+ * hosts with and without a prewarmed container.
+ *
+ * A change only marks the host, and the next search updates the tree, so repeated changes between
+ * searches cost nothing extra. Search and update take O(log hosts), plus the hosts that the
+ * caller's filter rejects.
  */
 export class HostIndex {
   private readonly comparators: readonly HostComparator[];
@@ -81,7 +84,7 @@ export class HostIndex {
     host.leaf = -1;
   }
 
-  /** Tells that a key of the host may have changed. */
+  /** Marks the host for re-indexing. Call this after changing its resources or its pool. */
   touch(host: Host): void {
     if (host.leaf !== -1) this.mark(host.leaf);
   }
@@ -92,15 +95,15 @@ export class HostIndex {
     return this.covers(1, need);
   }
 
-  /** The first host in that order that the query takes; undefined when there is none. */
+  /** The first host in the given order that matches the query, if any. */
   find(order: number, query: HostQuery): Host | undefined {
     this.settle();
     return this.search(order, query, 1, undefined);
   }
 
   /**
-   * The host with fewest idle GPUs, then the lowest id, that the query takes; with `warmFirst`
-   * those with a prewarmed container come before all others.
+   * The matching host with the fewest idle GPUs, then the lowest id. With `warmFirst`, hosts with a
+   * prewarmed container come before all others.
    */
   bestFit(query: HostQuery, warmFirst: boolean): Host | undefined {
     this.settle();
@@ -136,7 +139,7 @@ export class HostIndex {
     return this.search(order, query, first === left ? left + 1 : left, found);
   }
 
-  /** Among the hosts of one level, from the lowest id on. `warm` undefined: warm or not. */
+  /** Searches the hosts of one level in id order. If `warm` is undefined, any host may match. */
   private searchLevel(
     query: HostQuery,
     level: number,
@@ -145,7 +148,7 @@ export class HostIndex {
     best: Host | undefined,
   ): Host | undefined {
     if ((this.levelsOf(node, warm) & (1 << level)) === 0) return best;
-    // Nothing of this level can have fewer idle GPUs: what is left has only higher ids.
+    // No host of this level has fewer idle GPUs, and the remaining hosts have higher ids.
     if (best !== undefined && best.idle.gpuMillis === level * 1000) return best;
     if (!this.mayHold(node, query)) return best;
     if (node >= this.capacity) {
@@ -164,7 +167,7 @@ export class HostIndex {
 
   private mayHold(node: number, query: HostQuery): boolean {
     if (query.need !== null && !this.covers(node, query.need)) return false;
-    // Without a limit a host without GPUs takes what needs none.
+    // Return early: Infinity * 0 below would reject hosts without GPUs.
     if (query.mostClaimed === Number.POSITIVE_INFINITY) return true;
     const at = node * BOUNDS;
     const claimed = this.bounds[at + LEAST_SUBSCRIBED]! + query.claim;
@@ -228,8 +231,8 @@ export class HostIndex {
   }
 
   /**
-   * Renews a node from its children. False when it is as it was and its winners are not the host
-   * that changed, in whose place `before` stood: then nothing above can differ either.
+   * Recomputes a node from its children. Returns false if its ancestors need no update: the node is
+   * unchanged, and no winner is the changed `host` or the leaf's previous host, `before`.
    */
   private combine(node: number, host: Host | undefined, before: Host | undefined): boolean {
     const left = 2 * node;
@@ -269,7 +272,10 @@ export class HostIndex {
     return differs;
   }
 
-  /** Makes room for another leaf: drops those of hosts that are gone, doubles when most are not. */
+  /**
+   * Makes room for another leaf: drops hosts that are gone, and doubles the capacity if the tree is
+   * still more than half full.
+   */
   private compact(): void {
     const kept = this.owners.filter((host) => host !== undefined);
     if (kept.length * 2 > this.capacity) this.capacity *= 2;
@@ -301,7 +307,7 @@ const NONE_IDLE: Readonly<ResourceVector> = {
   vramMb: -1,
 };
 
-/** Whole idle GPUs, the top level and above as one. */
+/** A host's level: its number of whole idle GPUs, capped at `TOP_LEVEL`. */
 function levelOf(gpuMillis: number): number {
   return Math.min(TOP_LEVEL, Math.floor(gpuMillis / 1000));
 }

@@ -9,7 +9,7 @@ function subscribedRatioDifference(a: Host, b: Host): number {
   );
 }
 
-/** The orders in which hosts can be searched; each is total, by the id in the end. */
+/** The orders in which hosts can be searched. The host id breaks ties, so each is total. */
 export const HOST_ORDERS = {
   /** lowest subscribed / spec GPUs, then most idle GPUs */
   'least-subscribed': (a, b) =>

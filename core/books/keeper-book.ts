@@ -1,23 +1,23 @@
 import type { Keeper } from '../cards/giving-way.ts';
 
 /**
- * The process of a replica that has had GPUs, as far as the scheduler knows. The books assume what
- * the host's agent will do, and its heartbeats correct them. Plain data.
+ * The scheduler's record of a replica's process that has used GPUs. The scheduler predicts what the
+ * host's agent will do, and the agent's heartbeats correct the record. Plain data.
  */
 export interface BookedKeeper extends Keeper {
   readonly container: number;
   readonly session: number;
   /** `cards` as a bit set */
   devices: number;
-  /** false: the cards are only its last lease, and CUDA may never have started */
+  /** true once CUDA is known to have started; until then `cards` is just the last lease */
   isKnown: boolean;
-  /** its host reports that it cannot give way */
+  /** the host reports that the process can be neither parked nor restarted */
   isStuck: boolean;
-  /** a cell runs in it, so it cannot give way before that ends */
+  /** a cell is in progress in the process, which cannot give up its GPUs until the cell ends */
   isBusy: boolean;
-  /** it was ended for a neighbour, and its next cell begins in a rebuilt process */
+  /** the process was ended to make room for another kernel; its next cell must reload the state */
   hasEnded: boolean;
-  /** cards that count as its own beyond any lease, as a bit set */
+  /** GPUs that stay allocated to the process outside any lease, as a bit set */
   held: number;
 }
 

@@ -1,23 +1,23 @@
 /**
- * What handlers leave for `settle`: which kernels, cells and hosts to look at. A mark says that
- * something may be possible now; `settle` reads the books again before it acts. Plain data.
+ * The work list that event handlers leave for `settle`: kernels, cells and hosts to examine. A mark
+ * is only a hint, so `settle` checks the state again before it acts. Plain data.
  */
 export interface Marks {
-  /** something below was marked since `settle` last began to look */
+  /** a mark was set since the current round of `settle` began */
   any: boolean;
   /** kernels that lack replicas, by session */
   readonly kernels: number[];
-  /** cells that may start, or that wait for something else than before, by execution slot */
+  /** slots of executions that may be able to start, or whose reason for waiting has changed */
   readonly cells: number[];
   /** hosts on which GPUs came back */
   readonly hosts: number[];
   /** hosts whose pool of prewarmed containers may be too small */
   readonly pools: number[];
-  /** claims on hosts shrank or their limit rose: replicas that found no host may find one … */
+  /** subscriptions shrank or their limit rose: retry the replicas that found no host */
   claims: boolean;
-  /** … and so may waiting cells for which a replica must move */
+  /** retry the waiting cells that need a migration */
   moves: boolean;
-  /** the number of hosts changed: work that waits may count on others, or ask for more */
+  /** the set of hosts changed: match waiting work to pending hosts again, or provision more */
   fleet: boolean;
   /** a scaling round is due */
   round: boolean;

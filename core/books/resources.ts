@@ -1,4 +1,4 @@
-/** The four dimensions of every book: integers, so that sums are exact. */
+/** Amounts of the four resources. All are integers, so that sums are exact. */
 export interface ResourceVector {
   /** thousandths of a CPU core */
   cpuMillis: number;

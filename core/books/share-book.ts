@@ -1,6 +1,6 @@
 import type { Config } from '../config/options.ts';
 
-/** What a user is due and has had. Averages are in thousandths of a GPU. Plain data. */
+/** A user's fair-share settings and recent usage. Averages are in GPU-millis. Plain data. */
 export interface Share {
   /** the user's number; below 0 for a session whose user is not known */
   readonly user: number;
@@ -10,7 +10,7 @@ export interface Share {
   charged: number;
   /** moving average of `charged` */
   lately: number;
-  /** moving average of the GPUs in first slices, which may come out of turn */
+  /** moving average of the GPUs used in first time slices, which may jump the queue */
   early: number;
   /** when the averages were last updated */
   at: number;
@@ -19,7 +19,7 @@ export interface Share {
 /** Why a waiting cell comes before others, the strongest reason first. */
 export const URGENCY = { interrupted: 0, starved: 1, fresh: 2, none: 3, background: 4 } as const;
 
-/** The part of an execution that taking turns needs. Plain data. */
+/** An execution's state for fair sharing and suspension. Plain data. */
 export interface Turn {
   isBackground: boolean;
   /** The cell's place in the queue. These three change only when the queue is sorted again. */
@@ -39,7 +39,7 @@ export interface Turn {
   suspendedMs: number;
   /** time that the cell has held GPUs for parking and restoring */
   overheadMs: number;
-  /** GPU memory without contexts, as its host last told */
+  /** the cell's GPU memory without CUDA contexts, as last reported by its host */
   usedMb: number;
   /** the cards that its process returns to, as a bit set */
   devices: number;
@@ -80,7 +80,7 @@ interface Books {
 /** Time constant of `early`, in slices. */
 const EARLY_SLICES = 30;
 
-/** The key of the session's share. Where users are not known, each session is one. */
+/** The key of the session's share. A session without a known user counts as its own user. */
 export function userOf({ id, user }: { readonly id: number; readonly user: number }): number {
   return user === -1 ? -1 - id : user;
 }

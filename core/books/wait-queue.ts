@@ -5,7 +5,7 @@ import { URGENCY } from './share-book.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 
-/** Waiting executions with one and the same need, in queue order from `head` on. */
+/** Waiting executions with identical resource needs, in queue order from index `head`. */
 export interface WaitClass {
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
@@ -14,16 +14,16 @@ export interface WaitClass {
   head: number;
   /** position of the next candidate in the pass under way; -1 once the class is blocked */
   cursor: number;
-  /** no host has room for another replica of a session with this need; null: not known */
+  /** a session need for which this pass found no migration target; null if none is known */
   unmovable: Readonly<ResourceVector> | null;
 }
 
-/** What one attempt to serve an execution came to. */
+/** The result of one attempt to give an execution its GPUs. */
 export type Served =
   | 'served'
-  /** nothing of the same need can be served either */
+  /** no other execution with the same need can be served either */
   | 'blocked-class'
-  /** only this one cannot */
+  /** this execution is blocked, but others with the same need may not be */
   | 'blocked-self';
 
 /**
@@ -117,7 +117,7 @@ export class WaitQueue {
     return all.sort(this.compare);
   }
 
-  /** Restores the order after what it depends on has changed. */
+  /** Sorts the queue again. Call this after the comparator's inputs have changed. */
   sortAgain(): void {
     for (const group of this.classes.values()) {
       group.entries = group.entries.slice(group.head).sort(this.compare);
@@ -127,8 +127,9 @@ export class WaitQueue {
 
   /**
    * Tries candidates in queue order until each class is blocked or exhausted. `mayServe` skips
-   * whole classes; `serve` must remove what it serves. With `strict` nothing overtakes the head.
-   * With `before`, only what comes before that execution is tried.
+   * whole classes. `serve` must remove the execution from the queue when it succeeds. With
+   * `strict`, the pass stops at the first blocked execution. With `before`, only executions ahead
+   * of that one are tried.
    */
   pass(
     mayServe: (group: WaitClass) => boolean,
@@ -200,7 +201,10 @@ export function byExpectedTime(a: Execution, b: Execution): number {
   return left - right || a.id - b.id;
 }
 
-/** Fair turns: who must not wait, then by priority, then new cells, then who has had least. */
+/**
+ * Fair order: interrupted cells, then starved cells, then ordinary cells, then background cells.
+ * Within each group: by priority, new cells first, then by least recent usage.
+ */
 export function byTurn(a: Execution, b: Execution): number {
   const [left, right] = [a.turn!, b.turn!];
   const isOrdinary = (urgency: number) => urgency === URGENCY.fresh || urgency === URGENCY.none;

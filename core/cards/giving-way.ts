@@ -1,25 +1,25 @@
 /**
- * Which idle process gives way to a cell, and how. The scheduler's books and the agent's book of a
- * host both decide with these functions, so the simulator parks and restarts what a host would.
+ * Decides which idle process gives up its GPUs to a cell, and how. The scheduler and the host's
+ * agent both use these functions, so the simulator parks and restarts the same processes as a host.
  */
 
 /** A process in which CUDA has started. */
 export interface Keeper {
-  /** in the order in which the process sees them */
+  /** the process's GPUs, in the order in which it sees them */
   cards: readonly number[];
   isParked: boolean;
   /** GPU memory on all its cards, contexts included */
   keptMb: number;
   canPark: boolean;
   canRestart: boolean;
-  /** number of its latest lease on its host: the lowest has been idle longest */
+  /** sequence number of the process's latest lease on its host; the lowest has been idle longest */
   turn: number;
 }
 
 /** How a process frees its cards, or its host memory, for another kernel. */
 export type WayOut = 'park' | 'restart';
 
-/** What it takes to have a card, the cheapest first. */
+/** The cost of freeing a GPU, cheapest first. */
 export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
 
 /**
@@ -38,7 +38,7 @@ export function displacedBy<K extends Keeper>(
   const displaced: K[] = [];
   if (excess <= 0) return displaced;
   for (const each of [...parked].sort((a, b) => a.turn - b.turn)) {
-    // A process that could end itself does not displace one that was used after it.
+    // A restartable process does not evict one that was used more recently.
     const yields = each.canRestart && (!keeper.canRestart || each.turn < keeper.turn);
     if (excess <= 0 || !yields || !mayEnd(each)) continue;
     displaced.push(each);
@@ -47,22 +47,28 @@ export function displacedBy<K extends Keeper>(
   return excess <= 0 ? displaced : undefined;
 }
 
-/** Undefined for a process that is stuck. `fits`: there is host memory for parking it. */
+/**
+ * How the process can free its GPUs, or undefined if it is stuck. `fits` says whether there is
+ * enough host memory to park it.
+ */
 export function wayOut(keeper: Keeper, fits: boolean): WayOut | undefined {
   if (keeper.canPark && fits) return 'park';
   return keeper.canRestart ? 'restart' : undefined;
 }
 
-/** For each card of a host: the effort to have it, and the latest turn of those who lose by that. */
+/**
+ * For each GPU of a host: the `EFFORT` to free it, and the highest `turn` among the processes that
+ * would lose it.
+ */
 export interface Survey {
   readonly effort: number[];
   readonly turn: number[];
 }
 
 /**
- * Looks at all cards of a host. A card that parked processes will want back is less empty than one
- * that none does.
- * @param wayOf how a process on the card would give way; 'stays' when it is in nobody's way
+ * Computes the cost of freeing each GPU of a host. A GPU that parked processes will want back takes
+ * no effort, but gets their `turn`, so it ranks after a GPU that nobody uses.
+ * @param wayOf how a process would free the GPU; 'stays' if it need not
  */
 export function survey<K extends Keeper>(
   cards: number,

@@ -1,13 +1,13 @@
 import { displacedBy, EFFORT, type Keeper, survey, type WayOut, wayOut } from './giving-way.ts';
 import type { CardWork, KeptCards, ProcessFacts } from './kept.ts';
 
-/** A lease as a cell holds it. */
+/** A cell's lease on GPUs of this host. */
 interface Lease {
   readonly kernel: string;
   readonly cell: number;
-  /** as the scheduler's books number them */
+  /** the device ids that the scheduler assigned */
   readonly booked: readonly number[];
-  /** what it has of this host, in the order in which the process sees them */
+  /** the devices actually leased, in the order in which the process sees them */
   readonly devices: readonly number[];
   /** a share of each device, which other kernels may share */
   readonly shared: boolean;
@@ -23,21 +23,21 @@ interface KernelKeeper extends Keeper {
 
 export type { WayOut };
 
-/** The devices that a cell has, or why it cannot have any and what must happen before. */
+/** The result of `take`: the leased devices, or the reason why the cell got none. */
 export type Taken = readonly number[] | 'restart-process' | 'busy' | 'unknown-device';
 
-/** What a cell asks of its devices besides their ids. */
+/** A cell's requirements for its devices, besides their ids. */
 export interface Asked {
   readonly shared: boolean;
   /** MB of each device */
   readonly vramMb: number;
 }
 
-/** What the book of a host's GPUs knows of their memory. */
+/** The host's GPU memory sizes and parking settings. */
 export interface GpuMemory {
   /** of each device, MB; 0 where it is not known, and then not counted */
   readonly memoryMb: readonly number[];
-  /** that a process with CUDA takes of each device it sees, used or not, MB */
+  /** size of the CUDA context that a process has on each visible device, used or not, MB */
   readonly contextMb: number;
   /** host memory for parked processes; left out, none is parked */
   readonly parkedMb?: number;
@@ -50,11 +50,11 @@ const UNKNOWN: GpuMemory = { memoryMb: [], contextMb: 0 };
 const NO_WORK: CardWork = { process: 'kept', parkings: 0, restarts: 0 };
 
 /**
- * The GPUs of a host, the cells that lease them and the idle processes that keep them. The
- * scheduler's books say how many cards a cell has, and which cells share one. This book has the
- * last word on which cards they are: a cell gets those of its own process, then empty ones, then
- * those whose keeper has been idle longest. It outlives a gateway, and gives out nothing that is
- * occupied, whatever the scheduler's books say.
+ * The agent's record of a host's GPUs: which cells lease them and which idle processes keep memory
+ * on them. The scheduler decides how many GPUs a cell gets, and which cells share one. This class
+ * decides which GPUs: those of the cell's own process, then empty ones, then those whose process
+ * has been idle longest. It outlives a gateway, and never leases an occupied GPU, whatever the
+ * scheduler says.
  */
 export class HostGpus {
   readonly count: number;
@@ -63,11 +63,11 @@ export class HostGpus {
   /** by kernel: the lease that its suspended cell had, and needs again */
   readonly #suspended = new Map<string, Lease>();
   readonly #keepers = new Map<string, KernelKeeper>();
-  /** of a kernel's process: all devices that it ever had, and those of its latest lease */
+  /** by kernel: all devices ever leased to its process, and those of the latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
-  /** keepers that another kernel's cell has asked to give way, with that kernel */
+  /** by kernel: a pending request to free its GPUs, and the kernel that made the request */
   readonly #wanted = new Map<string, { way: WayOut; by: string }>();
-  /** by kernel: what was done so that its next cell can start */
+  /** by kernel: the parkings, restarts and restores done so that its next cell can start */
   readonly #work = new Map<string, CardWork>();
   #turns = 0;
   #dead: readonly number[] = [];
@@ -79,8 +79,8 @@ export class HostGpus {
   }
 
   /**
-   * From now on no cell gets a device that is `dead`, and one that is `unwelcome` only when there is
-   * no other: until the gateway's books have one less, they count with it.
+   * Stops leasing `dead` devices. An `unwelcome` device is leased only as a last resort, because
+   * the scheduler keeps counting on it until the gateway has excluded it.
    */
   avoid(dead: readonly number[], unwelcome: readonly number[]): void {
     this.#dead = dead;
@@ -98,10 +98,12 @@ export class HostGpus {
   }
 
   /**
-   * Leases as many devices to a cell of `kernel` as are `booked`, all or none. `restart-process`
-   * when its process is bound to others: it must be started anew from its state and `unbind` be
-   * called first. `busy` also while other processes have yet to give way: see `wayOut`. A parked
-   * process must be restored before the cell runs, and `restored` be called.
+   * Leases as many devices to a cell of `kernel` as are `booked`, all or none.
+   *
+   * Returns `restart-process` if the kernel's process is bound to other devices: the caller must
+   * restart it from its saved state and call `unbind` first. Returns `busy` if the devices are
+   * taken, or other processes have yet to free them (see `wayOut`). If the process is parked, the
+   * caller must restore it and call `restored` before the cell runs.
    */
   take(kernel: string, cell: number, booked: readonly number[], asked: Asked = WHOLE): Taken {
     if (booked.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
@@ -138,7 +140,8 @@ export class HostGpus {
     const own = keeper.cards.slice(0, booked.length);
     const needed = keeper.isParked ? keeper.cards : own;
     if (own.length === booked.length && needed.every((id) => allowed.includes(id))) return own;
-    // The end of a neighbour's cell is still on its way here, or that cell has no GPU and is short.
+    // A booked GPU may be busy only briefly: a neighbour's cell has ended and the agent has not
+    // heard yet, or the neighbour runs a short cell without a GPU.
     const isLate = (id: number): boolean =>
       booked.includes(id) &&
       [...this.#leasing(id), ...this.#residents(id)].some(
@@ -148,12 +151,12 @@ export class HostGpus {
       if (!asked.shared && own.some(isLate)) return 'busy';
     if (this.#memory.moves && keeper.isParked && keeper.cards.length === booked.length)
       return others;
-    // Waiting brings a process no more cards than it has, and no dead one back.
+    // Waiting is no use if the process has too few GPUs, or one of them is dead.
     const canWait = own.length === booked.length && !own.some((id) => this.#dead.includes(id));
     return canWait && !keeper.canRestart ? 'busy' : 'restart-process';
   }
 
-  /** What others have who share the same devices in the books. */
+  /** The actual devices of other kernels' shared leases that have the same booked ids. */
   #sharedAs(kernel: string, booked: readonly number[]): number[] {
     const leases = [...this.#leases.values()].filter((each) => each.shared);
     return booked.flatMap((id) => {
@@ -186,7 +189,10 @@ export class HostGpus {
     return free.sort((a, b) => compare(a.cost, b.cost) || a.id - b.id).map(({ id }) => id);
   }
 
-  /** Kernels that keep this device without a lease, where there must be none or is no room. */
+  /**
+   * Other kernels whose processes occupy this device without a lease, and must leave it. None must
+   * leave if the request is for a share that fits beside them.
+   */
   #inTheWay(id: number, kernel: string, asked: Asked): string[] {
     if (asked.shared && this.#hasRoom(id, kernel, asked)) return [];
     const leasing = this.#leasing(id);
@@ -256,21 +262,24 @@ export class HostGpus {
     this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
   }
 
-  /** Counts it for the cell that asked, if the kernel's process was asked to give way. */
+  /**
+   * If the kernel was asked to free its GPUs, clears the request, counts the parking or restart for
+   * the requesting kernel and returns true.
+   */
   #gaveWay(kernel: string, how: 'parkings' | 'restarts'): boolean {
     const by = this.#wanted.get(kernel)?.by;
     if (by !== undefined) this.#note(by, { [how]: (this.#work.get(by)?.[how] ?? 0) + 1 });
     return this.#wanted.delete(kernel);
   }
 
-  /** What was done for the kernel's cell since the last call. */
+  /** Returns and resets the work done to start the kernel's cell. */
   workFor(kernel: string): CardWork {
     const work = this.#work.get(kernel) ?? NO_WORK;
     this.#work.delete(kernel);
     return work;
   }
 
-  /** Ends a cell's lease, and gives the devices that it had; none when there is no such lease. */
+  /** Ends a cell's lease and returns its devices, or an empty list if there was no lease. */
   release(kernel: string, cell: number): readonly number[] {
     const lease = this.#leases.get(keyOf(kernel, cell));
     this.#leases.delete(keyOf(kernel, cell));
@@ -285,7 +294,7 @@ export class HostGpus {
     const cards =
       this.#keepers.get(kernel)?.cards ?? this.#leases.get(keyOf(kernel, cell))?.devices;
     let roomMb = parkedMb - (cards?.length ?? 0) * contextMb;
-    // A suspended cell that changes places with this one is about to leave host memory.
+    // A suspended cell that will resume on these GPUs is about to free its host memory.
     let leavingMb = 0;
     for (const {
       kernel: other,
@@ -302,8 +311,9 @@ export class HostGpus {
   }
 
   /**
-   * Ends the lease of a cell that goes on later, and gives its devices. With `usedMb` its process
-   * has been parked, and idle ones end where host memory is short.
+   * Ends a suspended cell's lease, remembers it for `reclaim` and returns its devices. `usedMb` is
+   * given if the process was parked; other parked processes are then asked to restart if host
+   * memory is short.
    */
   suspend(kernel: string, cell: number, usedMb: number | undefined): readonly number[] {
     const lease = this.#leases.get(keyOf(kernel, cell));
@@ -320,7 +330,7 @@ export class HostGpus {
     return lease.devices;
   }
 
-  /** Leases a suspended cell its own devices again. Undefined while others have yet to leave them. */
+  /** Gives a suspended cell its lease back. Returns undefined while the devices are occupied. */
   reclaim(kernel: string, cell: number): readonly number[] | undefined {
     const lease = this.#suspended.get(kernel);
     if (lease?.cell !== cell) return undefined;
@@ -348,12 +358,12 @@ export class HostGpus {
     return leases.map(({ kernel, cell }) => ({ kernel, cell }));
   }
 
-  /** The kernel's cell no longer waits, so nobody must give way for it. */
+  /** Cancels this kernel's requests that other processes free their GPUs. */
   withdraw(kernel: string): void {
     for (const [other, { by }] of this.#wanted) if (by === kernel) this.#wanted.delete(other);
   }
 
-  /** How the kernel's process is to give way to another's cell; undefined while none asks. */
+  /** How the kernel's process has been asked to free its GPUs; undefined if it has not. */
   wayOut(kernel: string): WayOut | undefined {
     return this.#wanted.get(kernel)?.way;
   }
@@ -407,7 +417,7 @@ export class HostGpus {
     if (this.#gaveWay(kernel, 'restarts')) this.#note(kernel, { process: 'rebuilt' });
   }
 
-  /** The kernel is gone from this host. */
+  /** Forgets a kernel that has left this host, including its leases. */
   forget(kernel: string): void {
     this.unbind(kernel);
     this.withdraw(kernel);
@@ -417,8 +427,9 @@ export class HostGpus {
   }
 
   /**
-   * Devices were seen in use by a kernel's process: binds it. Gives those that it must not use:
-   * `never` leased to it, or `taken` by another kernel since.
+   * Records that the kernel's process was seen using these devices, and binds it. Returns the
+   * devices that it must not use: those `never` leased to it, and those `taken` by another kernel
+   * since.
    */
   seen(kernel: string, used: readonly number[]): { never: number[]; taken: number[] } {
     const had = this.#had.get(kernel);
@@ -432,7 +443,7 @@ export class HostGpus {
     return { never, taken: fair.filter(lost) };
   }
 
-  /** What the kernel's process keeps; undefined until CUDA has started in it. */
+  /** The state of the kernel's process on its GPUs; undefined until CUDA has started in it. */
   keptBy(kernel: string): KeptCards | undefined {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return undefined;

@@ -9,7 +9,9 @@ import type { CardPlan } from '../effects.ts';
 import { displacedBy, survey, wayOut } from './giving-way.ts';
 import type { KeptCards, ProcessFacts } from './kept.ts';
 
-/** What the processes of replicas keep on their hosts' cards, and what a cell's start does to it. */
+/**
+ * The scheduler's model of the GPU memory that replicas keep, and of how a cell's start changes it.
+ */
 
 const NOBODY: readonly number[] = [];
 const AS_IT_IS: CardPlan = { start: 'kept', parked: NOBODY, restarted: NOBODY };
@@ -23,12 +25,12 @@ function displaced(state: State, host: Host, keeper: BookedKeeper): BookedKeeper
   return displacedBy(keeper, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
 }
 
-/** Cards that a cell needs, where a share needs one. */
+/** The number of GPUs that a cell needs. A fraction of a GPU counts as one. */
 export function cardsFor(gpuMillis: number): number {
   return Math.ceil(gpuMillis / 1000);
 }
 
-/** Its tensors and caches, without the contexts. */
+/** The process's GPU memory for tensors and caches, without its CUDA contexts. */
 export function usedMbOf({ config }: State, { keptMb, cards }: BookedKeeper): number {
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
@@ -38,7 +40,7 @@ export function suits(keeper: BookedKeeper | undefined, gpuMillis: number): keep
   return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= cardsFor(gpuMillis);
 }
 
-/** The cards of its own that the process lacks for a cell that suits it, as a bit set. */
+/** The process's own GPUs that a cell needs but others occupy, as a bit set. Requires `suits`. */
 export function takenCards(host: Host, keeper: BookedKeeper, gpuMillis: number): number {
   const usable = host.freeDevices | host.heldDevices;
   // A parked process returns to all its cards, also when the cell asks for fewer.
@@ -54,15 +56,15 @@ export function isMovable({ config }: State, keeper: BookedKeeper, gpuMillis: nu
 }
 
 /**
- * The devices for a cell in this container, as a bit set: those of its process, else empty ones,
- * else those whose keepers have been idle longest. 0 leaves the choice to the host's book. Cards
- * that were held for the process are free afterwards.
+ * Chooses the devices for a cell in this container, as a bit set: those of its process, else empty
+ * ones, else those whose processes have been idle longest. Returns 0 to let `allocateOn` choose.
+ * Also releases the GPUs held for this process, so that the cell can lease them.
  */
 export function chooseCards(state: State, host: Host, container: number, gpuMillis: number) {
   if (!state.keepsCards || gpuMillis === 0) return 0;
   const own = keeperOf(host, container);
   if (own !== undefined && own.held !== 0) {
-    // Shares of one card may all be stuck there.
+    // Also release a GPU that this process shares with other stuck processes.
     const held = own.held | (host.heldDevices & own.devices);
     holdDevices(state, host, host.heldDevices & ~held);
     markHost(state, host.id);
@@ -99,7 +101,7 @@ export function awaitedCards(state: State, host: Host): number {
   return awaited;
 }
 
-/** Host memory that is left for parking a running cell. Idle processes that can restart give way. */
+/** Host memory left for parking a running cell. Idle processes that can restart do not count. */
 export function roomToSuspendMb(state: State, host: Host): number {
   let roomMb = parkedBudgetMb(state, host);
   for (const { isParked, isBusy, canRestart, keptMb } of host.keepers)
@@ -107,7 +109,10 @@ export function roomToSuspendMb(state: State, host: Host): number {
   return roomMb;
 }
 
-/** The process of a suspended cell is in host memory. Idle ones end where that is too little. */
+/**
+ * Records that a suspended cell's process is parked, and ends idle parked processes if host memory
+ * is short.
+ */
 export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
   const keeper = keeperOf(host, execution.container);
   if (keeper === undefined) return;
@@ -124,8 +129,8 @@ export function parkSuspended(state: State, host: Host, execution: Execution, us
 }
 
 /**
- * Chooses the cards of a cell again, which got them before its replica was moved. False when a
- * process that cannot give way now is on them.
+ * Chooses a cell's GPUs again, because they were allocated before its replica migrated. Returns
+ * false if a busy or stuck process occupies the chosen GPUs.
  */
 export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
   if (!state.keepsCards || execution.devices === 0) return true;
@@ -139,13 +144,16 @@ export function chooseAgain(state: State, host: Host, execution: Execution): boo
   );
 }
 
-/** Enters a run that begins on its devices: who gives way, and what becomes of its own process. */
+/**
+ * Records that a run begins on its devices. Returns which other processes are parked or restarted,
+ * and how the cell's own process starts.
+ */
 export function takeCards(state: State, host: Host, execution: Execution): CardPlan {
   const own = keeperOf(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
-  // At once, since the next cell may start in this same pass. With less host memory left, a pinned
-  // process may be stuck now.
+  // Update the held GPUs now, because the next cell may start in the same pass. Parking has used up
+  // host memory, so a process that cannot restart may have become stuck.
   if (hasMore || plan.parked !== NOBODY) {
     holdCards(state, host);
     markHost(state, host.id);
@@ -178,7 +186,7 @@ function enterRun(
   if (!stays || start === 'new') setCards(own, devicesIn(leased));
   own.hasEnded = false;
   own.turn = ++host.turns;
-  // Shares fit beside whatever is on their card; the host's agent counts their memory.
+  // A fractional cell evicts nobody here: the host's agent checks whether its memory fits.
   const plan = need.gpuMillis < 1000 ? undefined : clearCards(state, host, own);
   own.isParked = false;
   if (plan !== undefined) return { start, ...plan };
@@ -240,7 +248,7 @@ export function endProcess(keeper: BookedKeeper): void {
   keeper.canRestart = true;
 }
 
-/** A cell has left its process on the cards that the books assume. */
+/** Records that CUDA has started in the process, on the GPUs that the scheduler assigned. */
 export function noteProcess(state: State, host: Host, container: number, facts: ProcessFacts) {
   const keeper = keeperOf(host, container);
   if (keeper === undefined || keeper.devices === 0) return;
@@ -250,7 +258,7 @@ export function noteProcess(state: State, host: Host, container: number, facts: 
   keeper.canRestart = facts.canRestart;
 }
 
-/** What a process keeps, as its host reports; undefined: CUDA has not started in it. */
+/** Applies a host's report on a process's GPUs. `kept` is undefined if CUDA has not started. */
 export function noteKept(state: State, container: number, kept: KeptCards | undefined): void {
   if (agreesWithBooks(state, container, kept)) return;
   const { host: id, session } = state.containers.get(container)!;
@@ -276,7 +284,7 @@ export function noteKept(state: State, container: number, kept: KeptCards | unde
   keeper.canRestart = kept.canRestart;
 }
 
-/** Whether a report would change nothing. One that names cards which the host lacks is ignored. */
+/** Whether a report would change nothing. A report that names GPUs the host lacks is ignored. */
 export function agreesWithBooks(state: State, container: number, kept: KeptCards | undefined) {
   const known = state.containers.get(container);
   if (!state.keepsCards || known?.role !== 'replica') return true;
@@ -296,7 +304,7 @@ export function agreesWithBooks(state: State, container: number, kept: KeptCards
   );
 }
 
-/** The replica has gone, or its process has died. */
+/** Removes the record of a process whose replica has gone, or which has died. */
 export function forgetKeeper(state: State, host: Host, container: number): void {
   const keeper = keeperOf(host, container);
   if (keeper === undefined) return;
@@ -305,7 +313,10 @@ export function forgetKeeper(state: State, host: Host, container: number): void 
   markHost(state, host.id);
 }
 
-/** Another replica runs a cell, so the agent restarts the last executor: its cards are outdated. */
+/**
+ * Records that the agent restarts the last executor, whose GPU memory is outdated once another
+ * replica has run a cell.
+ */
 export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
   const replica = replicas[lastReplica];
   const host = state.hosts[replica?.host ?? -1];
@@ -324,7 +335,7 @@ export function holdCards(state: State, host: Host): void {
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
   let misbooked = 0;
-  // Those that cannot restart come first for the budget, but may not all fit into it.
+  // Processes that cannot restart get the parking budget first, but may not all fit into it.
   let pinnedMb = 0;
   for (const keeper of host.keepers)
     if (keeper.isParked && !keeper.canRestart) pinnedMb += keeper.keptMb;
@@ -343,11 +354,11 @@ export function holdCards(state: State, host: Host): void {
     if (keeper.isBusy) continue;
     for (const card of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
       if ((host.sharedMillis[card] ?? 0) === 0) misbooked++;
-    // The queue looks for idle GPUs only, and would pass over the cell of this process.
+    // Mark this process's waiting cell: the queue checks only idle GPUs, and would skip it.
     const active = state.executions.slots[state.sessions[keeper.session]!.active];
     if (active?.state === 'gpu-wait') markCell(state, active.slot);
   }
-  // A cell that was booked onto a stuck card has got another one from the agent.
+  // If a cell was assigned a stuck GPU, the agent gave it another one. Hold that many more.
   if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
   holdDevices(state, host, held);
 }
@@ -360,7 +371,7 @@ function mayHold({ keepers, freeDevices }: Host): boolean {
   return false;
 }
 
-/** GPUs of the host that stuck processes of other sessions hold, for who knows how long. */
+/** The number of the host's GPUs that other sessions' stuck processes hold indefinitely. */
 export function stuckGpus(host: Host, session: number): number {
   let held = 0;
   for (const keeper of host.keepers)
@@ -368,7 +379,7 @@ export function stuckGpus(host: Host, session: number): number {
   return countBits(held);
 }
 
-/** GPUs that count as the session's beyond those of its running cell. */
+/** The number of GPUs that the session's processes hold beyond the lease of its running cell. */
 export function heldGpus(state: State, session: Session): number {
   let held = 0;
   for (const { host, container } of session.replicas)

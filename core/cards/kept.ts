@@ -18,7 +18,7 @@ export interface KeptCards {
   readonly canRestart: boolean;
 }
 
-/** What a cell's start took on its host, for reports. */
+/** The work that a host did to start a cell, for reports. */
 export interface CardWork {
   /** `restored` from host memory, or `rebuilt` from saved state after its process gave way */
   readonly process: 'kept' | 'restored' | 'rebuilt';
@@ -27,7 +27,7 @@ export interface CardWork {
   readonly restarts: number;
 }
 
-/** What a process on the cards of its lease is like. */
+/** A process's GPU memory use, and whether it can be parked or restarted. */
 export interface ProcessFacts extends Pick<KeptCards, 'canPark' | 'canRestart'> {
   /** tensors and caches on all its cards, without the contexts */
   readonly usedMb: number;

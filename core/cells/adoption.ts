@@ -16,8 +16,8 @@ import { beginRun } from './run.ts';
 import { awaitTurn, giveBack } from './suspension.ts';
 
 /**
- * Taking over kernels and cells that a scheduler before this one has placed and started. What is
- * reported is entered in the books as if it had been decided here.
+ * Takes over the kernels and running cells of a previous scheduler, as after a gateway restart.
+ * They are recorded as if this scheduler had placed and started them.
  */
 
 /** The reports of one host are all adopted within this time. */
@@ -79,7 +79,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const need = state.policy.dynamicRequests ? event.need : session!.need;
   const allocates = !state.reserves;
   if (allocates && host!.heldDevices !== 0) {
-    // The cell runs, whatever the books hold for others; those get what is left.
+    // The cell is already running, so release all held GPUs. `holdCards` recomputes them later.
     holdDevices(state, host!, 0);
     markHost(state, host!.id);
   }
@@ -99,7 +99,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = -1;
   execution.attempt = event.attempt;
-  // What happened before is not known in steps.
+  // The breakdown of the time before adoption is unknown, so charge all of it to `gateway`.
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;
@@ -115,7 +115,10 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   beginRun(state, session!, execution, event.replica, state.containers.get(container)!);
 }
 
-/** As after `beginRun` and a suspension. The effect `execute` of this run has no GPUs. */
+/**
+ * Adopts a suspended cell by starting a run and suspending it at once. The run's `execute` effect
+ * has no GPUs.
+ */
 function adoptSuspended(state: State, execution: Execution, event: ExecutionAdopted, id: number) {
   const container = state.containers.get(id)!;
   const { need } = execution;
@@ -127,13 +130,13 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
   giveBack(state, execution);
   execution.need = need;
   awaitTurn(state, execution, event.devices);
-  // The cell that has its cards may be adopted next.
+  // Delay resuming: the cell that now runs on these GPUs may not have been adopted yet.
   const at = state.now + ADOPTION_MS;
   execution.turn!.refusedUntil = at;
   state.effects.push({ kind: 'set-timer', timer: 'resume', key: host.id, at });
 }
 
-/** Enters the container that an adopted cell has for itself. */
+/** Registers the container of an adopted cell, under policies with a container for each cell. */
 function adoptContainer(state: State, id: number, host: Host, execution: Execution): void {
   const container = newContainer(id, host.id, 'execution');
   container.session = execution.session;

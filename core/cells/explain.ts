@@ -6,7 +6,7 @@ import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../record/reasons.ts';
 
-/** Records why each host cannot serve the execution that is being explained, and no other. */
+/** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function explainRefusals(state: State, execution: Execution): void {
   const { explain } = state;
   if (explain === null || explain.session !== execution.session) return;

@@ -16,7 +16,7 @@ import {
 } from '../hosts/spread.ts';
 import { noteReason } from './answer.ts';
 
-/** What is done for gangs that wait: hosts are asked for, and after a long wait reserved. */
+/** Provisions hosts for waiting gangs, and reserves hosts for a gang that has waited long. */
 
 /** Asks for the hosts that waiting gangs lack, oldest first. */
 export function askForGangHosts(state: State): void {
@@ -31,7 +31,8 @@ export function askForGangHosts(state: State): void {
     if (isComing) noteReason(gang, 'scaled-out');
     const step = isComing ? STEP.provisioning : STEP.queue;
     if (gang.step !== step && !gang.started) enterStep(gang, step, state.now);
-    // The cluster cannot grow enough for this one, and younger ones must not take its places.
+    // The cluster cannot grow enough for this gang. Stop, so that younger gangs do not use up the
+    // host limit.
     if (taken === undefined) return;
   }
 }
@@ -58,8 +59,9 @@ function roomWithNewHosts(
 }
 
 /**
- * Only the oldest execution may keep hosts for a gang, and a gang that is oldest takes over all
- * reservations: two that each kept a part of what they need would wait for each other for ever.
+ * Prevents deadlock between reservations: two executions that each reserved part of what they need
+ * would wait for each other for ever. So only the oldest execution may reserve hosts as a gang, and
+ * if the oldest is a gang, all other reservations end.
  */
 export function withdrawRivalReservations(state: State, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;

@@ -9,7 +9,7 @@ import { idleRoom, pack, shareOf } from '../hosts/spread.ts';
 import { noteReason } from './answer.ts';
 import { beginRun } from './run.ts';
 
-/** Keeps the draws of a gang's containers apart from each other and from later attempts. */
+/** Spaces out attempt numbers, so that each container of a gang gets its own random draws. */
 const ATTEMPTS_PER_PART = 1 << 16;
 
 /**

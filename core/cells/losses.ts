@@ -16,7 +16,7 @@ import { noteReason, retry } from './answer.ts';
 import { runAgain } from './run.ts';
 import { cardsToResume } from './suspension.ts';
 
-/** Containers, hosts and devices that fail, and what that means for what was on them. */
+/** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 
 /** A host is gone with all that ran on it. */
 export function hostLost(state: State, id: number): void {
@@ -66,7 +66,7 @@ function loseReplica(state: State, session: Session, container: Container): void
   if (active?.container === container.id && isUnderWay(active)) runAgain(state, active);
 }
 
-/** The container that an execution had for itself is gone. */
+/** Handles the loss of a container that was started for a single execution. */
 function loseExecution(state: State, session: Session, container: Container): void {
   const execution = activeCell(state, session);
   if (!execution || !usesContainer(execution, container.id)) return;
@@ -80,7 +80,7 @@ function loseExecution(state: State, session: Session, container: Container): vo
   }
 }
 
-/** A device must not be used any more; what runs on it is lost. */
+/** Takes a device out of use, and aborts the work that uses it. */
 export function deviceExcluded(state: State, id: number, device: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'pending' || host.state === 'gone') return;
@@ -98,7 +98,7 @@ export function deviceExcluded(state: State, id: number, device: number): void {
     endProcess(keeper);
     markHost(state, id);
   }
-  // First, so that what is ended below does not get it again.
+  // Exclude the device first, so that the leases ended below do not return it to the free set.
   excludeDevice(host, device);
   state.index.touch(host);
   // The hosts that a gang has reserved may be too few now.
@@ -117,8 +117,9 @@ function holdsDevice(lease: Lease, device: number): boolean {
 }
 
 /**
- * Ends what holds the device: a run on a replica is void and the replica stays; a container that
- * holds it for as long as it lives, or is started to use it, stops.
+ * Ends the container's use of the device. If only a cell on a replica leases the device, the run is
+ * aborted and the replica stays. A container that holds the device for its lifetime, or was started
+ * to use it, is stopped.
  */
 function endUseOf(state: State, host: Host, container: Container, device: number): void {
   const session = state.sessions[container.session]!;

@@ -16,9 +16,9 @@ import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { stoodStillMs } from './suspension.ts';
 
-/** What becomes of a run: it ends and is answered, yields, is suspended, or fails. */
+/** Handles the outcomes of a run: it completes, yields, is suspended or fails. */
 
-/** The execution of an outcome event; null when the event is of a run that is void. */
+/** The execution that an outcome event refers to; null if the event's ticket is stale. */
 function current(state: State, slot: number, ticket: number): Execution | null {
   const execution = state.executions.slots[slot];
   return ticket !== 0 && execution?.ticket === ticket ? execution : null;
@@ -96,7 +96,7 @@ export function failed(state: State, event: ExecutionFailed): void {
   answer(state, execution, 'aborted');
 }
 
-/** The target could not bind its GPUs after all: the next replica is asked, or one is moved. */
+/** The executor could not bind its GPUs after all. Tries another replica, or a new attempt. */
 export function yielded(state: State, event: ExecutionYielded): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
@@ -108,7 +108,7 @@ export function yielded(state: State, event: ExecutionYielded): void {
   execution.ticket = 0;
   execution.immediate = false;
   execution.yielded |= 1 << execution.replica;
-  // A container that is there for executions only, and cannot run one, is of no use to the next.
+  // Stop a per-execution container that yielded: it would be of no use to the next cell either.
   const container = state.containers.get(execution.container);
   stopOtherParts(state, execution, execution.container);
   if (!state.keepsKernels && container !== undefined) stopContainer(state, container);
@@ -117,12 +117,12 @@ export function yielded(state: State, event: ExecutionYielded): void {
     execution.state = 'new';
     markCell(state, execution.slot);
   } else {
-    // No other replica can lead: this attempt is over.
+    // No other replica can run the cell, so this attempt has failed.
     retry(state, execution);
   }
 }
 
-/** The policy took the devices away; the rest of the work waits its turn. */
+/** The policy has suspended the cell and taken its GPUs. The remaining work is scheduled again. */
 export function suspended(state: State, event: ExecutionSuspended): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;

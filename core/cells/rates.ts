@@ -37,7 +37,10 @@ export function rateOf(state: State, execution: Execution): number {
   return speed * own;
 }
 
-/** Tells the driver of the new rates of what runs on some hosts, after `except` came or went. */
+/**
+ * Sends the driver the new rates of the other cells on these hosts, after `except` has started or
+ * stopped.
+ */
 export function updateRates(state: State, hosts: readonly number[], except: Execution): void {
   for (const id of hosts.flatMap((host) => state.hosts[host]!.containers)) {
     const { session } = state.containers.get(id)!;

@@ -64,7 +64,7 @@ function pushExecute(
 ): void {
   const { policy } = state;
   const lease = state.reserves ? session.replicas[execution.replica]! : partsOf(execution)[0]!;
-  // The container holds the state as the session left it: neither has run anything else since.
+  // Warm: this container ran the session's last cell and nothing since, so it has the state.
   const isWarm = container.lastSession === session.id && session.lastContainer === container.id;
   const loadsOnce = policy.deviceLoad === 'once';
   state.effects.push({
@@ -116,7 +116,7 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
   return host;
 }
 
-/** Another run of the same cell would begin with no suspension behind it. */
+/** Ends the cell's fair-share accounting and resets it, so that a rerun starts afresh. */
 function leaveTurns(state: State, execution: Execution): void {
   if (execution.state === 'suspended') {
     stopWaiting(state, execution);
@@ -125,7 +125,7 @@ function leaveTurns(state: State, execution: Execution): void {
   execution.turn = newTurn(execution.turn!.isBackground);
 }
 
-/** Its containers have served: those that are there for a single execution end or join the pool. */
+/** After a run, stops the execution's containers or returns them to the pool. Replicas stay. */
 export function returnContainers(state: State, execution: Execution): void {
   for (const { container: id } of partsOf(execution)) {
     const container = state.containers.get(id);
@@ -146,7 +146,7 @@ function returnContainer(state: State, container: Container, execution: Executio
   returnToPool(state, host, container);
 }
 
-/** The run has no result and its GPUs come back: all its time is lost. */
+/** Ends a run that has no result: releases its GPUs and counts all its time as lost. */
 export function loseRun(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   execution.ticket = 0;

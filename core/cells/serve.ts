@@ -20,9 +20,9 @@ import { beginRun } from './run.ts';
 import { resume } from './suspension.ts';
 
 /**
- * One attempt to bind GPUs to an execution: on its kernel, or in a container of its own. `only` is
- * the one host on which something has changed since the last attempt; null when any may serve it.
- * `group` remembers for a pass of the queue that moving a replica is in vain.
+ * Makes one attempt to bind GPUs to an execution, on its kernel or in a container of its own.
+ * `only` is the single host that has changed since the last attempt, or null to consider all hosts.
+ * `group` caches, for one pass over the queue, that no migration target exists.
  */
 export function serve(
   state: State,
@@ -117,8 +117,8 @@ function migrate(
 }
 
 /**
- * A missing replica, if any; else never the last executor while another exists, then the one on the
- * host with least idle GPUs, then the lowest host id.
+ * Chooses the replica to migrate: a missing one if any, else the ready one whose host has the
+ * fewest idle GPUs, then the lowest id. The last executor moves only if no other replica can.
  */
 function replicaToMove(state: State, session: Session): number {
   let chosen = -1;
@@ -176,7 +176,7 @@ function serveInContainer(
   execution.replica = 0;
   execution.state = 'container-wait';
   enterStep(execution, STEP.container_start, state.now);
-  // A warm container of a pool may be immediate; a start of any kind is not.
+  // Only a warm container under a pool policy still counts as an immediate start.
   if (start === 'cold' || state.policy.container !== 'pool') execution.immediate = false;
   noteReason(execution, start === 'cold' ? 'cold-start' : 'prewarmed');
   return 'served';

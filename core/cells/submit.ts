@@ -74,7 +74,7 @@ function waitingCell(state: State, session: Session, cell: number): Execution | 
   return runs ? undefined : execution;
 }
 
-/** Gives back what was done so that it could run; a replica that is on its way still arrives. */
+/** Releases the resources taken for a cell that has not started. A migration still completes. */
 function withdraw(state: State, session: Session, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   if (execution.state !== 'container-wait') return;

@@ -37,7 +37,7 @@ export function startWaiting(state: State, execution: Execution): void {
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
   if (session.pinned) {
-    // After a while it need not be the pinned executor.
+    // Wake the cell when `pinWaitMs` expires and another replica may run it.
     const at = state.now + state.config.pinWaitMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
@@ -47,7 +47,10 @@ export function startWaiting(state: State, execution: Execution): void {
   fact(state, 'wait', -1, execution.session, execution.cell, gpus, execution.reason);
 }
 
-/** A cell still cannot start: its time to wait for its own cards has ended, or has become longer. */
+/**
+ * Updates a cell that still cannot start: renews the timer if it still waits for its own GPUs, or
+ * looks for a pending host if that wait has expired.
+ */
 export function keepWaiting(state: State, execution: Execution): void {
   const at =
     execution.waitingSince + ownCardWaitMs(state, state.sessions[execution.session]!, execution);
@@ -57,14 +60,16 @@ export function keepWaiting(state: State, execution: Execution): void {
   } else if (execution.awaitedOwnCard) countOnHosts(state, execution);
 }
 
-/** Has the execution count on a host that is coming, and charges its wait to that or the queue. */
+/** Matches the execution to a pending host, and charges its wait to provisioning or the queue. */
 function countOnHosts(state: State, execution: Execution): void {
   if (execution.state === 'suspended') return;
-  // No new host has its cards, and none is worth starting for a background cell.
+  // A new host cannot help a cell that waits for its own GPUs, and background cells never scale
+  // out.
   const session = state.sessions[execution.session]!;
   if (!awaitsOwnCard(state, session, execution) && execution.turn?.isBackground !== true)
     nominate(state, execution);
-  // A fixed cluster does not scale out. Live, its pending hosts are places that nobody has joined.
+  // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
+  // agent has joined yet.
   const scalesOut = execution.nominated !== -1 && !state.config.fixed;
   if (scalesOut) noteReason(execution, 'scaled-out');
   const step = scalesOut ? STEP.provisioning : STEP.queue;
@@ -82,14 +87,14 @@ export function stopWaiting(state: State, execution: Execution): void {
   if (execution.parts !== undefined) markFleet(state);
 }
 
-/** Whether something else comes first, where nothing may overtake the head of the queue. */
+/** With `strictOrder`, whether the head of the queue comes before this execution. */
 export function mustQueue(state: State, execution: Execution): boolean {
   if (!state.config.strictOrder) return false;
   const head = state.queue.first();
   return head !== undefined && state.queue.compare(head, execution) < 0;
 }
 
-/** After a long wait the oldest execution keeps hosts that could suit it for itself. */
+/** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
 export function reserveForOldest(state: State, hosts: readonly number[]): void {
   const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
   if (oldest === undefined) return;
@@ -108,7 +113,7 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
   }
 }
 
-/** A host on which a process has become stuck may never serve the cell that it is reserved for. */
+/** Ends a reservation if stuck processes now keep the host from ever serving the cell. */
 export function endVainReservation(state: State, host: Host): void {
   if (host.reservedFor === -1 || host.heldDevices === 0) return;
   const execution = state.executions.slots.find(({ reserved }) => reserved.includes(host.id))!;
@@ -132,7 +137,7 @@ function couldSuit(state: State, host: Host, execution: Execution): boolean {
   return state.policy.migrates && couldHold(state, host, session);
 }
 
-/** Renews what waiting executions expect of hosts that are coming, oldest first. */
+/** Matches waiting executions that have no pending host to one, in queue order. */
 export function countOnHostsAgain(state: State): void {
   if (state.queue.size === 0 || state.config.scaling === 'none') return;
   if (state.pending.length === 0 && !mayProvision(state)) return;

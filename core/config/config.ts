@@ -25,7 +25,7 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
   return { ...config } as unknown as Config;
 }
 
-/** Options under which this version behaves as those did that lacked them. */
+/** Values for newer options that reproduce the behaviour of versions without those options. */
 export const BEFORE_THESE_OPTIONS: PartialConfig = {
   gpuMemory: 'reloaded',
   idleBufferHosts: 0,

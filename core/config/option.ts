@@ -1,5 +1,5 @@
 /**
- * How far a default can be trusted: measured by us, read in the reference's code, in summaries of
+ * Where a default comes from: our measurements, the reference implementation's code, summaries of
  * its paper, or a guess.
  */
 export type OptionSource = 'measured' | 'code' | 'summary' | 'guess';
@@ -52,7 +52,7 @@ export interface ChoiceOption<C extends string> extends Described {
   readonly choices: readonly C[];
 }
 
-/** A free word whose legal values only the registries know. */
+/** A name, such as a placement's, whose valid values are listed in a registry elsewhere. */
 export interface NameOption extends Described {
   readonly type: 'name';
   readonly default: string;
@@ -72,8 +72,8 @@ export type Option =
   | StructureOption<unknown>;
 
 /**
- * An option as it is written down: an object that reads itself. Where it says nothing else, a
- * number is whole and from 0 to 1,000,000,000, and has no unit.
+ * The short form in which an option is declared; `inGroup` completes it. By default, a number is an
+ * integer from 0 to 1,000,000,000 and has no unit.
  */
 interface Written {
   readonly default: unknown;

@@ -1,6 +1,9 @@
 import { inGroup } from './option.ts';
 
-/** How users share a cluster that is too small. All need `queueOrder=fair`, as policy `fair` has. */
+/**
+ * Options for fair sharing of a full cluster. They need `queueOrder=fair`, which policy `fair`
+ * sets.
+ */
 export const TURN_OPTIONS = inGroup('turns', {
   timeSliceMs: {
     default: 60_000,

@@ -30,7 +30,10 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
   );
 }
 
-/** Whether the host takes no other replica of this session, though perhaps of others. */
+/**
+ * Whether this session in particular is barred: the host has one of its replicas, or is in backoff
+ * after failing to start one.
+ */
 export function isBarredFrom(state: State, host: Host, session: Session): boolean {
   return isAvoided(session, host.id, state.now) || holdsReplica(session, host.id);
 }
@@ -71,7 +74,7 @@ export function admitsExecution(
   );
 }
 
-/** Whether some host type could ever hold it. */
+/** Whether any configured host type could hold `need`. */
 export function couldEverFit(
   state: State,
   need: Readonly<ResourceVector>,
@@ -80,7 +83,7 @@ export function couldEverFit(
   return state.hostTypes.some((type) => typeHolds(type, need, gpuType));
 }
 
-/** Whether an empty host of the type can hold it. */
+/** Whether an empty host of this type can hold `need`. */
 export function typeHolds(
   type: HostType,
   need: Readonly<ResourceVector>,
@@ -96,9 +99,9 @@ export function typeHolds(
 }
 
 /**
- * Why the host cannot serve the execution now, for `explain`; null when it can. `asMigration`: as
- * the target of a migration, else as the host of a replica or container that is there or needs
- * none.
+ * Why the host cannot serve the execution now, for `explain`; null if it can. With `asMigration`,
+ * judges the host as a migration target. Otherwise the host already has the replica, or the policy
+ * needs none.
  */
 export function refusalOf(
   state: State,
@@ -130,7 +133,7 @@ export function refusalOf(
   return null;
 }
 
-/** The placement's choice for a container of the session: hosts that failed it come last. */
+/** Asks the placement for a host, trying last the hosts that failed to start this session. */
 export function chooseHost(
   state: State,
   session: Session,

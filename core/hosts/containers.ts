@@ -5,7 +5,7 @@ import { markPool } from '../books/marks.ts';
 import { removeFrom, type State } from '../books/state.ts';
 import { forgetKeeper } from '../cards/keeping.ts';
 
-/** Containers come and go: the books and the effect of each change. */
+/** Creates, places and stops containers: updates the state and emits the effects. */
 
 /** A new container in the book, not yet on its host's lists. */
 export function createContainer(state: State, host: Host, role: Container['role']): Container {
@@ -14,7 +14,7 @@ export function createContainer(state: State, host: Host, role: Container['role'
   return container;
 }
 
-/** Emits the start of a container; `cell` and `attempt` are the key of its draw. */
+/** Emits the start of a container. `cell` and `attempt` key the simulator's random draws. */
 export function startContainer(
   state: State,
   container: Container,
@@ -34,7 +34,7 @@ export function startContainer(
   });
 }
 
-/** Enters a container of a kernel or an execution on its host. */
+/** Adds a replica's or an execution's container to its host's list. */
 export function placeContainer(state: State, host: Host, container: Container): void {
   host.containers.push(container.id);
   host.emptySince = -1;
@@ -50,7 +50,7 @@ export function stopContainer(state: State, container: Container): void {
   forgetContainer(state, container);
 }
 
-/** A gang cannot run without one of its containers: the others stop. */
+/** Stops a gang's other containers, because it cannot run without the container `gone`. */
 export function stopOtherParts(state: State, { parts = [] }: Execution, gone: number): void {
   for (const { container: id } of parts)
     if (id !== gone) stopContainer(state, state.containers.get(id)!);

@@ -4,12 +4,12 @@ import type { State } from '../books/state.ts';
 import { typeHolds } from './admission.ts';
 
 /**
- * What waiting work asks of hosts that are not up yet. Waiting work is matched first-fit, oldest
- * first, to the free capacity of pending hosts: its *nominated* host. Only work without such a
- * host asks for more.
+ * Provisions hosts for waiting work. Waiting work is matched first-fit, oldest first, to the free
+ * capacity of pending hosts; the match is its *nominated* host. Only work without a match
+ * provisions another host.
  */
 
-/** All hosts that exist or will, whatever their state. */
+/** The number of hosts that are pending, up, draining or being released. */
 export function hostsInAll(state: State): number {
   return state.up.length + state.pending.length + state.draining.length + state.scaling.releasing;
 }
@@ -21,7 +21,7 @@ function typeFor(state: State, need: Readonly<ResourceVector>, gpuType: string):
   );
 }
 
-/** After a request that failed, the next goes out in the next scaling round, not at once. */
+/** After a failed provisioning request, delays further requests until the next scaling round. */
 export function backOff(state: State): void {
   const { scaleIntervalMs } = state.config;
   state.scaling.backOffUntil = (Math.floor(state.now / scaleIntervalMs) + 1) * scaleIntervalMs;
@@ -32,7 +32,7 @@ export function mayProvision(state: State): boolean {
   return state.now >= state.scaling.backOffUntil && hostsInAll(state) < state.bounds.max;
 }
 
-/** Asks for one host; undefined when the maximum is reached or no type fits. */
+/** Asks for one host. Returns undefined at the maximum, during backoff or if no type fits. */
 export function provision(
   state: State,
   need: Readonly<ResourceVector>,
@@ -42,7 +42,7 @@ export function provision(
   return type === -1 ? undefined : provisionType(state, type);
 }
 
-/** Asks for one host of a type; undefined when its maximum or the cluster's is reached. */
+/** Asks for one host of a type. Returns undefined at either host limit, or during backoff. */
 export function provisionType(state: State, type: number): Host | undefined {
   const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
   if (isFull || !mayProvision(state)) return undefined;
@@ -91,7 +91,7 @@ export function nominate(state: State, claimant: Claimant): void {
   claimant.nominated = host.id;
 }
 
-/** Ends a match, because the work waits no more or its host is up or gone. */
+/** Unmatches work from its pending host, once the work stops waiting or the host is up or gone. */
 export function endNomination(state: State, claimant: Claimant): void {
   if (claimant.nominated === -1) return;
   subtractFrom(state.hosts[claimant.nominated]!.nominated, claimant.need);
@@ -100,7 +100,7 @@ export function endNomination(state: State, claimant: Claimant): void {
 
 /** GPU-millis of waiting executions that no pending host will serve. */
 export function unmatchedGpuMillis(state: State): number {
-  // While nothing waits, thousands of pending hosts must not be looked at after every step.
+  // Skip the loop if nothing waits: this runs often, and thousands of hosts may be pending.
   if (state.queue.gpuMillis === 0) return 0;
   let matched = 0;
   for (const id of state.pending) matched += state.hosts[id]!.nominated.gpuMillis;

@@ -8,7 +8,7 @@ import { backOff, endNomination } from './demand.ts';
 import { emptyPool, forgetPool } from './pool.ts';
 import { endReservation } from './reservations.ts';
 
-/** Hosts that come, drain and go. What that means for kernels and cells is marked. */
+/** Hosts' state transitions. The consequences for kernels and cells are marked for `settle`. */
 
 /** A provisioned host is up: what waits may be served there. */
 export function hostUp(state: State, id: number): void {
@@ -27,7 +27,7 @@ export function hostUp(state: State, id: number): void {
   markPool(state, id);
 }
 
-/** The host is not heard, or heard again: then what waits may be served there. */
+/** Sets or clears the suspicion of a silent host. Once it is cleared, waiting work is retried. */
 export function suspectHost(state: State, id: number, on: boolean): void {
   const host = state.hosts[id];
   if (host === undefined || host.isSuspect === on) return;
@@ -38,7 +38,7 @@ export function suspectHost(state: State, id: number, on: boolean): void {
   markPool(state, id);
 }
 
-/** Everything on the host may be free: for claims, for GPUs, and for the work that waits. */
+/** The host has become available: retries waiting replicas and cells, and their nominations. */
 function markRoom(state: State, host: Host): void {
   markClaims(state);
   markHost(state, host.id);
@@ -53,7 +53,7 @@ function countHost(state: State, host: Host, sign: 1 | -1): void {
   if (totals.hosts > totals.hostsPeak) totals.hostsPeak = totals.hosts;
 }
 
-/** Work that counted on a pending host waits like all other from now on. */
+/** Ends all nominations of this host. Its cells' further waiting is charged to the queue. */
 function endNominations(state: State, host: Host): void {
   if (equalVectors(host.nominated, ZERO)) return;
   for (const execution of state.executions.slots) {
@@ -67,7 +67,7 @@ function endNominations(state: State, host: Host): void {
   }
 }
 
-/** A host will never come up: what counted on it asks again. */
+/** A pending host failed to come up. The work that was matched to it will ask for another. */
 export function hostFailed(state: State, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
@@ -116,7 +116,7 @@ export function hostReleased(state: State, id: number): void {
   fact(state, 'host-down', id, -1, -1, host.spec.gpuMillis, 'released');
 }
 
-/** Takes a host that is up out of the books; what was placed there is the caller's to end. */
+/** Records the loss of a host. The caller must handle the containers that were placed there. */
 export function hostGone(state: State, host: Host): void {
   if (host.state === 'releasing') state.scaling.releasing--;
   else leaveService(state, host);

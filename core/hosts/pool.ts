@@ -22,7 +22,7 @@ function pooled(state: State, host: Host): number {
   return host.pool.length + host.poolStarting + (countsTaken(state) ? host.poolTaken : 0);
 }
 
-/** Starts what the pools of the marked hosts lack, or that of the whole cluster. */
+/** Refills the prewarm pools of the marked hosts, or the cluster-wide pool. */
 export function fillPools(state: State): void {
   const marked = takeMarks(state.marks.pools);
   const { prewarmPool, prewarmPerHost, prewarmMaxPerHost } = state.config;
@@ -126,7 +126,7 @@ export function poolContainerStarted(state: State, container: Container): void {
   else stopContainer(state, container);
 }
 
-/** Makes a container one of the pool; above the most that is kept, the least recent one stops. */
+/** Adds a container to the pool. Above `prewarmMaxPerHost`, stops the least recently used. */
 export function returnToPool(state: State, host: Host, container: Container): void {
   container.role = 'pool';
   container.session = -1;
@@ -155,11 +155,13 @@ export function poolContainerLost(state: State, container: Container): void {
   if (neverStarted) host.poolStarting--;
   else leavePool(state, host, container);
   forgetContainer(state, container);
-  // One that failed to start is replaced with the next change on its host, not over and over.
+  // After a failed start, wait for the host's next change before refilling, to avoid a retry loop.
   if (!neverStarted) markPool(state, host.id);
 }
 
-/** How a container comes to be: from nothing, from the pool, or as it ran this session last. */
+/**
+ * Where a container comes from: newly created, the pool, or the pool after serving this session.
+ */
 export type Start = 'cold' | 'prewarmed' | 'same';
 
 /** A container on the host for this session: from the pool when there is one, else a new one. */

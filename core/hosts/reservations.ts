@@ -4,14 +4,17 @@ import { markClaims, markHost } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import { removeFrom, type State } from '../books/state.ts';
 
-/** Another host is reserved after so many periods of `starvationMs`, the next after twice as many. */
+/**
+ * A second host may be reserved after this many periods of `starvationMs`. Each further host takes
+ * twice as long as the one before.
+ */
 const PERIODS = 12;
 
 /**
- * Once whoever comes first in a queue has waited for `starvationMs`, a host that could suit him is
- * reserved: what becomes free there goes to nobody else. The longer he then stays first, the more
- * hosts he may reserve, so that one which others keep busy for days cannot hold him up. The number
- * grows with the logarithm, since reserved GPUs stand idle while he waits.
+ * How many hosts the head of a queue may reserve. After waiting `starvationMs` it may reserve one,
+ * whose freed resources then go to nobody else. The longer it stays first, the more hosts it may
+ * reserve, so that a host that is busy for days cannot block it. The number grows logarithmically,
+ * because reserved GPUs stand idle.
  */
 export function mostReserved(
   state: State,
@@ -24,7 +27,7 @@ export function mostReserved(
   return 1 + Math.floor(Math.log2(1 + (now - first.firstSince) / (PERIODS * starvationMs)));
 }
 
-/** Only this session gets claims on the host from now on. */
+/** Reserves the host, so that only this session may place a replica there. */
 export function reserveForSession(host: Host, session: Session): void {
   host.reservedForSession = session.id;
   session.reserved.push(host.id);
@@ -52,7 +55,7 @@ export function endExecutionReservations(state: State, execution: Execution): vo
   }
 }
 
-/** The host goes: it is reserved for nobody any more. */
+/** Cancels all reservations of a host that is leaving service. */
 export function endReservation(state: State, host: Host): void {
   if (host.reservedFor !== -1) {
     for (const execution of state.executions.slots) removeFrom(execution.reserved, host.id);

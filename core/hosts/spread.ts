@@ -13,7 +13,7 @@ import type { Config } from '../config/options.ts';
 
 type Need = Readonly<ResourceVector>;
 
-/** So many GPUs of a gang on one host. */
+/** A number of GPUs for a gang on one host. */
 export interface Room {
   readonly host: Host;
   readonly gpus: number;
@@ -44,8 +44,8 @@ function isOfType(gpuType: string, wanted: string): boolean {
 }
 
 /**
- * The hosts that a gang takes of an empty cluster, as indexes of host types, roomiest first.
- * Undefined for a job that is no gang, and for one that the cluster cannot hold.
+ * The hosts that a gang would take in an empty cluster, as host type indexes, roomiest first.
+ * Undefined if the job is not a gang, or the cluster cannot hold it.
  */
 export function fewestHosts(config: Config, need: Need, gpuType: string): number[] | undefined {
   const rooms: { type: number; gpus: number; hosts: number }[] = [];
@@ -74,15 +74,16 @@ export function fewestHostsOf(state: State, { need, gpuType }: Execution): numbe
   return fewestHosts(state.config, need, gpuType);
 }
 
-/** How many hosts of a type a gang has use for: any number where it needs that type alone. */
+/** How many hosts of a type a gang can use. Unlimited if its plan has only that type. */
 export function hostsWanted(plan: readonly number[], type: number): number {
   const count = plan.filter((each) => each === type).length;
   return count === plan.length ? Number.POSITIVE_INFINITY : count;
 }
 
 /**
- * The fewest of `rooms` that hold the gang: the largest ones, and for the rest the smallest that is
- * enough, which leaves larger ones to other jobs. Undefined when they are too few or too scattered.
+ * Chooses the fewest `rooms` that hold the gang: the largest first, and for the remainder the
+ * smallest that suffices, which leaves larger ones to other jobs. Undefined if the rooms are too
+ * small, or more hosts are needed than `spreadExtraHosts` allows.
  */
 export function pack(state: State, gang: Execution, rooms: readonly Room[]): Room[] | undefined {
   const sorted = rooms
@@ -107,7 +108,7 @@ export function pack(state: State, gang: Execution, rooms: readonly Room[]): Roo
   return undefined;
 }
 
-/** What the gang could have of a host now. Of a pending host: what no other work counts on. */
+/** The GPUs that the gang could get on a host now. On a pending host, those not yet promised. */
 export function idleRoom(state: State, gang: Execution, host: Host): Room {
   const isOpen =
     isOfType(host.gpuType, gang.gpuType) &&
@@ -121,14 +122,14 @@ export function idleRoom(state: State, gang: Execution, host: Host): Room {
   return { host, gpus: gpusIn(free, gang.need) };
 }
 
-/** What the gang could have of a host once nothing else runs there. */
+/** The GPUs that the gang could get on a host once nothing else runs there. */
 export function wholeRoom(gang: Execution, host: Host): Room {
   if (!isOfType(host.gpuType, gang.gpuType) || host.isSuspect) return { host, gpus: 0 };
   const free = { ...host.spec, gpuMillis: host.spec.gpuMillis - excludedGpuMillis(host) };
   return { host, gpus: gpusIn(free, gang.need) };
 }
 
-/** An empty host whose place in a full cluster the oldest gang needs for one of another type. */
+/** An empty host to release from a full cluster, so that the oldest gang can get another type. */
 export function hostInGangsWay(state: State): Host | undefined {
   const gang = state.queue.gangs[0];
   if (gang === undefined) return undefined;

@@ -23,7 +23,7 @@ function share(claimed: number, spec: number): number {
   return spec === 0 ? 0 : claimed / spec;
 }
 
-/** Whether the limit has given way for the session's cell, which would wait beside idle GPUs. */
+/** Whether the subscription limit is waived for the session's active cell; see `waiveLimit`. */
 export function isOverLimit(state: State, { active }: Session): boolean {
   return active !== -1 && state.executions.slots[active]!.isOverLimit;
 }
@@ -33,7 +33,9 @@ export function exceedsLimit(state: State, host: Host, session: Session): boolea
   return ratioWith(state, host, session.need) > state.scaling.limit && !isOverLimit(state, session);
 }
 
-/** Most subscribed GPUs / GPUs of a host under the limit, over all replicas of a kernel. */
+/**
+ * The highest allowed ratio of a host's subscribed GPUs to its GPUs: the limit times `replicas`.
+ */
 export function mostClaimed(state: State, session: Session): number {
   if (isOverLimit(state, session)) return Number.POSITIVE_INFINITY;
   return state.scaling.limit * state.config.replicas;

@@ -5,11 +5,11 @@ import type { State } from '../books/state.ts';
 import { endProcess } from '../cards/keeping.ts';
 import { activeCell } from './kernel.ts';
 
-/** Rules that give way, once in a scaling round, where cells would wait beside idle GPUs. */
+/** Breaks deadlocks in which cells wait while GPUs are idle. Runs once in each scaling round. */
 
 /**
- * The subscription limit makes the cluster grow. Where no host is coming, it must not keep a cell
- * from GPUs that idle: as many kernels as these GPUs could serve may exceed it, for one cell.
+ * The subscription limit exists to make the cluster grow. If no host is pending, it must not keep
+ * cells from idle GPUs. Waives the limit for as many waiting cells as the idle GPUs could serve.
  */
 export function waiveLimit(state: State): void {
   const { queue, placementQueue, totals, index } = state;
@@ -36,8 +36,9 @@ export function waiveLimit(state: State): void {
 }
 
 /**
- * Stuck processes that each wait for more cards than they have can block each other for ever. When
- * nothing else moves, the books give up the first: its cell needs a new process anyway.
+ * Stuck processes that each wait for more GPUs than they have can block each other for ever. If no
+ * cell runs and no host is pending, treats the first such process as ended: its cell needs a new
+ * process anyway.
  */
 export function freeStuckCards(state: State): void {
   if (!state.keepsCards || state.queue.size === 0) return;
@@ -47,7 +48,8 @@ export function freeStuckCards(state: State): void {
     for (const { host, container } of state.sessions[session]!.replicas) {
       const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
       if (keeper === undefined || keeper.held === 0) continue;
-      // The queue passes over a cell whose process has all that it needs, as after a yield.
+      // Mark the cell: the queue skips it if its process already holds enough GPUs, as after a
+      // yield.
       markCell(state, slot);
       if (keeper.cards.length * 1000 >= need.gpuMillis) continue;
       endProcess(keeper);

@@ -9,7 +9,7 @@ import { stopContainer } from '../hosts/containers.ts';
 import { endNomination } from '../hosts/demand.ts';
 import { endSessionReservations } from '../hosts/reservations.ts';
 
-/** A kernel from its opening to its end, and what its replicas claim of hosts. */
+/** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 
 /** Gives a session's kernel its replicas, as soon as there are hosts for them. */
 export function openKernel(state: State, session: Session): void {
@@ -28,7 +28,7 @@ export function missingReplicas(count: number): Replica[] {
   }));
 }
 
-/** Enters a replica on a host: its claim and, where sessions reserve their GPUs, these too. */
+/** Subscribes a replica to a host, and allocates its GPUs if the policy reserves them. */
 export function claim(state: State, session: Session, replica: Replica, host: Host): void {
   replica.host = host.id;
   replica.state = 'starting';
@@ -37,7 +37,7 @@ export function claim(state: State, session: Session, replica: Replica, host: Ho
   if (state.policy.replicated) state.totals.standbyReplicas++;
 }
 
-/** Takes back what `claim` entered, as if it had never been. */
+/** Undoes `claim`, without marking anything for `settle`. */
 export function unclaim(state: State, session: Session, replica: Replica): void {
   const host = state.hosts[replica.host]!;
   if (state.reserves) unreserve(state, session, replica, host);
@@ -48,7 +48,7 @@ export function unclaim(state: State, session: Session, replica: Replica): void 
   replica.state = 'missing';
 }
 
-/** A replica is gone from its host, where there is room now. */
+/** Removes a replica from its host, and marks the freed room for waiting work. */
 export function leaveHost(state: State, session: Session, replica: Replica): void {
   const { host } = replica;
   unclaim(state, session, replica);
@@ -56,12 +56,14 @@ export function leaveHost(state: State, session: Session, replica: Replica): voi
   markHost(state, host);
 }
 
-/** The cell that the kernel turned to; undefined when there is none. */
+/** The kernel's current cell, running or waiting, if any. */
 export function activeCell(state: State, session: Session): Execution | undefined {
   return session.active === -1 ? undefined : state.executions.slots[session.active];
 }
 
-/** Something about the kernel has changed that its cell may wait for. */
+/**
+ * Marks the kernel's current cell for `settle`, after a change that the cell may be waiting for.
+ */
 export function markActive(state: State, session: Session): void {
   if (session.active !== -1) markCell(state, session.active);
 }
@@ -72,12 +74,12 @@ export function isRunning(state: State, session: Session): boolean {
   return active !== undefined && (isUnderWay(active) || active.state === 'replying');
 }
 
-/** Whether its containers have failed to start so often that another try needs a new reason. */
+/** Whether the kernel's containers have failed to start too often for an automatic retry. */
 export function isFailing(state: State, session: Session): boolean {
   return session.failedStarts >= state.config.maxAttempts;
 }
 
-/** What a kernel that cannot run cells yet waits for, as the step that a cell is charged. */
+/** The step to which a cell's time is charged while its kernel is not yet usable. */
 export function waitStep(state: State, session: Session): number {
   if (session.waitingSince !== -1) {
     const hostsCome = session.nominated !== -1 || state.pending.length > 0;
@@ -88,7 +90,7 @@ export function waitStep(state: State, session: Session): number {
   return there * 2 > session.replicas.length ? STEP.state_read : STEP.container_start;
 }
 
-/** The kernel's missing replicas wait for hosts. */
+/** Puts the kernel in the placement queue, where its missing replicas wait for hosts. */
 export function awaitHosts(state: State, session: Session): void {
   const { id, need, gpuType } = session;
   const isNew = votingReplicas(session) === 0;
@@ -103,7 +105,7 @@ export function awaitHosts(state: State, session: Session): void {
   markActive(state, session);
 }
 
-/** The kernel does not wait for hosts any more. */
+/** Takes the kernel out of the placement queue. */
 export function stopAwaitingHosts(state: State, session: Session): void {
   if (session.waitingSince === -1) return;
   removeFrom(state.placementQueue, session.id);
@@ -147,7 +149,7 @@ export function closeSession(state: State, session: Session): void {
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;
   if (state.totals.sessionsOpen > 0) return;
-  // Scaling rounds may stop now, and what they sampled says nothing about later sessions.
+  // Reset the limit: scaling rounds may stop now, and old samples say nothing about later sessions.
   state.scaling.samples.length = 0;
   state.scaling.limit = state.config.maxSubscriptionRatio;
 }

@@ -44,10 +44,11 @@ function lacksReplicas(session: Session): boolean {
   );
 }
 
-/** Places what is missing, lets the kernel wait for hosts, or gives it up. */
+/** Places the kernel's missing replicas. Failing that, queues the kernel or gives up on it. */
 function place(state: State, session: Session): void {
   if (isFailing(state, session)) {
-    // A kernel that can still run cells, or runs one, goes on with what it has until its next cell.
+    // A kernel that is usable, migrating or running a cell keeps its replicas. Its next cell
+    // retries.
     const goesOn = isUsable(session) || session.migrations.length > 0 || isRunning(state, session);
     if (!goesOn) giveUp(state, session, 'rejected-attempts');
     return;
@@ -62,7 +63,7 @@ function place(state: State, session: Session): void {
   awaitHosts(state, session);
 }
 
-/** The kernel will not come: cells that wait for it are refused, and the next one opens it anew. */
+/** Stops a kernel that cannot be placed. Its waiting cells are rejected; a new cell reopens it. */
 function giveUp(state: State, session: Session, reason: Reason): void {
   session.failedStarts = 0;
   if (session.executed > 0 && state.policy.stateWrite !== 'none') session.checkpointed = true;
@@ -72,19 +73,19 @@ function giveUp(state: State, session: Session, reason: Reason): void {
   markActive(state, session);
 }
 
-/** Tries the kernels that wait for hosts, oldest first; equal needs fail together. */
+/** Tries to place the waiting kernels, oldest first. Skips those whose need has just failed. */
 function placeWaiting(state: State): void {
   const { placementQueue, placementNeeds } = state;
   if (placementQueue.length === 0) return;
   reserveForOldest(state);
-  // Sessions that reserve GPUs renew what they expect of hosts that are coming, also when refused.
+  // If the set of hosts changed, sessions that reserve GPUs need a pending host even when skipped.
   const renews = state.reserves && state.marks.fleet;
   const refused = new Set<string>();
   const smallest: Session[] = [];
   for (let at = 0; at < placementQueue.length; ) {
     if (refused.size === placementNeeds.size && !renews && !state.marks.round) return;
     const session = state.sessions[placementQueue[at]!]!;
-    // What holds for others may not hold for a kernel with hosts of its own, or against it.
+    // Try a kernel individually if it has reserved hosts, avoided hosts or a waived limit.
     const isAlone =
       session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
     if (!isAlone && (refused.has(session.waitingAs) || smallest.some(isWithin(session)))) {
@@ -102,7 +103,10 @@ function placeWaiting(state: State): void {
   }
 }
 
-/** Whether no host can take the session's new kernel when none can take the other's. */
+/**
+ * Returns a test for whether `other` needs no more than this session's new kernel. If such a kernel
+ * could not be placed, this one cannot be either.
+ */
 function isWithin(session: Session): (other: Session) => boolean {
   return (other) =>
     fitsIn(other.need, session.need) &&
@@ -111,7 +115,7 @@ function isWithin(session: Session): (other: Session) => boolean {
     votingReplicas(session) === 0;
 }
 
-/** After a long wait the oldest kernel keeps hosts on which others have left room. */
+/** Prevents starvation: after a long wait, reserves hosts with freed room for the oldest kernel. */
 function reserveForOldest(state: State): void {
   const session = state.sessions[state.placementQueue[0]!]!;
   let lacking = 0;
@@ -126,8 +130,8 @@ function reserveForOldest(state: State): void {
 }
 
 /**
- * Places all missing replicas of a new kernel or none; those of a running one as far as hosts go.
- * False when some remain missing; the books are then as they were, but for repairs made.
+ * Places missing replicas: all or none for a new kernel, as many as possible for a running one.
+ * Returns false, and asks for more hosts, if any remain missing.
  */
 function tryPlace(state: State, session: Session): boolean {
   const isNew = votingReplicas(session) === 0;
@@ -148,7 +152,7 @@ function tryPlace(state: State, session: Session): boolean {
     for (const index of placed) unclaim(state, session, session.replicas[index]!);
     placed.length = 0;
   }
-  // Attempts that place nothing leave no trace, so that draws do not depend on their number.
+  // Do not count an attempt that placed nothing, so that random draws do not depend on retries.
   if (placed.length === 0) session.placements--;
   for (const index of placed) {
     const host = state.hosts[session.replicas[index]!.host]!;
@@ -182,8 +186,8 @@ function hostFor(state: State, session: Session, replica: number): Host | undefi
 }
 
 /**
- * Starts a container for a replica and returns its id; `cell` and `attempt` are the key of its
- * draw, `cell` -1 when no cell waits for it.
+ * Starts a container for a replica and returns its id. `cell` and `attempt` key the random draws;
+ * `cell` is -1 if no cell waits for the replica.
  */
 export function startReplica(
   state: State,

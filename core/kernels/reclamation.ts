@@ -16,7 +16,7 @@ function idleLimit(state: State, session: Session): number {
   return session.executed === 0 ? Math.ceil(limit * NEVER_EXECUTED_FACTOR) : limit;
 }
 
-/** Sets the clock of a session that has nothing to do. */
+/** Sets the idle timeout of a session that has no cell to run. */
 export function armReclamation(state: State, session: Session): void {
   if (state.config.reclamation === 'none' || !state.keepsKernels) return;
   state.effects.push({
@@ -27,7 +27,7 @@ export function armReclamation(state: State, session: Session): void {
   });
 }
 
-/** The clock of a session has run out; it may have been used since. */
+/** Handles the idle timeout: stops the kernel, unless the session has been used since. */
 export function reclaim(state: State, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state !== 'open' || session.active !== -1) return;

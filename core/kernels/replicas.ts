@@ -7,7 +7,7 @@ import { leaveHost, markActive } from './kernel.ts';
 
 /** What happens to the replicas of a kernel once they are placed. */
 
-/** The back-off after failed starts on one host grows to this power of two. */
+/** The backoff after failed starts on one host doubles at most this many times. */
 const MOST_DOUBLINGS = 6;
 
 /** The container of a replica that is not part of a migration has started. */
@@ -49,7 +49,7 @@ export function replicaReady(state: State, session: Session, replica: Replica): 
   markActive(state, session);
 }
 
-/** The log of a replica takes part, its process does not: a majority may do without it. */
+/** Marks a replica whose Raft log is active while its process is down. The replica still votes. */
 export function replicaRecovering(state: State, session: Session, container: Container): void {
   const replica = session.replicas[container.replica];
   if (replica?.container !== container.id) return;
@@ -66,7 +66,7 @@ export function replicaLost(state: State, session: Session, replica: Replica): v
   fact(state, 'replica-lost', replica.host, session.id, -1, session.need.gpuMillis, '');
   leaveHost(state, session, replica);
   session.deviceLoaded = false;
-  // Without a majority the state in the store is what is left.
+  // Without a usable majority, the kernel must be restored from the store.
   if (state.policy.replicated && !isUsable(session) && session.executed > 0) {
     session.checkpointed = true;
   }
@@ -74,7 +74,7 @@ export function replicaLost(state: State, session: Session, replica: Replica): v
   markActive(state, session);
 }
 
-/** A container of the session failed to start: its host comes last, and not at once. */
+/** Records a failed container start. The session avoids that host, with exponential backoff. */
 export function startFailed(state: State, session: Session, host: number): void {
   session.failedStarts++;
   let avoided = session.avoided.find((each) => each.host === host);
@@ -93,7 +93,7 @@ export function startSucceeded(session: Session, host: number): void {
   if (at !== -1) session.avoided.splice(at, 1);
 }
 
-/** A host that failed the session may be tried again, which its replicas or cell may wait for. */
+/** A host's backoff has expired: retries the session's waiting replicas and cell. */
 export function retryStart(state: State, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state === 'closed') return;

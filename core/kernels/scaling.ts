@@ -11,11 +11,11 @@ import { freeStuckCards, waiveLimit } from './deadlocks.ts';
 import { drainWhole } from './drains.ts';
 
 /**
- * How many hosts there are. Rounds fall on the multiples of `scaleIntervalMs`, after all other
- * events of that millisecond, while there is something to look after.
+ * The autoscaler. While there is work for them, scaling rounds run at multiples of
+ * `scaleIntervalMs`, after all other events of that millisecond.
  */
 
-/** GPU-millis that hosts are wanted for: allocated, and waited for without a pending host. */
+/** The load in GPU-millis: allocated GPUs, plus waiting cells that have no pending host. */
 function load(state: State): number {
   return state.totals.allocatedGpuMillis + unmatchedGpuMillis(state);
 }
@@ -56,7 +56,7 @@ export function beginRound(state: State): void {
   scaling.armed = false;
   if (takeSample(state)) markClaims(state);
   if (scaling.backOffUntil !== 0 && now >= scaling.backOffUntil) {
-    // What could not be asked for in the meantime is asked for now; live timers may be late.
+    // Retry the requests that the backoff blocked. The test is >= because live timers may be late.
     scaling.backOffUntil = 0;
     markClaims(state);
     markFleet(state);
@@ -112,7 +112,8 @@ function scaleIn(state: State): void {
   if (excess <= 0) scaling.excessSince = -1;
   else if (scaling.excessSince === -1) scaling.excessSince = now;
   if (excess <= 0 || now - scaling.excessSince < config.scaleInHoldMs) return;
-  // Kernels that wait would ask for the hosts again at once, which might never be up together.
+  // Keep the hosts while replicated kernels wait. Those would request them again at once, and
+  // enough hosts might never be up at the same time.
   if (config.replicas > 1 && state.placementQueue.length > 0) return;
   let left = Math.min(config.scaleInMax, excess);
   for (const host of emptiest(state)) {
@@ -125,7 +126,7 @@ function scaleIn(state: State): void {
   state.totals.surplusGpuMillis = kept * state.hostTypes[0]!.gpus * 1000;
 }
 
-/** Where the hosts with fewest replicas cannot be emptied, others are not tried in this round. */
+/** A round tries to release at most this many hosts, those with the fewest replicas. */
 const MOST_TRIED = 16;
 
 /** The hosts that may be released: those with fewest replicas first, then by id. */
@@ -158,7 +159,7 @@ function mayBeReleased(state: State, host: Host): boolean {
   );
 }
 
-/** The timer of a host that became empty: where hosts come on demand, its time may be over. */
+/** Handles the `empty-host` timer: lets `scale` release the host if it has stayed empty. */
 export function emptyForLong(state: State, id: number): void {
   if (isLongEmpty(state, state.hosts[id]!)) state.scaling.keptEmpty = true;
 }
@@ -172,7 +173,10 @@ function isLongEmpty({ config, now }: State, host: Host): boolean {
   );
 }
 
-/** Idle hosts then stay: else those that the gang needs could come and go, and never be up together. */
+/**
+ * Idle hosts are kept while a gang waits. Otherwise the hosts that it needs might never all be up
+ * at the same time.
+ */
 function isGangWaiting(state: State): boolean {
   return state.queue.gangs.length > 0;
 }

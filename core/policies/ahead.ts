@@ -15,30 +15,39 @@ import type {
 
 const HOUR_MS = 3_600_000;
 const EVERY_MS = 15_000;
-/** Classes of idle time, each twice as wide as the one before; first cells have their own. */
+/** Number of idle-time buckets, each twice as wide as the last. First cells have a separate set. */
 const CLASSES = 10;
 /** The first class is wider than the minute to which published traces are rounded. */
 const CLASS_MS = 150_000;
-/** A cell that follows the last so soon finds the GPUs that the last has left. */
+/**
+ * A cell sent this soon after the previous one reuses its GPUs, and is left out of the forecast.
+ */
 const AT_ONCE_MS = 2_000;
-/** From a host being up until it serves without delay: its pool must start. */
+/** Time for a new host's prewarm pool to start, after which the host serves without delay. */
 const WARM_UP_MS = 30_000;
-/** An idle host is asked for while it saves so many late cells an hour, and kept for far fewer. */
+/**
+ * The price of an idle host, in late cells avoided per hour. A host is requested if it avoids more
+ * than this, and kept if it avoids more than `KEPT_PRICE_SHARE` of this.
+ */
 const PRICE = 3;
 const KEPT_PRICE_SHARE = 1 / 16;
-/** The share of late cells that the price is steered to, the step, and its bound as a logarithm. */
+/**
+ * The price controller: target share of late cells, gain, and the bound on the log of the factor.
+ */
 const LATE_SHARE = 0.007;
 const GAIN = 0.3;
 const MOST_LOG_PRICE = 4;
-/** Standbys move ahead for notebooks that are expected to send at least a cell in this time. */
+/**
+ * Standbys are moved in advance only for notebooks whose next cell is expected within this time.
+ */
 const SOON_MS = HOUR_MS;
-/** Of what hosts may subscribe; the rest is room for moves. */
+/** Target fraction of the subscription limit. The rest is headroom for migrations. */
 const SUBSCRIBED_SHARE = 0.85;
 /** A rank that is worse than that of any host in use. */
 const LAST = 1_000;
 
 interface Learnt extends PolicyState {
-  /** by class of idle time: cells that came, and time that notebooks spent there */
+  /** for each idle-time bucket: the cells that arrived, and the time that notebooks spent in it */
   cells: number[];
   idleMs: number[];
   /** logarithm of the factor by which late cells have changed the price of an idle host */
@@ -50,7 +59,7 @@ function classOf(idleMs: number, isFirst: boolean): number {
   return Math.min(CLASSES - 1, doublings) + (isFirst ? CLASSES : 0);
 }
 
-/** Cells per ms that notebooks have sent which had been idle as long as this one. */
+/** The notebook's expected cells per ms, learnt from notebooks that had been idle equally long. */
 function rateOf({ cells, idleMs }: Learnt, notebook: NotebookView, nowMs: number): number {
   if (notebook.state === 'busy') return 0;
   const at = classOf(nowMs - notebook.idleSinceMs, notebook.cells === 0);
@@ -61,7 +70,7 @@ function isIdle(host: HostView): boolean {
   return host.idleGpuMillis === host.gpuMillis;
 }
 
-/** Hosts in use before idle ones; of those the fullest, and those whose cells have run long. */
+/** Lower is better: busy hosts before idle ones, preferring full hosts and long-running cells. */
 function packingRank(host: HostView, nowMs: number): number {
   if (isIdle(host)) return LAST;
   const minutes = host.busySinceMs === -1 ? 0 : (nowMs - host.busySinceMs) / 60_000;
@@ -104,9 +113,13 @@ function expectedHosts(view: ClusterView, learnt: Learnt, leadMs: number): numbe
   return hosts;
 }
 
-/** One more idle host for as long as it saves more late cells in an hour than its price. */
+/**
+ * The number of idle hosts to keep: adds hosts while each avoids more than `price` late cells an
+ * hour.
+ */
 function sparesFor(expected: number, leadMs: number, price: number): number {
-  // As many hosts come free as are taken. This is Chernoff's bound for the difference to reach k.
+  // Assumes that hosts are freed and taken at the same rate. This is the Chernoff bound on the
+  // chance that k more are taken than freed.
   const chance = (k: number): number => {
     const x = k / (2 * expected);
     return Math.exp(2 * expected * (Math.sqrt(1 + x * x) - 1) - k * Math.asinh(x));
@@ -116,7 +129,7 @@ function sparesFor(expected: number, leadMs: number, price: number): number {
   return spares;
 }
 
-/** From asking for a host until it serves without delay, by the host that came last. */
+/** Time from requesting a host until it serves without delay, estimated from the newest host. */
 function leadMsOf({ hosts }: ClusterView): number {
   const latest = best(hosts, ({ upAtMs }) => -upAtMs);
   const bootMs =
@@ -124,7 +137,7 @@ function leadMsOf({ hosts }: ClusterView): number {
   return bootMs + WARM_UP_MS;
 }
 
-/** While a user thinks, a standby goes to where the next cell would fit. */
+/** Moves standbys of idle notebooks to hosts where their next cell would fit. */
 function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
   const { nowMs, config } = view;
   const actions: PolicyAction[] = [];
@@ -134,7 +147,8 @@ function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
   for (const notebook of view.notebooks) {
     const { session, gpuMillis, hosts, executor } = notebook;
     if (notebook.state !== 'idle' || notebook.isMoving || hosts.length < 2) continue;
-    // A move takes the network for as long as its model needs, and must end before the next cell.
+    // A migration takes as long as transferring the model, and should end well before the next
+    // cell.
     const untilCellMs = 1 / rateOf(learnt, notebook, nowMs);
     const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
     if (untilCellMs > SOON_MS || untilCellMs < 10 * moveMs) continue;
@@ -173,7 +187,8 @@ export const ahead = {
     bufferHosts: 2,
     scaleIntervalMs: EVERY_MS,
     scaleInHoldMs: 30_000,
-    // A limit that follows demanded / busy GPUs is one that no well-filled cluster can stay under.
+    // Use a fixed limit: a well-filled cluster cannot stay under one that tracks demanded / busy
+    // GPUs.
     subscriptionSamples: 0,
   },
   options: {
@@ -182,7 +197,7 @@ export const ahead = {
 
   state: (): Learnt => {
     const classes = Array.from({ length: 2 * CLASSES }, (_, at) => at % CLASSES);
-    // To begin with: the longer a notebook has been idle, the longer it will be.
+    // The prior: the longer a notebook has been idle, the longer it will stay idle.
     const idleMs = classes.map((at) => 2 * CLASS_MS * 3 ** at);
     return { cells: classes.map(() => 1), idleMs, logPrice: 0 };
   },
@@ -190,7 +205,7 @@ export const ahead = {
   onCell: ({ delayMs, ownDelayMs, idleMs, isFirst }, state, { targetDelayMs }) => {
     const learnt = state as Learnt;
     if (idleMs > AT_ONCE_MS) learnt.cells[classOf(idleMs, isFirst)]!++;
-    // A late cell makes idle hosts cheaper, and each one in time makes them dearer.
+    // A late cell lowers the price of idle hosts, and a punctual cell raises it.
     const isLate = delayMs - ownDelayMs > targetDelayMs!;
     const moved = learnt.logPrice + GAIN * (LATE_SHARE - Number(isLate));
     // Bounded, since hosts do not cure every delay.
@@ -198,7 +213,8 @@ export const ahead = {
   },
 
   executor: (candidates, _cell, { nowMs, options }) => {
-    // Packing may cost a cell half of the target, and then counts as two GPUs less on the host.
+    // Packing may delay a cell by up to half the target. That much delay ranks a host as if it had
+    // two more idle GPUs.
     const rank = (host: ExecutorView): number => {
       const spent = host.startMs / Math.max(1, options['targetDelayMs']! / 2);
       return spent > 1 ? 2 * LAST + spent : packingRank(host, nowMs) + 2 * spent;

@@ -10,7 +10,7 @@ export const fair = {
     ...notebookos.defaults,
     queueOrder: 'fair',
     starvationMs: 3_600_000,
-    // The limit only makes a cluster grow. Here it would keep notebooks from opening.
+    // The subscription limit only triggers scale-out. Here it would keep notebooks from opening.
     maxSubscriptionRatio: 100,
     subscriptionSamples: 0,
   },

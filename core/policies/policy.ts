@@ -100,9 +100,7 @@ export interface PolicyParts {
   readonly name: string;
   /** one sentence for `nbos policy list` */
   readonly summary: string;
-  /**
-   * Options whose default differs from `OPTIONS`; a configuration file or `--set` overrides them.
-   */
+  /** Defaults that differ from `OPTIONS`. A configuration file or `--set` overrides them. */
   readonly defaults: PartialConfig;
 
   /** Numbers of its own, which users change with `--set policyOptions.NAME=VALUE`. */
@@ -117,7 +115,9 @@ export interface PolicyParts {
     view: ClusterView,
     state: PolicyState,
   ) => number | undefined;
-  /** Id of the host that a replica is placed on or moved to, or undefined likewise. */
+  /**
+   * Id of the host that a replica is placed on or moved to; undefined lets the scheduler choose.
+   */
   readonly target?: (
     hosts: readonly HostView[],
     request: TargetRequest,
@@ -132,7 +132,7 @@ export interface PolicyParts {
     view: ClusterView,
     state: PolicyState,
   ) => number | readonly [least: number, most: number];
-  /** Is told of each completed cell. */
+  /** Called for each completed cell. */
   readonly onCell?: (cell: CellOutcome, state: PolicyState, options: PolicyOptions) => void;
   /** Order of waiting executions (with `queueOrder` 'policy'); ties fall to (submission, id). */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
@@ -153,7 +153,7 @@ export interface PolicyParts {
 /** Plain JSON data. */
 export type PolicyState = Record<string, unknown>;
 
-/** Moves, hibernations and drains that the rules forbid at that moment are left undone. */
+/** An action from `onTimer`. A move, hibernation or drain that is not allowed now is ignored. */
 export type PolicyAction =
   | { readonly kind: 'suspend'; readonly execution: number }
   /** the notebook's replica on host `from` moves to host `to` */

@@ -16,9 +16,9 @@ export interface ClusterView {
   /** GPUs of all hosts that are up */
   readonly gpuMillis: number;
   readonly idleGpuMillis: number;
-  /** those that are up, then those that start, then those that are being drained */
+  /** hosts that are up, then starting hosts, then draining hosts */
   readonly hosts: readonly HostView[];
-  /** the open ones, by session */
+  /** open notebooks, in order of session number */
   readonly notebooks: readonly NotebookView[];
   readonly config: Config;
   readonly options: PolicyOptions;
@@ -32,9 +32,9 @@ export interface HostView {
   readonly state: 'starting' | 'up' | 'draining';
   readonly gpuType: string;
   readonly gpuMillis: number;
-  /** of a host that starts: what no waiting cell counts on */
+  /** for a starting host: the GPUs not yet promised to waiting cells */
   readonly idleGpuMillis: number;
-  /** the largest over GPUs, cores and memory */
+  /** the largest ratio over GPUs, GPU memory, cores and memory */
   readonly subscriptionRatio: number;
   readonly replicas: number;
   /** started containers that a replica or a cell can take */
@@ -55,11 +55,11 @@ export interface NotebookView {
   readonly idleSinceMs: number;
   /** cells that it has run */
   readonly cells: number;
-  /** what its latest cell asked for; before the first, what the session did */
+  /** GPUs that the latest cell asked for; before the first cell, the session's request */
   readonly gpuMillis: number;
   /** GPU memory that its executor's process uses, without contexts; 0 until that is known */
   readonly modelMb: number;
-  /** its executor holds what cannot be carried elsewhere */
+  /** the executor holds a value that cannot move to another replica */
   readonly isPinned: boolean;
   /** one of its replicas is on its way to another host */
   readonly isMoving: boolean;
@@ -89,14 +89,17 @@ export interface ExecutionView extends JobFacts {
 export interface ExecutorView extends HostView {
   /** this replica ran the kernel's last cell */
   readonly isLast: boolean;
-  /** estimate of the time to free cards there and to have the model on them */
+  /** estimated time to free GPUs on this host and load the model onto them */
   readonly startMs: number;
 }
 
 /** A replica that needs a host. */
 export interface TargetRequest {
   readonly notebook: NotebookView;
-  /** its kernel lacks it; a waiting `cell` is to run there; or its host is being drained */
+  /**
+   * `kernel`: a missing replica; `cell`: a migration for a waiting cell; `drain`: a migration that
+   * no cell waits for
+   */
   readonly purpose: 'kernel' | 'cell' | 'drain';
 }
 

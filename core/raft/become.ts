@@ -3,8 +3,8 @@ import { LOG_FORMAT, type MemberId, NOBODY } from './entry.ts';
 import { type Member, syncProgress } from './member.ts';
 
 /**
- * Changes of role, one function each (section 5.1, figure 4). Nothing else writes role, term or
- * leader; the vote for another is written where votes are given.
+ * Role transitions, one function each (section 5.1, figure 4). No other file changes the role, term
+ * or leader.
  */
 
 export function becomeFollower(m: Member, term: number, leader: MemberId): void {
@@ -14,7 +14,7 @@ export function becomeFollower(m: Member, term: number, leader: MemberId): void 
   m.leader = leader;
 }
 
-/** Keeps term and vote: a pre-vote promises nothing (thesis, section 9.6). */
+/** Keeps the term and vote, because a pre-vote is not binding (thesis, section 9.6). */
 export function becomePreCandidate(m: Member): void {
   assert(m.role !== 'leader', 'a leader does not campaign');
   m.role = 'pre-candidate';
@@ -31,7 +31,7 @@ export function becomeCandidate(m: Member): void {
   m.vote = m.id;
 }
 
-/** Opens the term with an empty entry, so that what came before can be committed (section 8). */
+/** Starts the term with an empty entry, so that earlier entries can be committed (section 8). */
 export function becomeLeader(m: Member): void {
   assert(m.role === 'candidate', 'only a candidate becomes leader');
   enter(m, m.term);
@@ -43,7 +43,7 @@ export function becomeLeader(m: Member): void {
   m.log.append([{ v: LOG_FORMAT, term: m.term, index, kind: 'empty', data: '' }]);
 }
 
-/** Takes a leader as known without touching term or vote: it was just heard from. */
+/** Records the leader that just sent a message. The term and vote do not change. */
 export function followLeader(m: Member, leader: MemberId): void {
   assert(m.role !== 'leader', 'a term has one leader (section 5.2)');
   if (m.role !== 'follower') becomeFollower(m, m.term, leader);
@@ -51,7 +51,7 @@ export function followLeader(m: Member, leader: MemberId): void {
   m.electionElapsed = 0;
 }
 
-/** Gives a vote to another member, once a term. */
+/** Votes for another member, at most once per term. */
 export function giveVote(m: Member, candidate: MemberId): void {
   assert(m.vote === NOBODY || m.vote === candidate, 'one vote a term (section 5.2)');
   m.vote = candidate;
@@ -62,7 +62,7 @@ export function forgetLeader(m: Member): void {
   if (m.role !== 'leader') m.leader = NOBODY;
 }
 
-/** What every change of role starts from. */
+/** Moves to `term` and resets all role-specific state. */
 function enter(m: Member, term: number): void {
   if (term !== m.term) {
     m.term = term;
@@ -83,7 +83,7 @@ function enter(m: Member, term: number): void {
   m.idleTicks = 0;
 }
 
-/** Spread over [electionTicks, 2 × electionTicks), so that votes are rarely split (section 5.2). */
+/** Randomized in [electionTicks, 2 × electionTicks), to make split votes rare (section 5.2). */
 function drawElectionTimeout(m: Member): void {
   const { electionTicks } = m.limits;
   const drawn = m.random();

@@ -3,15 +3,15 @@ import { type Configuration, NO_CONFIGURATION } from './configuration.ts';
 import type { Entry } from './entry.ts';
 
 interface Since {
-  /** the entry, or the snapshot's last entry, from which the configuration holds */
+  /** index of the entry (or the snapshot's last entry) at which the configuration takes effect */
   readonly index: number;
   readonly config: Configuration;
 }
 
 /**
- * The configurations of a log. A member acts on the newest one in its log, committed or not, and
- * falls back when the entry is cut off (thesis, section 4.1); so those back to the snapshot are
- * kept.
+ * The membership configurations in a log, back to the snapshot. A member uses the newest one,
+ * committed or not, and reverts to the previous one if that entry is truncated (thesis, section
+ * 4.1).
  */
 export class ConfigHistory {
   #since: Since[] = [{ index: 0, config: NO_CONFIGURATION }];
@@ -20,12 +20,12 @@ export class ConfigHistory {
     return this.#since[this.#since.length - 1]!.config;
   }
 
-  /** Index of the entry that brought the latest configuration. */
+  /** Index of the entry that introduced the latest configuration. */
   get latestIndex(): number {
     return this.#since[this.#since.length - 1]!.index;
   }
 
-  /** What held at `index`; undefined when that lies before what is kept. */
+  /** The configuration in effect at `index`; undefined if it has been compacted away. */
   at(index: number): Configuration | undefined {
     for (let at = this.#since.length - 1; at >= 0; at--) {
       if (this.#since[at]!.index <= index) return this.#since[at]!.config;
@@ -45,13 +45,13 @@ export class ConfigHistory {
     }
   }
 
-  /** Forgets what entries from `index` on brought. */
+  /** Drops the configurations introduced at or after `index`. */
   cutFrom(index: number): void {
     while (this.#since.length > 1 && this.latestIndex >= index) this.#since.pop();
     assert(this.latestIndex < index || index === 0, 'the first configuration is never cut');
   }
 
-  /** Forgets what was superseded at or before `index`. */
+  /** Drops the configurations that were superseded at or before `index`. */
   compact(index: number): void {
     let superseded = 0;
     while (superseded + 1 < this.#since.length && this.#since[superseded + 1]!.index <= index)

@@ -5,8 +5,8 @@ export type MemberId = number;
 export const NOBODY: MemberId = 0;
 
 /**
- * Who belongs to a group. Voters decide elections and commits; learners receive the log and decide
- * nothing. Both lists ascend and share no member.
+ * The membership of a group. Voters decide elections and commits; learners only receive the log.
+ * The lists are sorted and disjoint.
  */
 export interface Configuration {
   readonly voters: readonly MemberId[];
@@ -16,9 +16,9 @@ export interface Configuration {
 export const NO_CONFIGURATION: Configuration = { voters: [], learners: [] };
 
 /**
- * One step of membership. A new member comes as a learner and is promoted once it has caught up, so
- * a group never waits for an empty log; each step moves one voter at most, so any majority before
- * it meets any majority after it (thesis, section 4.1).
+ * A single membership change. A new member joins as a learner and is promoted once it has caught
+ * up, so commits never wait for an empty log. A change affects at most one voter, so the old and
+ * new majorities always overlap (thesis, section 4.1).
  */
 export type ConfigChange =
   | { readonly type: 'add-learner'; readonly member: MemberId }
@@ -54,7 +54,7 @@ export function membersOf(config: Configuration): readonly MemberId[] {
   return config.learners.length === 0 ? config.voters : [...config.voters, ...config.learners];
 }
 
-/** The configuration after `change`, or why there is none. */
+/** The configuration after `change`, or the reason why the change is invalid. */
 export function changed(
   config: Configuration,
   change: ConfigChange,
@@ -83,7 +83,7 @@ export function changed(
   }
 }
 
-/** What a stranger's value must pass to be taken as a configuration. */
+/** Validates an untrusted value as a configuration. */
 export function isConfiguration(value: unknown): value is Configuration {
   if (typeof value !== 'object' || value === null) return false;
   const { voters, learners } = value as Record<string, unknown>;

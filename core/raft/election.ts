@@ -10,21 +10,21 @@ import type { Member } from './member.ts';
 import type { VoteReply, VoteRequest } from './messages.ts';
 import { tally } from './quorum.ts';
 
-/** Counts a tick without a leader, and campaigns when there were too many. */
+/** Advances the election timer, and campaigns when it expires. */
 export function tickElection(m: Member): void {
   m.electionElapsed++;
   if (m.electionElapsed < m.electionTimeout || !m.mayCampaign) return;
   campaign(m);
 }
 
-/** Stands for election, with a pre-vote first where that is on. */
+/** Starts an election, with a pre-vote first if `preVote` is enabled. */
 export function campaign(m: Member): void {
   m.electionElapsed = 0;
   if (m.limits.preVote) askForVotes(m, true, false);
   else askForVotes(m, false, false);
 }
 
-/** The leader asked for it: no pre-vote, and no lease stands against it. */
+/** Campaigns at the leader's request: skips the pre-vote and overrides the leader's lease. */
 export function campaignForTransfer(m: Member): void {
   m.electionElapsed = 0;
   askForVotes(m, false, true);
@@ -33,7 +33,7 @@ export function campaignForTransfer(m: Member): void {
 function askForVotes(m: Member, pre: boolean, transfer: boolean): void {
   if (pre) becomePreCandidate(m);
   else becomeCandidate(m);
-  // Its own vote is a promise like any other: it counts once it is durable. A pre-vote is none.
+  // A real vote for itself counts only once it is durable. A pre-vote counts immediately.
   if (pre) m.votes.set(m.id, true);
   if (pre && decide(m)) return;
   const term = pre ? m.term + 1 : m.term;
@@ -44,7 +44,7 @@ function askForVotes(m: Member, pre: boolean, transfer: boolean): void {
   }
 }
 
-/** This member's vote for itself in its term is on disk. */
+/** Counts the candidate's own vote, now that it is on disk. */
 export function onOwnVoteDurable(m: Member): void {
   if (m.role !== 'candidate' || m.votes.has(m.id)) return;
   m.votes.set(m.id, true);
@@ -66,7 +66,7 @@ function decide(m: Member): boolean {
   }
 }
 
-/** Whether this member heard of its leader so lately that no other has cause to stand. */
+/** Whether the leader was heard from so recently that this member ignores vote requests. */
 export function inLease(m: Member): boolean {
   return m.limits.checkQuorum && m.leader !== NOBODY && m.electionElapsed < m.limits.electionTicks;
 }
@@ -76,7 +76,7 @@ export function onVoteRequest(m: Member, { from, term, pre, ...asks }: VoteReque
     m.vote === from || (m.vote === NOBODY && m.leader === NOBODY) || (pre && term > m.term);
   const granted = free && m.log.isCurrent(asks.lastIndex, asks.lastTerm);
   if (granted && !pre) giveVote(m, from);
-  // A grant names the term that was asked for; a refusal tells the one that stands against it.
+  // A grant carries the requested term; a refusal carries this member's own term.
   m.send({
     type: 'vote-reply',
     from: m.id,

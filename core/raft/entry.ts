@@ -3,7 +3,7 @@ import { type Configuration, type MemberId, NOBODY } from './configuration.ts';
 
 export { type MemberId, NOBODY } from './configuration.ts';
 
-/** What the library carries and never looks into. */
+/** Application data, opaque to Raft. */
 export type Payload = string | Uint8Array;
 
 /** The newest format of entries and snapshots that this build reads, and the one it writes. */
@@ -11,22 +11,22 @@ export const LOG_FORMAT = 1;
 
 export type EntryKind = 'data' | 'config' | 'empty';
 
-/** One place of the replicated log. Never changed once made: it is shared between logs. */
+/** An entry of the replicated log. Immutable, because logs share entry objects. */
 export interface Entry {
   /** format version, LOG_FORMAT when written by this build */
   readonly v: number;
   readonly term: number;
   /** position in the log, from 1 */
   readonly index: number;
-  /** `empty` is what a new leader opens its term with; only `data` concerns the state machine */
+  /** a new leader starts its term with `empty`; only `data` entries concern the state machine */
   readonly kind: EntryKind;
   /** the proposer's bytes; with `config`, whatever the proposer attached to the change */
   readonly data: Payload;
-  /** the whole membership from this entry on; present exactly with kind `config` */
+  /** the full membership from this entry on; present only with kind `config` */
   readonly config?: Configuration;
 }
 
-/** The state machine up to and with entry `index`, which stands for all entries up to it. */
+/** The state machine after entry `index`. Replaces all entries up to and including that one. */
 export interface Snapshot {
   readonly v: number;
   readonly index: number;
@@ -35,18 +35,18 @@ export interface Snapshot {
   readonly data: Payload;
 }
 
-/** What a member must find again after a crash, beside its entries (section 5, figure 2). */
+/** The state that must survive a crash, besides the entries (section 5, figure 2). */
 export interface HardState {
   readonly term: number;
   /** whom this member voted for in `term`, NOBODY for none */
   readonly vote: MemberId;
-  /** a lower bound of the commit index: it may be lost without harm */
+  /** a lower bound on the commit index; losing an update to it is harmless */
   readonly commit: number;
 }
 
 export const NO_HARD_STATE: HardState = { term: 0, vote: NOBODY, commit: 0 };
 
-/** What an entry costs beside its payload, so that empty payloads count against limits too. */
+/** Fixed size charged per entry, so that empty payloads also count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
 
 /** Size for limits: bytes, or UTF-16 units of a string (exact for ASCII, cheap for all). */
@@ -64,7 +64,7 @@ export function bytesOf(entries: readonly Entry[]): number {
   return sum;
 }
 
-/** The longest beginning of `entries` within `maxBytes`, but never nothing of something. */
+/** The longest prefix of `entries` that fits in `maxBytes`, but always at least one entry. */
 export function withinBytes(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
   let sum = 0;
   for (let at = 0; at < entries.length; at++) {
@@ -74,7 +74,7 @@ export function withinBytes(entries: readonly Entry[], maxBytes: number): readon
   return entries;
 }
 
-/** Refuses what a newer build wrote: reading it wrongly would be worse than not starting. */
+/** Rejects data written by a newer build: misreading it would be worse than not starting. */
 export function assertReadable(v: number, what: string): void {
   if (v <= LOG_FORMAT) return;
   throw new NbosError(

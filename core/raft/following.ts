@@ -4,12 +4,12 @@ import type { Member } from './member.ts';
 import type { Append, Heartbeat, InstallSnapshot } from './messages.ts';
 import { mayRest } from './rest.ts';
 
-/** What a member does that hears from the leader of its term. */
+/** Handles an append from the leader of the current term. */
 
 export function onAppend(m: Member, append: Append): void {
   followLeader(m, append.from);
   const { prevIndex, prevTerm, entries, commit } = append;
-  // What is committed here is equal there; such an append is late.
+  // A stale append: this log already matches the leader's up to the commit index.
   if (prevIndex < m.log.committed) {
     acknowledge(m, append.from, m.log.committed);
     return;
@@ -24,7 +24,7 @@ export function onAppend(m: Member, append: Append): void {
   acknowledge(m, append.from, last);
 }
 
-/** False when the leader counts on entries that are not here: this disk lost what it had said. */
+/** Returns false if the commit index is beyond this log: the disk lost acknowledged entries. */
 export function onHeartbeat(m: Member, { from, commit, round, rest }: Heartbeat): boolean {
   followLeader(m, from);
   if (commit > m.log.last) return false;
@@ -38,14 +38,14 @@ export function onSnapshot(m: Member, { from, snapshot }: InstallSnapshot): void
   followLeader(m, from);
   const { log } = m;
   if (snapshot.index > log.committed) {
-    // A log that already holds the snapshot's last entry only lacks the news of the commit.
+    // If the log already has the snapshot's last entry, only the commit index must advance.
     if (log.has(snapshot.index, snapshot.term)) log.commitTo(snapshot.index);
     else log.restore(snapshot);
   }
   acknowledge(m, from, log.committed);
 }
 
-/** Tells a leader of an older term that it is one; the answer's term says so. */
+/** Rejects a message from a stale leader, which learns the current term from the reply. */
 export function correct(m: Member, from: MemberId): void {
   refuse(m, from, 0, 0, 0);
 }

@@ -1,3 +1,6 @@
+// Raft as a state machine without I/O. Start with RaftNode (node.ts) and its contract, Ready
+// (ready.ts). "Section" refers to the Raft paper, and "thesis" to Ongaro's dissertation.
+
 export type { ConfigChange, Configuration } from './configuration.ts';
 export { configurationOf, isMember, isVoter, membersOf } from './configuration.ts';
 export type { Entry, EntryKind, HardState, MemberId, Payload, Snapshot } from './entry.ts';

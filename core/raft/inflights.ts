@@ -6,7 +6,7 @@ interface Sent {
   readonly bytes: number;
 }
 
-/** Appends on their way to one member, oldest first, bounded in number and bytes. */
+/** Unacknowledged appends to one member, oldest first, limited in count and bytes. */
 export class Inflights {
   readonly #maxCount: number;
   readonly #maxBytes: number;
@@ -32,7 +32,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** Forgets the messages that `index` acknowledges, with all before it. */
+  /** Drops the appends that are acknowledged up to `index`. */
   freeTo(index: number): void {
     let freed = 0;
     while (freed < this.#sent.length && this.#sent[freed]!.index <= index)
@@ -40,7 +40,7 @@ export class Inflights {
     if (freed > 0) this.#sent.splice(0, freed);
   }
 
-  /** Makes room in a full window whose answers may be lost. */
+  /** Frees one slot of a full window, in case the replies were lost. */
   freeFirst(): void {
     const first = this.#sent[0];
     if (first !== undefined) this.freeTo(first.index);

@@ -4,25 +4,25 @@ import { assertReadable, type Entry, type Snapshot, withinBytes } from './entry.
 import type { RaftStorage } from './storage.ts';
 import { Unstable } from './unstable.ts';
 
-/** Where two logs may meet: see conflictHint. */
+/** A position at which two logs may match. See conflictHint. */
 export interface Place {
   readonly index: number;
   readonly term: number;
 }
 
 /**
- * A member's log as it stands: what the storage holds, and after it what is not durable yet.
- * handed ≤ committed ≤ last, and nothing up to `committed` is ever cut.
+ * A member's whole log: the entries in storage, followed by those that are not durable yet.
+ * Invariants: handed ≤ committed ≤ last, and entries up to `committed` are never truncated.
  */
 export class RaftLog {
   readonly #storage: RaftStorage;
   readonly #unstable: Unstable;
   readonly configs = new ConfigHistory();
   committed: number;
-  /** entries up to here were handed out to be applied */
+  /** index of the last entry handed out to be applied */
   handed: number;
 
-  /** `applied` is what the state machine has; `committed` what the hard state says. */
+  /** `committed` comes from the hard state; `applied` is the state machine's last index. */
   constructor(storage: RaftStorage, committed: number, applied: number) {
     this.#storage = storage;
     this.#unstable = new Unstable(storage.lastIndex() + 1);
@@ -36,7 +36,7 @@ export class RaftLog {
     this.#readConfigs(snapshot.index + 1);
   }
 
-  /** In pieces, for a long log. */
+  /** Scans the stored entries for configurations, in chunks because the log may be long. */
   #readConfigs(from: number): void {
     let next = from;
     while (next <= this.#storage.lastIndex()) {
@@ -61,7 +61,7 @@ export class RaftLog {
     return this.term(this.last)!;
   }
 
-  /** The log is durable up to here. */
+  /** Index of the last durable entry. */
   get stable(): number {
     return this.#unstable.offset - 1;
   }
@@ -86,14 +86,12 @@ export class RaftLog {
     return this.term(index) === term;
   }
 
-  /**
-   * Whether a log that ends so may lead: no member's committed entry is missing (section 5.4.1).
-   */
+  /** Whether a candidate's log is at least as up to date as this one (section 5.4.1). */
   isCurrent(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.last);
   }
 
-  /** Entries from ≤ index ≤ to, all of them there; within `maxBytes`, but at least one. */
+  /** Entries with from ≤ index ≤ to, which must exist. Limited to `maxBytes`, but at least one. */
   slice(from: number, to: number, maxBytes: number): readonly Entry[] {
     if (from > to) return [];
     assert(from >= this.first && to <= this.last, 'the entries asked for are there');
@@ -104,7 +102,7 @@ export class RaftLog {
     return withinBytes([...stored, ...entries.slice(0, to + 1 - offset)], maxBytes);
   }
 
-  /** Adds what a leader proposes. */
+  /** Appends the leader's own new entries. */
   append(entries: readonly Entry[]): void {
     assert(entries[0]!.index === this.last + 1, 'a leader only appends (section 5.3)');
     this.#unstable.append(entries);
@@ -112,9 +110,9 @@ export class RaftLog {
   }
 
   /**
-   * Takes over a leader's entries after `prevIndex` when the logs meet there: cuts this log at the
-   * first difference, never where they agree, since a late message may tell less than is here
-   * (section 5.3). Gives the last index now known to be equal; undefined when they do not meet.
+   * Appends a leader's entries after `prevIndex`, if the logs match there. Truncates only at the
+   * first conflict, because a delayed message may hold fewer entries than this log (section 5.3).
+   * Returns the last index known to match, or undefined if the logs differ at `prevIndex`.
    */
   tryAppend(prevIndex: number, prevTerm: number, entries: readonly Entry[]): number | undefined {
     if (!this.has(prevIndex, prevTerm)) return undefined;
@@ -130,8 +128,8 @@ export class RaftLog {
   }
 
   /**
-   * The last place at or before `index` whose term is at most `term`. With the other log's term at
-   * `index` it skips everything that cannot be equal, whole terms at a time.
+   * The last position at or before `index` whose term is at most `term`. Given the other log's term
+   * at `index`, this skips whole terms that cannot match.
    */
   conflictHint(index: number, term: number): Place {
     for (let at = Math.min(index, this.last); at >= this.first - 1; at--) {
@@ -141,7 +139,7 @@ export class RaftLog {
     return { index: this.first - 1, term: 0 };
   }
 
-  /** Raises the commit index; false when that is not news. */
+  /** Raises the commit index. Returns false if it was already that high. */
   commitTo(index: number): boolean {
     if (index <= this.committed) return false;
     assert(index <= this.last, 'only what is in the log can be committed');
@@ -149,7 +147,7 @@ export class RaftLog {
     return true;
   }
 
-  /** Committed entries to be applied next. They wait for a snapshot that is not installed yet. */
+  /** The next committed entries to apply. Empty while a snapshot waits to be installed. */
   nextCommitted(maxBytes: number): readonly Entry[] {
     if (this.#unstable.snapshot !== undefined) return [];
     return this.slice(this.handed + 1, this.committed, maxBytes);
@@ -175,7 +173,7 @@ export class RaftLog {
     this.#unstable.snapshotStable(snapshot);
   }
 
-  /** The storage's snapshot, for members that need what is compacted away. */
+  /** The latest snapshot, for members that need compacted entries. */
   get snapshot(): Snapshot {
     return this.#unstable.snapshot ?? this.#storage.snapshot();
   }

@@ -13,8 +13,8 @@ export interface WaitingRead extends ReadGrant {
 }
 
 /**
- * All state of one member of one group, for the files beside this one. Role, term, vote and leader
- * are written in become.ts only.
+ * All state of one Raft member; internal to this folder. After construction, only become.ts writes
+ * the role, term, vote and leader.
  */
 export class Member {
   readonly id: MemberId;
@@ -27,34 +27,34 @@ export class Member {
   vote: MemberId;
   leader: MemberId = NOBODY;
 
-  /** ticks since the leader was heard from; of a leader, since it last checked its quorum */
+  /** ticks since the leader was heard from; on a leader, ticks since the last quorum check */
   electionElapsed = 0;
-  /** drawn anew for each term and campaign */
+  /** randomized again for each term and campaign */
   electionTimeout = 0;
   heartbeatElapsed = 0;
 
-  /** of a campaign: who answered what */
+  /** candidate only: the votes received, by voter */
   readonly votes = new Map<MemberId, boolean>();
 
-  /** of a leader: how it feeds each other member of its latest configuration */
+  /** leader only: replication progress of each other member of the latest configuration */
   readonly progress = new Map<MemberId, Progress>();
-  /** of a leader: whom it is handing its office to */
+  /** leader only: the target of a leadership transfer */
   transferee: MemberId = NOBODY;
   transferTicks = 0;
-  /** of a leader: proposals that were not handed out yet */
+  /** leader only: size of the proposals not yet handed out to be applied */
   uncommittedBytes = 0;
-  /** of a leader: the latest heartbeat round that was sent */
+  /** leader only: the latest heartbeat round sent */
   round = 0;
-  /** of a leader: a heartbeat is to be sent with the next Ready */
+  /** leader only: send a heartbeat with the next Ready */
   heartbeatDue = false;
-  /** of a leader: followers are to be told of commits with the next Ready, even if lazyCommit */
+  /** leader only: send the commit index with the next Ready, even with lazyCommit */
   commitDue = false;
 
   waitingReads: WaitingRead[] = [];
   grantedReads: ReadGrant[] = [];
   lostReads: number[] = [];
 
-  /** ticks are ignored until something comes */
+  /** ticks are ignored until the next message or request */
   resting = false;
   idleTicks = 0;
 
@@ -67,7 +67,7 @@ export class Member {
     this.random = options.random;
     const { term, vote, commit } = options.storage.hardState();
     const snapshot = options.storage.snapshot();
-    // A member that starts from another's snapshot has no hard state of its own yet.
+    // A member that starts from another member's snapshot has no hard state yet.
     this.term = Math.max(term, snapshot.term);
     this.vote = this.term === term ? vote : NOBODY;
     this.log = new RaftLog(options.storage, commit, options.applied ?? snapshot.index);
@@ -88,8 +88,8 @@ export class Member {
   }
 
   /**
-   * A voter may. So may one that an uncommitted entry removes: its log may be the only one that can
-   * still commit the removal (thesis, section 4.2.2).
+   * True for voters, including one whose removal is not committed yet: its log may be the only one
+   * that can still commit the removal (thesis, section 4.2.2).
    */
   get mayCampaign(): boolean {
     if (isVoter(this.config, this.id)) return true;
@@ -103,7 +103,7 @@ export class Member {
   }
 }
 
-/** Gives each other member of the latest configuration a progress, and takes those of the gone. */
+/** Adds and removes progress records to match the latest configuration. */
 export function syncProgress(m: Member): void {
   const members = membersOf(m.config);
   const { maxInflight, maxInflightBytes } = m.limits;

@@ -11,7 +11,7 @@ import {
 import type { Ready } from './ready.ts';
 import type { RaftStorage } from './storage.ts';
 
-/** A log in memory: the whole storage in tests, the readable part of a durable one elsewhere. */
+/** An in-memory log: the whole storage in tests, and the read cache of a durable storage. */
 export class MemoryStorage implements RaftStorage {
   #hardState: HardState = NO_HARD_STATE;
   #snapshot: Snapshot;
@@ -20,14 +20,14 @@ export class MemoryStorage implements RaftStorage {
   #first: number;
   #entries: Entry[] = [];
 
-  /** Starts as `snapshot` says, without entries after it. */
+  /** Starts from `snapshot`, with no entries after it. */
   constructor(snapshot: Snapshot) {
     this.#snapshot = snapshot;
     this.#first = snapshot.index + 1;
     this.#termBefore = snapshot.term;
   }
 
-  /** The log of a new group's member; every first member must start with the same `config`. */
+  /** Storage for a founding member of a group. All founders must use the same `config`. */
   static forGroup(config: Configuration, data = ''): MemoryStorage {
     return new MemoryStorage({ v: LOG_FORMAT, index: 0, term: 0, config, data });
   }
@@ -66,7 +66,7 @@ export class MemoryStorage implements RaftStorage {
     return found;
   }
 
-  /** Takes over everything of a Ready that must be durable, in its order. */
+  /** Stores the snapshot, entries and hard state of a Ready, in that order. */
   write({ hardState, snapshot, entries }: Ready): void {
     if (snapshot !== undefined) this.restore(snapshot);
     this.append(entries);
@@ -77,7 +77,7 @@ export class MemoryStorage implements RaftStorage {
     this.#hardState = hardState;
   }
 
-  /** Appends entries in place of those at and after the first of them. */
+  /** Appends entries, replacing any existing ones from the first new index on. */
   append(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
@@ -94,14 +94,14 @@ export class MemoryStorage implements RaftStorage {
     this.#entries = [];
   }
 
-  /** Keeps a snapshot of the member's own state; an older one than there is changes nothing. */
+  /** Stores a snapshot of the member's own state, unless the current one is at least as new. */
   keep(snapshot: Snapshot): void {
     if (snapshot.index <= this.#snapshot.index) return;
     assert(snapshot.index <= this.lastIndex(), 'a snapshot is of entries that are in the log');
     this.#snapshot = snapshot;
   }
 
-  /** Drops the entries up to and with `index`, which a snapshot must stand for. */
+  /** Drops the entries up to and including `index`. The snapshot must cover them. */
   compact(index: number): void {
     if (index < this.#first) return;
     if (index > this.#snapshot.index)

@@ -4,11 +4,11 @@ import type { Entry, MemberId, Snapshot } from './entry.ts';
 interface Envelope {
   readonly from: MemberId;
   readonly to: MemberId;
-  /** the sender's term; of a pre-vote and of its granting answer, the term it would have */
+  /** the sender's term; in a pre-vote and its grant, the term that the candidate would start */
   readonly term: number;
 }
 
-/** Entries after `prevIndex`, or just the question whether the logs meet there (section 5.3). */
+/** AppendEntries (section 5.3). Without entries, it probes whether the logs match. */
 export interface Append extends Envelope {
   readonly type: 'append';
   readonly prevIndex: number;
@@ -20,11 +20,9 @@ export interface Append extends Envelope {
 export interface AppendReply extends Envelope {
   readonly type: 'append-reply';
   readonly ok: boolean;
-  /** ok: the last index known to be equal; refused: the prevIndex that was refused */
+  /** if ok, the last index known to match; otherwise the rejected prevIndex */
   readonly index: number;
-  /**
-   * refused: the latest place where the logs may meet, by index and by the follower's term there
-   */
+  /** on rejection: the last index at which the logs may match, and the follower's term there */
   readonly hintIndex: number;
   readonly hintTerm: number;
 }
@@ -33,9 +31,9 @@ export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat';
   /** never above what the receiver is known to have */
   readonly commit: number;
-  /** counts up in a term; the answer repeats it, and so proves contact since */
+  /** increases within a term; the reply echoes it, which proves contact after it was sent */
   readonly round: number;
-  /** there is nothing to do: stop ticking until something comes */
+  /** the group is idle: stop ticking until the next message or request */
   readonly rest: boolean;
 }
 
@@ -50,7 +48,7 @@ export interface VoteRequest extends Envelope {
   readonly pre: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** the leader itself asked for this election: its lease does not stand against it */
+  /** the leader requested this election, so its lease does not block the vote */
   readonly transfer: boolean;
 }
 
@@ -70,6 +68,7 @@ export interface TimeoutNow extends Envelope {
   readonly type: 'timeout-now';
 }
 
+/** Every message that Raft members exchange. */
 export type Message =
   | Append
   | AppendReply
@@ -106,8 +105,8 @@ const BODIES: { readonly [Type in MessageType]: (m: Fields) => boolean } = {
 };
 
 /**
- * Whether a value that came over a wire is a message that some member could have sent: of the right
- * shape, with entries in the order of a log. Payloads and format versions are not looked into.
+ * Validates a message from the network: its shape, and the order of its entries. Payload contents
+ * and format versions are not checked.
  */
 export function isMessage(value: unknown): value is Message {
   if (typeof value !== 'object' || value === null) return false;
@@ -118,7 +117,7 @@ export function isMessage(value: unknown): value is Message {
   return BODIES[type as MessageType](m);
 }
 
-/** Entries follow `prevIndex` without a hole, and terms never fall (log matching, section 5.3). */
+/** Entries must follow `prevIndex` without gaps, and terms must not decrease (section 5.3). */
 function areEntries(m: Fields): boolean {
   const { entries } = m;
   if (!Array.isArray(entries)) return false;
@@ -152,7 +151,7 @@ function isSnapshot(value: unknown): value is Snapshot {
   );
 }
 
-/** Far from where counting up would lose precision. */
+/** Upper limit for indexes and terms, well below where increments lose precision. */
 const MOST = 2 ** 52;
 
 function isIndex(value: unknown): value is number {

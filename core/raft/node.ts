@@ -31,12 +31,13 @@ import { type RaftStatus, roleStatusOf, statusOf } from './status.ts';
 import { FROM_LEADER, type StepOutcome, step } from './step.ts';
 import { startTransfer } from './transfer.ts';
 
-/** What a leader may send before its own write: see Ready. */
+/** Messages that a leader may send before its own disk write completes. See Ready. */
 const EARLY: ReadonlySet<MessageType> = new Set<MessageType>([...FROM_LEADER, 'timeout-now']);
 
 /**
- * One member of one Raft group, without any I/O: time comes in by `tick`, messages by `step`,
- * requests by the methods named for them, and everything to be done goes out by `ready`.
+ * One member of one Raft group, as a state machine without I/O. The caller feeds it time (`tick`),
+ * messages (`step`) and requests (`propose`, `read`, …), and collects the resulting work from
+ * `ready`.
  */
 export class RaftNode {
   readonly #m: Member;
@@ -44,7 +45,7 @@ export class RaftNode {
   #shown: RoleStatus;
   #out: Ready | undefined;
 
-  /** Starts from what the storage holds, as a follower. Throws on bad options and newer formats. */
+  /** Starts as a follower from the stored state. Throws on bad options and newer formats. */
   constructor(options: RaftOptions) {
     this.#m = new Member(options);
     this.#durable = this.#m.hardState;
@@ -64,7 +65,7 @@ export class RaftNode {
     return this.#m.term;
   }
 
-  /** Whom this member takes for the leader; NOBODY when it knows none. */
+  /** The leader as far as this member knows; NOBODY if unknown. */
   get leader(): MemberId {
     return this.#m.leader;
   }
@@ -93,17 +94,17 @@ export class RaftNode {
     return this.#m.configPending;
   }
 
-  /** Ticks do nothing until the next message or request: the caller may leave them out. */
+  /** True while the group is idle. The caller may skip ticks until the next message or request. */
   get resting(): boolean {
     return this.#m.resting;
   }
 
-  /** A Ready was given and not advanced yet. */
+  /** True between `ready` and `advance`. */
   get busy(): boolean {
     return this.#out !== undefined;
   }
 
-  /** One unit of time has passed. */
+  /** Advances the logical clock by one tick. */
   tick(): void {
     const m = this.#m;
     if (m.resting) return;
@@ -115,54 +116,54 @@ export class RaftNode {
     }
   }
 
-  /** Takes a message that another member sent. From a wire, it must have passed `isMessage`. */
+  /** Handles a message from another member. Validate network input with `isMessage` first. */
   step(message: Message): StepOutcome {
     return step(this.#m, message);
   }
 
-  /** Appends payloads, all or none. See Accepted for what that promises. */
+  /** Appends payloads, all or none. See Accepted for the guarantees. */
   propose(payloads: readonly Payload[]): Answer {
     return this.#request(() => propose(this.#m, payloads));
   }
 
-  /** Changes the members by one step. `data` travels with it, to be told what the member is. */
+  /** Proposes one membership change. `data` is stored with it, to describe the member. */
   proposeChange(change: ConfigChange, data: Payload = ''): Answer {
     return this.#request(() => proposeChange(this.#m, change, data));
   }
 
-  /** Asks for a linearizable read; Ready names `id` among its reads, or its lost reads, later. */
+  /** Requests a linearizable read. A later Ready lists `id` in `reads` or `lostReads`. */
   read(id: number): Refusal | undefined {
     return this.#request(() => askRead(this.#m, id));
   }
 
-  /** Hands the leadership to another voter; whether it went through shows in the status. */
+  /** Starts a leadership transfer to another voter. The status shows whether it succeeded. */
   transferTo(target: MemberId): Refusal | undefined {
     return this.#request(() => startTransfer(this.#m, target));
   }
 
-  /** Stands for election now, as if the leader had been silent. */
+  /** Starts an election now, as if the election timeout had expired. */
   campaign(): void {
     this.#request(() => {
       if (this.#m.role !== 'leader' && this.#m.mayCampaign) campaign(this.#m);
     });
   }
 
-  /** Ends rest, since a host of the group may be lost. */
+  /** Resumes ticking. Call it when a host of the group may have been lost. */
   wake(): void {
     wake(this.#m);
   }
 
-  /** The leader is known to be gone: no lease of it holds any more. */
+  /** Call when the leader is known to be gone, so that its lease no longer blocks votes. */
   forgetLeader(): void {
     this.#request(() => forgetLeader(this.#m));
   }
 
-  /** A message to `member` could not be sent. */
+  /** Reports that a message to `member` could not be sent. */
   reportUnreachable(member: MemberId): void {
     onUnreachable(this.#m, member);
   }
 
-  /** A snapshot for `member` was handed over, or could not be. */
+  /** Reports whether a snapshot was delivered to `member`. */
   reportSnapshot(member: MemberId, delivered: boolean): void {
     onSnapshotReport(this.#m, member, delivered);
   }
@@ -172,7 +173,7 @@ export class RaftNode {
     return serve();
   }
 
-  /** What is to be done now, undefined when nothing is. See Ready for the contract. */
+  /** The pending work, or undefined if there is none. See Ready for the contract. */
   ready(): Ready | undefined {
     assert(this.#out === undefined, 'a Ready is advanced before the next is asked for');
     const m = this.#m;
@@ -226,12 +227,12 @@ export class RaftNode {
     m.uncommittedBytes = Math.max(0, m.uncommittedBytes - bytesOf(ready.committed));
   }
 
-  /** With lazyCommit: what is committed by the next Ready is told to all with it. */
+  /** Makes the next Ready send the commit index to all followers, despite lazyCommit. */
   announceCommit(): void {
     this.#m.commitDue = true;
   }
 
-  /** The Ready that was given is done, as its contract says. */
+  /** Reports that the last Ready has been processed according to its contract. */
   advance(): void {
     const ready = this.#out;
     assert(ready !== undefined, 'there is a Ready to advance');
@@ -246,10 +247,10 @@ export class RaftNode {
   }
 
   /**
-   * A snapshot of the state machine, whose state after entry `index` is `data`; for the storage,
-   * which may then be compacted up to `index`. Undefined when a snapshot of the leader is on its
-   * way in and will replace it, when the storage has one that is as new, and as long as this member
-   * does not know the group's voters.
+   * Builds a snapshot from `data`, the state machine's state after entry `index`. Once the storage
+   * has it, the log may be compacted up to `index`. Returns undefined if a snapshot from the leader
+   * is about to supersede it, if the storage has one as new, or if this member does not know the
+   * group's voters yet.
    */
   snapshotAt(index: number, data: Payload): Snapshot | undefined {
     const { log } = this.#m;
@@ -257,7 +258,7 @@ export class RaftNode {
     assert(index <= log.handed, 'only what was handed out can have been applied');
     const term = log.term(index);
     const config = log.configs.at(index);
-    // A new member does not know who belonged to the group before the entry that brought it in.
+    // A new member does not know the membership before the entry that added it.
     if (term === undefined || config === undefined || config.voters.length === 0) return undefined;
     log.configs.compact(index);
     return { v: LOG_FORMAT, index, term, config, data };

@@ -2,44 +2,44 @@ import { NbosError } from '../errors.ts';
 import type { MemberId } from './entry.ts';
 import type { RaftStorage } from './storage.ts';
 
-/** Time is counted in ticks, whose length is the caller's affair. Sizes: see payloadBytes. */
+/** Times are in ticks, whose length the caller chooses. For sizes, see payloadBytes. */
 export interface RaftLimits {
   /** a follower waits this long for a leader, and up to twice as long, before it campaigns */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** ask before campaigning, so that a member that was cut off disturbs nobody (thesis, 9.6) */
+  /** hold a pre-vote first, so that a partitioned member cannot disrupt the group (thesis, 9.6) */
   readonly preVote: boolean;
   /**
-   * A leader that hears of no majority for electionTicks steps down, and a member that heard of its
-   * leader within electionTicks votes for nobody else (thesis, 6.2 and 4.2.3).
+   * A leader that has not heard from a majority for electionTicks steps down, and a member that has
+   * heard from its leader within electionTicks ignores vote requests (thesis, 6.2 and 4.2.3).
    */
   readonly checkQuorum: boolean;
   /**
-   * Followers learn of a commit with the next append or heartbeat, instead of by an append of its
-   * own: half the messages, for a delay of at most heartbeatTicks. `announceCommit` tells at once.
+   * Followers learn of a commit with the next append or heartbeat, not by an extra append. This
+   * halves the messages and adds at most heartbeatTicks of delay. `announceCommit` overrides it.
    */
   readonly lazyCommit: boolean;
-  /** a group without anything to do rests after so many ticks; 0: never */
+  /** an idle group stops ticking after this many ticks; 0: never */
   readonly restAfterTicks: number;
   /** a larger payload is refused */
   readonly maxEntryBytes: number;
-  /** entries in one append; a single entry may pass it */
+  /** size of the entries in one append; a single entry may exceed it */
   readonly maxMessageBytes: number;
-  /** appends to one member that are not answered yet, in number and bytes */
+  /** limits on unacknowledged appends to one member, in count and bytes */
   readonly maxInflight: number;
   readonly maxInflightBytes: number;
-  /** proposals that are not committed and handed out yet; more are refused */
+  /** size of the proposals not yet committed and handed out; further ones are refused */
   readonly maxUncommittedBytes: number;
-  /** committed entries in one Ready; a single entry may pass it */
+  /** size of the committed entries in one Ready; a single entry may exceed it */
   readonly maxApplyBytes: number;
   /** messages between two Readies; more are dropped, which Raft allows */
   readonly maxOutbox: number;
   /** reads that wait for a quorum; more are refused */
   readonly maxReads: number;
   readonly maxMembers: number;
-  /** a snapshot that was not acknowledged for so long is given up, and sent again if needed */
+  /** timeout for the acknowledgement of a snapshot, which is then sent again if needed */
   readonly snapshotTicks: number;
-  /** a learner is promoted only when it lacks no more entries than this */
+  /** a learner is promoted only if it is at most this many entries behind */
   readonly promoteLag: number;
 }
 
@@ -63,19 +63,20 @@ export const DEFAULT_LIMITS: RaftLimits = {
   promoteLag: 64,
 };
 
+/** Constructor options of a RaftNode. Omitted limits come from DEFAULT_LIMITS. */
 export interface RaftOptions extends Partial<RaftLimits> {
   readonly id: MemberId;
   readonly storage: RaftStorage;
-  /** the next number of a generator, 0 ≤ x < 1; spreads election timeouts */
+  /** random source, 0 ≤ x < 1, for election timeouts */
   readonly random: () => number;
   /**
-   * What the state machine has durably applied; entries after it are handed out. Default: the index
-   * of the storage's snapshot, for a state machine that is rebuilt from it.
+   * Last index that the state machine has durably applied; later entries are handed out. Defaults
+   * to the index of the stored snapshot, for a state machine that is rebuilt from it.
    */
   readonly applied?: number;
 }
 
-/** Options completed and checked. Throws `config-bad-value` naming the first that is wrong. */
+/** Applies defaults and validates. Throws `config-bad-value` for the first invalid option. */
 export function limitsOf(options: RaftOptions): RaftLimits {
   const limits = { ...DEFAULT_LIMITS };
   for (const name of Object.keys(DEFAULT_LIMITS) as (keyof RaftLimits)[]) {

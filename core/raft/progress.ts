@@ -2,29 +2,32 @@ import { assert } from '../errors.ts';
 import { Inflights } from './inflights.ts';
 
 /**
- * How a leader feeds one member. `probe`: where the logs meet is not known, one append at a time;
- * `replicate`: known, appends are sent ahead of their answers; `snapshot`: what the member needs
- * next is compacted away, nothing is sent until the snapshot arrived or is given up.
+ * How the leader replicates to one member.
+ * - `probe`: the match point is unknown, so one append is sent at a time.
+ * - `replicate`: the match point is known, and appends are pipelined.
+ * - `snapshot`: the member needs compacted entries; appends pause until the snapshot is delivered
+ *   or times out.
  */
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
+/** The leader's replication state for one other member. */
 export class Progress {
   state: ProgressState = 'probe';
-  /** the member's log is known to equal ours up to here, on its disk */
+  /** the member's durable log is known to match the leader's up to this index */
   match = 0;
   /** index of the next entry to send */
   next: number;
-  /** in `probe`: an append is out, and the next waits for its answer or a heartbeat's */
+  /** in `probe`: an append is in flight; the next waits for an append or heartbeat reply */
   probing = false;
-  /** in `snapshot`: the index of the snapshot that is out */
+  /** in `snapshot`: index of the snapshot in flight */
   pendingSnapshot = 0;
   /** in `snapshot`: ticks since it was sent */
   snapshotTicks = 0;
-  /** heard from since the last check of the quorum */
+  /** the member has responded since the last quorum check */
   active = false;
   /** the latest heartbeat round it answered */
   round = 0;
-  /** the highest commit index it was sent with entries */
+  /** the highest commit index sent to the member in an append */
   sentCommit = 0;
   readonly inflights: Inflights;
 
@@ -34,7 +37,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a snapshot the member is known to have it, if it had said so.
+    // `match` covers a snapshot only if the member has acknowledged it.
     this.next = this.match + 1;
     this.#become('probe');
   }
@@ -70,7 +73,7 @@ export class Progress {
     return this.state === 'snapshot' || this.inflights.full;
   }
 
-  /** Notes an append of entries up to `last`, or an empty one when `bytes` is 0. */
+  /** Records a sent append that ends at index `last`. `bytes` is 0 for an empty append. */
   sent(last: number, bytes: number): void {
     if (this.state === 'replicate') {
       if (bytes === 0) return;
@@ -81,7 +84,7 @@ export class Progress {
     }
   }
 
-  /** The member has everything up to `index`; false when that is not news. */
+  /** Records an acknowledgement up to `index`. Returns false if `match` did not advance. */
   acknowledged(index: number): boolean {
     this.next = Math.max(this.next, index + 1);
     if (index <= this.match) return false;
@@ -91,8 +94,8 @@ export class Progress {
   }
 
   /**
-   * The member refused an append after `rejected`; its log can meet ours at `hint` at the latest.
-   * False when the answer is older than what is known since.
+   * Records that the member rejected an append with prevIndex `rejected`. `hint` is the last index
+   * at which the logs may match. Returns false for a stale reply.
    */
   refused(rejected: number, hint: number): boolean {
     if (this.state === 'replicate') {

@@ -9,7 +9,7 @@ import {
 } from './entry.ts';
 import { type Member, syncProgress } from './member.ts';
 
-/** Why something was refused; nothing was changed then. */
+/** Reasons for refusing a request. A refused request changes nothing. */
 export const REFUSALS = {
   'not-leader': 'Another member leads, or none: see the status for whom to ask.',
   'not-ready': 'This leader has not committed an entry of its term yet; ask again.',
@@ -29,8 +29,8 @@ export const REFUSALS = {
 export type Refusal = keyof typeof REFUSALS;
 
 /**
- * Where proposals stand in the log. They are committed once entries of this very term are handed
- * out there; if an entry of another term is, they are lost.
+ * The log positions of accepted proposals. They are committed once entries with this `term` are
+ * handed out at these indexes, and lost if entries of another term are handed out instead.
  */
 export interface Accepted {
   readonly ok: true;
@@ -63,7 +63,7 @@ export function propose(m: Member, payloads: readonly Payload[]): Answer {
   return accept(m, entries, bytes);
 }
 
-/** Appends a change of members, which holds on each member from the moment it is in its log. */
+/** Appends a membership change. It takes effect on each member as soon as it is in its log. */
 export function proposeChange(m: Member, change: ConfigChange, data: Payload): Answer {
   if (payloadBytes(data) > m.limits.maxEntryBytes) return refused('too-large');
   const bytes = payloadBytes(data) + ENTRY_OVERHEAD_BYTES;
@@ -86,8 +86,8 @@ function cannotPropose(m: Member, bytes: number): Refusal | undefined {
 }
 
 /**
- * One change at a time, and none before this leader has committed an entry of its own: only then do
- * majorities of the old and new members surely meet, whatever earlier leaders left behind.
+ * Allows one change at a time, and only after this leader has committed an entry of its own term.
+ * Otherwise a change left by an earlier leader could produce majorities that do not overlap.
  */
 function cannotChange(m: Member, change: ConfigChange): Refusal | undefined {
   if (m.configPending) return 'change-pending';

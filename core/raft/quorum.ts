@@ -6,8 +6,8 @@ export function majority(voters: number): number {
 }
 
 /**
- * The largest number that a majority of the voters has reached, by what each has reached; 0 without
- * voters. With match indexes it is what is replicated on a majority (section 5.3).
+ * The highest value that a majority of the voters has reached; 0 without voters. For match indexes,
+ * this is the last index replicated on a majority (section 5.3).
  */
 export function reachedByQuorum(
   { voters }: Configuration,
@@ -20,7 +20,7 @@ export function reachedByQuorum(
 
 export type Tally = 'won' | 'lost' | 'open';
 
-/** Where an election stands: only votes of voters count, each once (section 5.2). */
+/** Counts an election. Only voters count, each once (section 5.2). */
 export function tally({ voters }: Configuration, votes: ReadonlyMap<MemberId, boolean>): Tally {
   const needed = majority(voters.length);
   let granted = 0;

@@ -3,9 +3,9 @@ import type { Refusal } from './proposals.ts';
 import { reachedByQuorum } from './quorum.ts';
 
 /**
- * Asks for an index at which the state machine shows everything that was committed before now,
- * without an entry in the log (thesis, section 6.4). It holds once a quorum answered a heartbeat
- * that was sent later, so this leader was not replaced in between; no clock is trusted.
+ * ReadIndex (thesis, section 6.4): a linearizable read at the current commit index, without a log
+ * entry. The read is granted once a quorum has answered a later heartbeat, which proves that this
+ * member was still the leader. It does not rely on clocks.
  */
 export function askRead(m: Member, id: number): Refusal | undefined {
   if (m.role !== 'leader') return 'not-leader';
@@ -17,7 +17,7 @@ export function askRead(m: Member, id: number): Refusal | undefined {
   return undefined;
 }
 
-/** Grants the reads whose round a quorum answered. */
+/** Grants the reads whose heartbeat round a quorum has answered. */
 export function confirmReads(m: Member): void {
   if (m.waitingReads.length === 0) return;
   const round = reachedByQuorum(m.config, (id) =>

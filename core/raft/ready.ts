@@ -26,7 +26,7 @@ export interface ReadGrant {
  * between `ready` and `advance`; a failed write must end the member, never be skipped.
  */
 export interface Ready {
-  /** role, leader and term, where one of them changed; for information only, never durable */
+  /** role, leader and term, if any of them changed; informational, not to be persisted */
   readonly status: RoleStatus | undefined;
   /** present when it changed */
   readonly hardState: HardState | undefined;
@@ -34,13 +34,13 @@ export interface Ready {
   readonly entries: readonly Entry[];
   /** the term, the vote, entries or a snapshot changed: not only the commit index */
   readonly mustSync: boolean;
-  /** a leader's messages that promise nothing about its own disk (thesis, section 10.2.1) */
+  /** a leader's messages that need not wait for its disk write (thesis, section 10.2.1) */
   readonly early: readonly Message[];
   readonly messages: readonly Message[];
   readonly committed: readonly Entry[];
   /** reads that may be answered once their index is applied, in the order they were asked */
   readonly reads: readonly ReadGrant[];
-  /** reads whose leader lost its office before a quorum confirmed it: ask again elsewhere */
+  /** reads not confirmed before this member lost the leadership: retry on the new leader */
   readonly lostReads: readonly number[];
 }
 

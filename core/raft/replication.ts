@@ -8,7 +8,7 @@ import { reachedByQuorum } from './quorum.ts';
 import { confirmReads } from './reads.ts';
 import { sendTimeoutNow } from './transfer.ts';
 
-/** Queues everything that members lack and may be sent now; all proposals since go together. */
+/** Queues appends for all members that are behind, batching the pending proposals. */
 export function replicate(m: Member): void {
   for (const [to, progress] of m.progress) {
     let sends = 0;
@@ -38,7 +38,7 @@ function sendAppend(m: Member, to: MemberId, progress: Progress, evenEmpty: bool
   return entries.length > 0 && progress.next <= log.last;
 }
 
-/** Only to a member that answers: a snapshot is large. */
+/** Snapshots are large, so they are sent only to members that have responded recently. */
 function sendSnapshot(m: Member, to: MemberId, progress: Progress): void {
   if (!progress.active) return;
   const { snapshot } = m.log;
@@ -58,7 +58,7 @@ export function sendHeartbeats(m: Member, rest: boolean): void {
   }
 }
 
-/** Counts a leader's tick. */
+/** Advances the leader's heartbeat, snapshot, transfer and quorum-check timers. */
 export function tickLeader(m: Member): void {
   m.heartbeatElapsed++;
   if (m.heartbeatElapsed >= m.limits.heartbeatTicks) m.heartbeatDue = true;
@@ -80,7 +80,7 @@ function checkQuorum(m: Member): void {
   if (reached === 0) becomeFollower(m, m.term, NOBODY);
 }
 
-/** False for an answer that no sane member gives. */
+/** Returns false for an impossible reply: one that acknowledges entries beyond this log. */
 export function onAppendReply(m: Member, reply: AppendReply): boolean {
   const progress = m.progress.get(reply.from);
   if (progress === undefined) return true;
@@ -101,7 +101,7 @@ export function onAppendReply(m: Member, reply: AppendReply): boolean {
 
 function onRefusal(m: Member, progress: Progress, reply: AppendReply): void {
   const { hintIndex, hintTerm } = reply;
-  // What is compacted away cannot be compared; a snapshot will follow.
+  // Compacted entries cannot be compared; a snapshot will follow.
   const known = hintIndex >= m.log.first - 1;
   const hint = known ? m.log.conflictHint(hintIndex, hintTerm).index : hintIndex;
   if (!progress.refused(reply.index, hint)) return;
@@ -114,7 +114,7 @@ export function onHeartbeatReply(m: Member, { from, round }: HeartbeatReply): vo
   progress.active = true;
   progress.probing = false;
   progress.round = Math.max(progress.round, round);
-  // Answers to a full window may be lost, and so may its last append: one more asks.
+  // Appends or their replies may have been lost: free a slot and send one more append.
   if (progress.state === 'replicate') {
     if (progress.inflights.full) progress.inflights.freeFirst();
     if (progress.match < m.log.last) sendAppend(m, from, progress, true);
@@ -122,25 +122,26 @@ export function onHeartbeatReply(m: Member, { from, round }: HeartbeatReply): vo
   confirmReads(m);
 }
 
-/** The snapshot's sender says whether it arrived; without word it is given up after a while. */
+/** Handles the transport's report on a snapshot. Without a report, the snapshot times out. */
 export function onSnapshotReport(m: Member, to: MemberId, delivered: boolean): void {
   const progress = m.progress.get(to);
   if (progress?.state !== 'snapshot') return;
   if (delivered) progress.becomeProbeAfterSnapshot();
   else progress.becomeProbe();
-  // The next append waits for a sign of life: right after a failure it would fail again.
+  // Wait for a reply before the next append: right after a failure it would fail again.
   progress.probing = true;
 }
 
-/** Appends sent ahead are lost: back to one at a time. */
+/** Assumes that pipelined appends were lost, and falls back to probing. */
 export function onUnreachable(m: Member, to: MemberId): void {
   const progress = m.progress.get(to);
   if (progress?.state === 'replicate') progress.becomeProbe();
 }
 
 /**
- * Commits what a majority holds on disk, if it is of this term: an older entry counts only together
- * with one of this term, since a later leader may still cut it (section 5.4.2, figure 8).
+ * Commits the highest index that is durable on a majority, if its entry is from this term. Older
+ * entries are committed only indirectly, since a later leader could still overwrite them (section
+ * 5.4.2, figure 8).
  */
 export function maybeCommit(m: Member): void {
   const index = reachedByQuorum(m.config, (id) =>
@@ -151,7 +152,7 @@ export function maybeCommit(m: Member): void {
   if (!m.configPending && !isVoter(m.config, m.id)) resign(m);
 }
 
-/** A leader that is no voter any more leaves once that is committed (thesis, section 4.2.2). */
+/** Steps down once the leader's own removal or demotion is committed (thesis, section 4.2.2). */
 function resign(m: Member): void {
   sendHeartbeats(m, false);
   replicate(m);

@@ -3,12 +3,12 @@ import type { Member } from './member.ts';
 import { sendHeartbeats } from './replication.ts';
 
 /**
- * Rest: a group where every member has and has committed everything stops ticking, so that
- * thousands of idle groups cost nothing. Any message or request wakes a member. Nobody notices a
- * lost leader meanwhile: whoever runs the members watches their hosts and calls `wake`.
+ * Resting (quiescence): a group whose members have all committed the whole log stops ticking, so
+ * that thousands of idle groups cost nothing. Any message or request wakes a member. A resting
+ * group cannot detect a lost leader, so the caller must watch the hosts and call `wake`.
  */
 
-/** Counts a leader's tick in which nothing was to do, and lets the group rest after enough. */
+/** Counts the leader's idle ticks, and puts the group to rest after restAfterTicks. */
 export function tickIdle(m: Member): void {
   const { restAfterTicks } = m.limits;
   if (restAfterTicks === 0 || m.role !== 'leader') return;
@@ -28,12 +28,12 @@ function isIdle(m: Member): boolean {
   return true;
 }
 
-/** Whether a follower holds all that the leader had when it called for rest. */
+/** Whether this follower has committed everything the leader had when it asked for rest. */
 export function mayRest(m: Member, leaderLast: number): boolean {
   return m.log.last === leaderLast && m.log.committed === leaderLast;
 }
 
-/** Starts ticking again, with full patience; a leader shows itself at once. */
+/** Resumes ticking with a fresh election timer. A leader sends a heartbeat immediately. */
 export function wake(m: Member): void {
   m.idleTicks = 0;
   if (!m.resting) return;

@@ -4,6 +4,7 @@ import type { Member } from './member.ts';
 import type { ProgressState } from './progress.ts';
 import type { RoleStatus } from './ready.ts';
 
+/** A read-only summary of a member's state, returned by `RaftNode.status`. */
 export interface RaftStatus extends RoleStatus {
   readonly id: MemberId;
   readonly vote: MemberId;
@@ -13,11 +14,11 @@ export interface RaftStatus extends RoleStatus {
   readonly handed: number;
   readonly config: Configuration;
   readonly configPending: boolean;
-  /** NOBODY unless this leader is handing its office over */
+  /** target of a leadership transfer in progress, or NOBODY */
   readonly transferee: MemberId;
   readonly resting: boolean;
   readonly droppedMessages: number;
-  /** of a leader: the other members as it sees them */
+  /** leader only: replication progress of the other members */
   readonly members: readonly MemberStatus[];
 }
 

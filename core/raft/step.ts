@@ -7,18 +7,18 @@ import type { Message, MessageOf, MessageType } from './messages.ts';
 import { onAppendReply, onHeartbeatReply } from './replication.ts';
 import { wake } from './rest.ts';
 
-/** What became of a message; only `taken` ones had an effect beyond an answer. */
+/** The result of handling a message. Messages other than `taken` cause at most a reply. */
 export type StepOutcome =
   | 'taken'
   /** addressed to another member */
   | 'not-for-me'
-  /** of an earlier term; its sender is told where that helps */
+  /** from an earlier term; stale leaders and candidates are sent the current term */
   | 'stale-term'
-  /** asks for a vote against a leader that is alive */
+  /** a vote request while the current leader's lease holds */
   | 'lease'
   /** holds entries or a snapshot in a format that this build cannot read */
   | 'newer-format'
-  /** claims what cannot be */
+  /** refers to entries beyond the end of this log */
   | 'senseless';
 
 type Handlers = {
@@ -37,7 +37,7 @@ const HANDLERS: Handlers = {
 };
 
 export const FROM_LEADER: ReadonlySet<MessageType> = new Set(['append', 'heartbeat', 'snapshot']);
-/** Takes a message: settles whose term is newer, then hands it to its handler. */
+/** Handles a message: compares terms first, then dispatches by type. */
 export function step(m: Member, message: Message): StepOutcome {
   if (message.to !== m.id || message.from === m.id) return 'not-for-me';
   if (isNewer(message)) return 'newer-format';
@@ -57,7 +57,7 @@ function settleTerm(m: Member, message: Message): StepOutcome {
       if (!message.transfer && inLease(m)) return 'lease';
       if (message.pre) return 'taken';
     }
-    // A granted pre-vote names the term that its candidate would have.
+    // A granted pre-vote carries a term that has not started, so do not adopt it.
     if (type === 'vote-reply' && message.pre && message.granted) return 'taken';
     becomeFollower(m, term, FROM_LEADER.has(type) ? from : NOBODY);
     return 'taken';

@@ -1,14 +1,14 @@
 import type { Entry, HardState, Snapshot } from './entry.ts';
 
 /**
- * What a member reads of its durable log. The library never writes: what must be written is handed
- * out through Ready, and whoever runs the member writes it and lets it show here, before `advance`.
- * Reads are synchronous, so an implementation over a database keeps the entries since its last
- * compaction in memory (MemoryStorage) and writes through.
+ * Read access to a member's durable log. The library never writes: the caller persists each Ready
+ * and makes it visible here before `advance`. Reads are synchronous, so a database-backed
+ * implementation keeps the entries since its last compaction in memory (MemoryStorage) and writes
+ * through.
  */
 export interface RaftStorage {
   hardState(): HardState;
-  /** The newest snapshot: of a fresh group, index 0 with its first members. */
+  /** The newest snapshot. For a new group it has index 0 and the initial members. */
   snapshot(): Snapshot;
   /** Index of the first entry that is still there; at most one past the snapshot. */
   firstIndex(): number;
@@ -16,6 +16,6 @@ export interface RaftStorage {
   lastIndex(): number;
   /** Term of entry `index`, from firstIndex - 1 to lastIndex; undefined outside. */
   term(index: number): number | undefined;
-  /** Entries from ≤ index < to, all of them there, at most `maxBytes` but at least one. */
+  /** Entries with from ≤ index < to, which must exist. Limited to `maxBytes`, but at least one. */
   entries(from: number, to: number, maxBytes: number): readonly Entry[];
 }

@@ -5,8 +5,8 @@ import type { Progress } from './progress.ts';
 import type { Refusal } from './proposals.ts';
 
 /**
- * Starts handing the office to `target`: proposals are refused from now on, the target is brought
- * up to date and told to campaign at once. It is given up after electionTicks (thesis, 3.10).
+ * Starts a leadership transfer. Proposals are refused while `target` catches up and is told to
+ * campaign. The transfer is abandoned after electionTicks (thesis, 3.10).
  */
 export function startTransfer(m: Member, target: MemberId): Refusal | undefined {
   if (m.role !== 'leader') return 'not-leader';
@@ -18,7 +18,7 @@ export function startTransfer(m: Member, target: MemberId): Refusal | undefined 
   return undefined;
 }
 
-/** Tells a member to campaign, if its log is as long as ours. */
+/** Tells a member to campaign, if it has the leader's whole log. */
 export function sendTimeoutNow(m: Member, to: MemberId, progress: Progress): boolean {
   if (progress.match !== m.log.last) return false;
   m.send({ type: 'timeout-now', from: m.id, to, term: m.term });

@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
 import type { Entry, Snapshot } from './entry.ts';
 
-/** The end of a log that is not known to be durable yet, and a snapshot on its way to disk. */
+/** The tail of the log that is not durable yet, and a snapshot that waits to be written. */
 export class Unstable {
   /** index of the first entry here; everything before it is in the storage */
   offset: number;
@@ -12,7 +12,7 @@ export class Unstable {
     this.offset = offset;
   }
 
-  /** Index of the last entry here, or of the last one before when there is none. */
+  /** Index of the last entry; `offset - 1` if there are no unstable entries. */
   get last(): number {
     return this.offset + this.entries.length - 1;
   }
@@ -23,7 +23,7 @@ export class Unstable {
     return this.entries[index - this.offset]?.term;
   }
 
-  /** Appends entries in place of those at and after the first of them, here or in the storage. */
+  /** Appends entries, replacing any from the first new index on, even those in storage. */
   append(entries: readonly Entry[]): void {
     const from = entries[0]!.index;
     assert(from <= this.last + 1, 'a log has no holes');
@@ -37,8 +37,8 @@ export class Unstable {
   }
 
   /**
-   * Entries up to `index`, whose last has `term`, are durable. If the log was cut and written over
-   * while they were being written, what was written is not what is here, and nothing changes.
+   * Marks the entries up to `index` as durable. Does nothing if the entry there no longer has
+   * `term`, which means that the log was overwritten during the write.
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.entries[index - this.offset]?.term !== term) return;

@@ -7,7 +7,7 @@ export interface Column {
   readonly name: string;
   readonly kind: ColumnKind;
   readonly meaning: string;
-  /** runs of 0.1.0 lack it, and read as empty there */
+  /** the column is absent from runs of version 0.1.0, where it reads as empty */
   readonly isNew?: true;
 }
 
@@ -23,7 +23,9 @@ export type Unit =
   | '$'
   | '';
 
-/** Endings of names, the longer ones first, and the few names that end in no unit. */
+/**
+ * Maps a column name's suffix to its unit, longer suffixes first. A few whole names are listed too.
+ */
 const UNITS: readonly (readonly [ending: RegExp, unit: Unit])[] = [
   [/(^|_)ms$/, 'ms'],
   [/(^|_)mb$/, 'MB'],

@@ -4,13 +4,14 @@ import type { Config } from '../config/options.ts';
 import type { FinishedExecution } from './cell-row.ts';
 
 /**
- * What a run folder or a part of a journal says happened. It is read without a scheduler, so it
- * stays true when the scheduler changes. Times are ms on the run's clock; -1 means never.
+ * The history of a run, as recorded in a run folder or a journal part. Reading it needs no
+ * scheduler, so it stays valid when the scheduler changes. Times are ms on the run's clock; -1
+ * means never.
  */
 export interface History {
   /** name of the policy, or path of its file */
   readonly policy: string;
-  /** options that were added after the run are as `recordedConfig` sets them */
+  /** options that did not exist at the time of the run are filled in by `recordedConfig` */
   readonly config: Config;
   /** ms since the epoch at which the run's clock is 0; 0 when the run has no date */
   readonly epochMs: number;
@@ -22,14 +23,16 @@ export interface History {
   readonly cells: Iterable<PastCell>;
   /** samples of the cluster's totals; only for a run that did not keep both cells and hosts */
   readonly levels: readonly Level[];
-  /** what this record does not hold, in a sentence for people */
+  /** a sentence that tells the user which information this record lacks */
   readonly missing: string;
 }
 
-/** A part of a run that `nbos view` gives the page in place of a journal's lines. Never stored. */
+/**
+ * A stretch of history that `nbos view` sends to the page instead of journal lines. Never stored.
+ */
 export interface RecordLine {
   readonly t: 'record';
-  /** as `fromRecordText` gives it */
+  /** the result of `fromRecordText` */
   readonly note: string;
   readonly history: History & { readonly cells: readonly PastCell[] };
 }
@@ -129,19 +132,21 @@ export function submittedCell(
   };
 }
 
-/** Whether something that began and ended at these moments was there at `at`. */
+/**
+ * Whether `at` lies in [since, until). A `since` of -1 never began; an `until` of -1 never ended.
+ */
 export function isThere(since: number, until: number, at: number): boolean {
   return since !== -1 && since <= at && (until === -1 || at < until);
 }
 
-/** The one line that tells people why they see the record, and what it lacks. */
+/** Tells the user why the stored record is shown instead of a replay, and what the record lacks. */
 export function fromRecordText(why: string, { missing }: Pick<History, 'missing'>): string {
   return `From the record alone, because ${why}. ${missing}`;
 }
 
-/** What the page says of a run beside its history. */
+/** Facts about a run that the page shows beside its history. */
 export interface ViewedRun {
   readonly name: string;
-  /** as the report of its comparison has it, where both policies did the same work */
+  /** GPU-hours saved, from the run's comparison report; only if both policies did the same work */
   readonly saved?: { readonly gpuHours: number; readonly against: string };
 }

@@ -69,7 +69,7 @@ const STORED_STEPS = [
 
 export interface JournalHistory extends History {
   readonly cells: readonly PastCell[];
-  /** runs whose cell could not be told for certain; 0 where the part holds decisions */
+  /** number of runs that could not be matched to a cell for certain; 0 if decisions are recorded */
   readonly uncertain: number;
 }
 
@@ -91,7 +91,7 @@ class PartReader {
   readonly #cells: PastCell[] = [];
   /** cells without a recorded reply, by session and cell, and since when they run */
   readonly #open = new Map<string, { readonly cell: PastCell; startedAt: number }>();
-  /** undefined where the part holds decisions */
+  /** only for journal parts without recorded decisions */
   readonly #matcher: RunMatcher | undefined;
   #at: number;
 

@@ -27,19 +27,17 @@ export interface JournalStart {
   v: number;
   /** name of the policy, or path of its file */
   policy: string;
-  /** complete */
+  /** the complete configuration, including defaults */
   config: Config;
   /** ms since the epoch at which `at` is 0 */
   epochMs: number;
-  /**
-   * the books at the beginning of this part, which goes on from the part before; left out: empty
-   */
+  /** the scheduler's state at the start of this part; absent if the scheduler started empty */
   snapshot?: Snapshot;
   /** the events of this part have `decided`; version 0.1.0 wrote only a hash of the effects */
   hasDecisions?: true;
 }
 
-/** The next event that core was given and did not refuse. */
+/** An event that the scheduler accepted. */
 export interface JournalEvent {
   t: 'event';
   event: Event;
@@ -76,14 +74,14 @@ export interface ReplyDecision {
   steps: Record<string, number>;
 }
 
-/** A host's number in the events of this part belongs to this host. */
+/** Maps a host number in this part's events to the host's id. */
 export interface JournalHost {
   t: 'host';
   host: number;
   id: string;
 }
 
-/** A session's number in the events of this part belongs to this kernel. */
+/** Maps a session number in this part's events to its kernel. */
 export interface JournalSession {
   t: 'session';
   session: number;
@@ -116,7 +114,7 @@ export function eventLine(event: Event, effects: readonly Effect[]): JournalEven
   return decided.length === 0 ? { t: 'event', event } : { t: 'event', event, decided };
 }
 
-/** Whether these effects hold the decisions that the line has recorded, and no others. */
+/** Whether these effects contain exactly the decisions that the line recorded. */
 export function decidesAs({ decided = [] }: JournalEvent, effects: readonly Effect[]): boolean {
   return JSON.stringify(decisionsIn(effects)) === JSON.stringify(decided);
 }

@@ -3,7 +3,7 @@ import { decidesAs, hashedText, type JournalLine, type JournalStart } from './jo
 
 export const DECIDES_OTHERWISE = "this version's scheduler does not reproduce the run";
 
-/** What is left to compare, by a caller that can compute SHA-256. */
+/** A hash check that is left to the caller, because core cannot compute SHA-256. */
 export interface Hashed {
   readonly text: string;
   /** hex SHA-256 that `text` has when the scheduler has decided as recorded */
@@ -11,10 +11,10 @@ export interface Hashed {
 }
 
 /**
- * Gives the events of a journal's part to a scheduler, through `step`, and compares the answers
- * with the record. Returns why the repetition must not be shown as the record, or the last recorded
- * hash for the caller to compare, or undefined when all is confirmed. Every event must be confirmed
- * by its recorded decisions or by a hash.
+ * Replays a journal part through `step`, and compares the scheduler's effects with the record.
+ * Every event must be confirmed by its recorded decisions or by a hash. Returns a string that says
+ * why the replay cannot be trusted, or the last recorded hash for the caller to check, or undefined
+ * if everything is confirmed.
  */
 export function compareRepetition(
   start: JournalStart,

@@ -3,8 +3,8 @@ import type { Event, ExecutionReleased } from '../events.ts';
 import type { PastCell } from './history.ts';
 
 /**
- * A gateway measures a run from a moment after the scheduler has ordered it. A run that seems to
- * begin no later than this after its cell was ready began at once.
+ * The gateway starts timing a run slightly after the scheduler orders it. A run that seems to start
+ * within this time after its cell was ready counts as starting immediately.
  */
 export const START_SLACK_MS = 20;
 
@@ -44,7 +44,9 @@ export class RunMatcher {
     this.#free = [...free];
   }
 
-  /** The scheduler has taken a cell. `slot` and `isReleased` are given for a cell of a snapshot. */
+  /**
+   * Records a submitted cell. `slot` and `isReleased` are given only for a cell from a snapshot.
+   */
   arrived(
     cell: PastCell,
     arrivedAt: number,
@@ -54,7 +56,9 @@ export class RunMatcher {
     this.#open.set(slot, { cell, arrivedAt, slot, isReleased });
   }
 
-  /** A cell may have ended without an event. */
+  /**
+   * Notes that a cell may have ended without an event, so that slots alone are no longer reliable.
+   */
   doubt(): void {
     this.#isInDoubt ||= this.#open.size > 0;
   }
@@ -155,7 +159,7 @@ export class RunMatcher {
     return found;
   }
 
-  /** Puts a cell into the slot that it really has; whatever was there takes the cell's old slot. */
+  /** Corrects a cell's slot, swapping with any cell that was assumed to be there. */
   #move(open: Open, slot: number): void {
     if (open.slot === slot) return;
     const other = this.#open.get(slot);

@@ -7,11 +7,11 @@ export interface Totals {
   // counts now
   hosts: number;
   provisionedGpuMillis: number;
-  /** what hosts have given away: to running cells, and to sessions that reserve their GPUs */
+  /** GPUs allocated to running cells, and to sessions that reserve their GPUs */
   allocatedGpuMillis: number;
   /** what running cells use */
   boundGpuMillis: number;
-  /** all GPUs of the hosts that have given some away */
+  /** all GPUs of the hosts that have any GPU allocated */
   usedHostGpuMillis: number;
   /** GPUs of the hosts that the last scaling round wanted to release and could not empty */
   surplusGpuMillis: number;
@@ -19,7 +19,7 @@ export interface Totals {
   subscribedGpuMillis: number;
   standbyReplicas: number;
   pricePerHour: number;
-  /** the part of it that users pay for: that of the GPUs which the policy bills */
+  /** the part of `pricePerHour` that is for GPUs which the policy bills to users */
   billedPricePerHour: number;
   // integrals from 0 to `at`
   hostMs: number;
@@ -27,13 +27,13 @@ export interface Totals {
   allocatedGpuMs: number;
   boundGpuMs: number;
   usedHostGpuMs: number;
-  /** of the surplus hosts that have given nothing away */
+  /** integral of `surplusGpuMillis`, capped by the GPUs of hosts with nothing allocated */
   surplusGpuMs: number;
   demandedGpuMs: number;
   standbyMs: number;
   priceMs: number;
   billedPriceMs: number;
-  /** of the subscription ratio while hosts are up */
+  /** integral of the subscription ratio while hosts are up */
   ratioMs: number;
   ratioMax: number;
   // counters
@@ -55,7 +55,7 @@ export interface Totals {
   restarts: number;
   rebuiltCells: number;
   ownCardWaits: number;
-  /** of running cells, in place */
+  /** times that a running cell was suspended in place */
   suspensions: number;
 }
 

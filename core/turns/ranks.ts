@@ -4,11 +4,16 @@ import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
 
-/** Whose turn it is: the place of each waiting cell, from its user's share. */
+/** Ranks the waiting cells by their users' fair shares. */
 
-/** First slices may come out of turn until they make up this much of their user's share. */
+/**
+ * A new cell's first time slice may jump the queue, until such slices use this fraction of the
+ * user's fair share.
+ */
 const EARLY_SHARE = 0.75;
-/** Suspended cells fill host memory, so a user who has so many starts no other out of turn. */
+/**
+ * Suspended cells fill host memory, so a user with this many cannot jump the queue with another.
+ */
 const MOST_SUSPENDED = 2;
 const LOOKS_A_SLICE = 8;
 const LEAST_PERIOD_MS = 100;
@@ -27,7 +32,7 @@ export function shareOfCell(state: State, { session }: Execution): Share {
   return shareOf(state, userOf(state.sessions[session]!));
 }
 
-/** Gives the cells that wait, or are about to start, their places, and sorts the queue by them. */
+/** Updates the rank of each kernel's current cell, and sorts the queue again. */
 export function rankCells(state: State): void {
   if (state.queue.size + state.marks.cells.length === 0) return;
   const { executions, sessions, totals } = state;
@@ -55,7 +60,7 @@ export function rankCells(state: State): void {
   state.queue.sortAgain();
 }
 
-/** `hasCredit` bounds what a user gets out of turn, however many notebooks they have. */
+/** `hasCredit` limits how much a user can jump the queue, however many notebooks they have. */
 function urgencyOf({ config, now }: State, execution: Execution, hasCredit: boolean): number {
   const { turn, waitingSince, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
@@ -67,7 +72,7 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
   return at === 'suspended' || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
 }
 
-/** Shares and slices change with time alone, so a timer runs while cells wait for others. */
+/** Sets a timer while cells wait for running ones: usage and time slices change without events. */
 export function armTurnTimer(state: State): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;

@@ -6,12 +6,12 @@ import { cardsFor, roomToSuspendMb } from '../cards/keeping.ts';
 import { stoodStillMs } from '../cells/suspension.ts';
 import { shareOfCell } from './ranks.ts';
 
-/** Whether one running cell must give way to one waiting cell. */
+/** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
 
-/** Users who all want more change places about once in so many slices. */
+/** Users who compete for the same GPUs swap about once in this many time slices. */
 const TURN_SLICES = 10;
 
-/** `later`: the claim is good, but the running cell must get its slice first. */
+/** `later`: the claimant outranks the victim, but must wait, usually for its time slice to end. */
 export type Verdict = 'now' | 'later' | 'never';
 
 export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
@@ -26,7 +26,7 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   const isBusy = own.stoppedAt !== -1 || own.refusedUntil > now || own.protectedUntil > now;
   if (isBusy) return 'later';
   if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
-  // A cell that has only its user's standing for it waits for a whole slice since the last pause.
+  // A claimant without urgency waits until the victim has run a whole slice since it last resumed.
   const ranMs = other.urgency > URGENCY.fresh ? now - own.runsSince : servedMs(state, victim);
   return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
 }
@@ -53,16 +53,22 @@ function worthMb(state: State, victim: Execution): number {
   return Math.floor((leftMs - parkMs - unparkMs) / (1 / parkGbPerS + 1 / unparkGbPerS));
 }
 
-/** A suspended claimant is about to leave host memory, so its part counts as room. */
+/**
+ * Host memory available for parking the victim. A suspended claimant's memory counts as free,
+ * because the claimant is about to resume.
+ */
 function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
   const own = claimant.state === 'suspended' ? keeperOf(host, claimant.container) : undefined;
   const contextsMb = cardsFor(victim.need.gpuMillis) * state.config.gpuContextMb;
-  // Only the host knows whether a cell has any GPU memory, so it is asked at least once.
+  // At least 1, so that the host is asked once: only it knows whether the cell has GPU memory.
   return Math.max(1, Math.floor(roomToSuspendMb(state, host) + (own?.keptMb ?? 0) - contextsMb));
 }
 
-/** Only its host knows how large a running cell is now, so the host is told the limit. */
+/**
+ * The most GPU memory with which the victim may be suspended. The host applies this limit, because
+ * only it knows the cell's current size.
+ */
 export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
   const isDue = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.interrupted;
   return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));

@@ -32,7 +32,7 @@ const KINDS: readonly OptionSet[] = [
   { label: 'replica yields', config: { yieldShare: 0.2 } },
 ];
 
-/** Every kind of fault under every policy. */
+/** The `faults` study: every kind of fault under each of four policies. */
 export function faultStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
     name: 'faults',

@@ -23,8 +23,8 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
 };
 
 /**
- * A study by its name or by the path of an experiment file. Throws `experiment-invalid` for what is
- * neither, `usage` for options that a file does not take, and what `readExperiment` throws.
+ * Finds a study by name or by the path of an experiment file. Throws `experiment-invalid` if it is
+ * neither, `usage` for options that a file does not accept, and the errors of `readExperiment`.
  */
 export function findStudy(nameOrFile: string, options: StudyOptions = {}): Study {
   const make = Object.hasOwn(STUDIES, nameOrFile) ? STUDIES[nameOrFile] : undefined;

@@ -14,8 +14,9 @@ import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './wor
 const SEEDS = 5;
 const MINUTE_MS = 60_000;
 /**
- * Left out of all measures. A workload opens all its notebooks at once on a cold cluster: the first
- * cells wait for hosts, and culling holds GPUs for notebooks that it would have stopped long ago.
+ * Warm-up period, excluded from all measures. A workload opens all its notebooks at once on a cold
+ * cluster, so the first cells wait for hosts, and culling holds GPUs for notebooks that it would
+ * have stopped long ago.
  */
 const WARMUP_MS = 180 * MINUTE_MS;
 const WARMUP = 'warm-up';
@@ -47,7 +48,7 @@ export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
   ahead: [2_000, 30_000, 60_000].map((targetDelayMs) => ({ policyOptions: { targetDelayMs } })),
 };
 
-/** GPU-hours against delay, over the main options of each policy. */
+/** The `frontier` study: GPU-hours against delay, over the main options of each policy. */
 export function frontierStudy(options: StudyOptions = {}): Study {
   const policies = Object.entries(SETTINGS).flatMap(([policy, settings]) =>
     [{}, ...settings].map(

@@ -25,7 +25,7 @@ function sized(gb: number): OptionSet {
   return { label: `${gb} GB`, config };
 }
 
-/** What the policies save, and what users wait, by the size of their models. */
+/** The `models` study: savings and delays of each policy, by the size of users' models. */
 export function modelStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
     name: 'models',

@@ -34,7 +34,7 @@ const SEASON = 'season';
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
-/** In the paper's model every cell loads and unloads its model, and any idle GPU is buffer. */
+/** In the paper, every cell loads and unloads its model, and any idle GPU counts as buffer. */
 const AS_IN_THE_PAPER: readonly OptionSet[] = [
   { label: '', config: { gpuMemory: 'reloaded', idleBufferHosts: 0 } },
 ];
@@ -122,7 +122,7 @@ interface Claim {
   readonly measure: Measure;
   /** in the measure's unit; undefined where the paper has no number */
   readonly paper: number | undefined;
-  /** how the paper limits it */
+  /** the qualifier with which the paper states the number */
   readonly about: '' | 'up to' | 'close to' | 'more than';
 }
 
@@ -186,7 +186,7 @@ function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
   });
 }
 
-/** paper.csv: one row a figure of the paper. */
+/** paper.csv: one row for each figure of the paper. */
 function claimTable(claims: readonly MeasuredClaim[]): Table {
   return {
     name: 'paper',

@@ -20,7 +20,7 @@ import {
 /** Name of the part of a study that varies where sessions are cut. */
 export const CUTS = 'cuts';
 
-/** What is saved under every way to cut the sessions of a trace. */
+/** The matrix that measures savings for each way of splitting a trace's sessions. */
 export function cutMatrix(options: StudyOptions, seeds: number): Matrix {
   return {
     name: CUTS,

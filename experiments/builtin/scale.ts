@@ -13,7 +13,7 @@ import { commandOf, GPUS_PER_HOST, policies, type StudyOptions, seedsUpTo } from
 const SIZES = [15, 30, 60, 120, 240, 480] as const;
 const SEEDS = 3;
 
-/** What a larger cluster gains at the same load per host. */
+/** The `scale` study: what a larger cluster gains at the same load per host. */
 export function scaleStudy(options: StudyOptions = {}): Study {
   const matrices = SIZES.map(
     (hosts): Matrix => ({

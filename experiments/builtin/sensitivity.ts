@@ -34,7 +34,7 @@ const MEASURES: readonly Measure[] = [
   'margin',
 ].map(measureNamed);
 
-/** What the results rest on: cuts of sessions, the main parameters, and every doubtful default. */
+/** The `sensitivity` study: session cuts, the main parameters, and every uncertain default. */
 export function sensitivityStudy(options: StudyOptions = {}): Study {
   const seeds = options.seeds ?? SEEDS;
   const doubtful: Matrix = {

@@ -2,7 +2,7 @@ import type { Matrix } from '../matrix/matrix.ts';
 import type { StudyFindings } from '../report/findings.ts';
 import type { ResultRow } from '../run/result.ts';
 
-/** An experiment: one or several products of runs, and what is made of their results. */
+/** An experiment: one or more matrices of runs, and the analysis of their results. */
 export interface Study {
   readonly name: string;
   readonly title: string;

@@ -29,7 +29,7 @@ export interface Sweep {
   readonly axis: string;
   readonly values: readonly number[];
   readonly policies: readonly string[];
-  /** the option that takes the values; none for what varies the workload */
+  /** maps a value to options; absent for a sweep that varies the workload */
   readonly config?: (value: number) => PartialConfig;
 }
 
@@ -40,7 +40,7 @@ export const SWEEPS: readonly Sweep[] = [
     axis: 'f: hosts wanted = ceil(f x load / GPUs of a host) + buffer',
     values: [1, 1.05, 1.1, 1.25, 1.5, 2],
     policies: ['notebookos', 'lcp'],
-    // l stays above f, as by default: below it a host would be released as soon as it is added.
+    // Keep the scale-in factor above f, or a host would be released as soon as it is added.
     config: (f) => ({ scaleOutFactor: f, scaleInFactor: f + 0.05 }),
   },
   {
@@ -76,7 +76,7 @@ export const SWEEPS: readonly Sweep[] = [
   },
 ];
 
-/** Each sweep is two products: reservation needs no value of most options, and refuses some. */
+/** A sweep of an option needs two matrices: reservation ignores most options and rejects some. */
 export function sweepMatrices(options: StudyOptions, seeds: number): Matrix[] {
   const shared = { clusters: [CLUSTER], seeds: seedsUpTo(seeds), resample: true } as const;
   return SWEEPS.flatMap((sweep): Matrix[] => {
@@ -131,7 +131,7 @@ function settingOf({ sweep }: Measured, group: Group): number {
   return Number(sweep.config === undefined ? group.trace : group.options);
 }
 
-/** sweeps.csv: one row a parameter, value, policy and measure. */
+/** sweeps.csv: one row for each parameter, value, policy and measure. */
 export function sweepTable(rows: readonly ResultRow[]): Table {
   const lines = measured(rows).flatMap((part) =>
     part.groups.flatMap((group) =>

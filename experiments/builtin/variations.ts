@@ -5,15 +5,15 @@ import { OPTIONS, type OptionName, type PartialConfig } from '../../core/config/
 export interface Variation {
   readonly option: OptionName;
   readonly side: 'low' | 'high';
-  /** what it was set to, for people */
+  /** the new value, for display */
   readonly setting: string;
   readonly config: PartialConfig;
   readonly label: string;
 }
 
 /**
- * Every option whose default is taken from a summary or is a guess, halved and doubled; switches
- * turned over. Options whose default is zero or empty have no half and no double and are left out.
+ * Varies every option whose default is a guess or comes from a summary: numbers are halved and
+ * doubled, booleans inverted. Defaults that are zero or empty are skipped.
  */
 export function doubtfulVariations(): Variation[] {
   return (Object.keys(OPTIONS) as OptionName[]).flatMap((option) => {
@@ -78,7 +78,7 @@ function scaled(value: unknown, factor: number): unknown {
   );
 }
 
-/** The option with its default and unit, as figures call it. */
+/** The option's label in figures, with its default and unit. */
 export function optionLabel(name: OptionName): string {
   const { default: value, unit } = OPTIONS[name] as Option;
   if (typeof value === 'object') return name;

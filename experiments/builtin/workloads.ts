@@ -41,8 +41,8 @@ export function excerpt({ trace }: StudyOptions, changes: TraceChanges = {}): Tr
 }
 
 /**
- * As `excerpt`, but from a whole month whose sessions stay open as long as its source tells:
- * cutting them means the same for a file and for the synthesis.
+ * Like `excerpt`, but from a whole month with sessions at their full length, so that cutting
+ * sessions means the same for a file and for a synthetic trace.
  */
 export function excerptOfMonth(options: StudyOptions, changes: TraceChanges): TraceSpec {
   if (options.trace !== undefined) return { path: options.trace, ...windowed(changes) };
@@ -67,7 +67,7 @@ export function season({ trace }: StudyOptions): TraceEntry {
   };
 }
 
-/** The ways to cut sessions that a published file leaves open (none is stated in it). */
+/** One way to split sessions and choose their ends, which the published trace does not record. */
 export interface Cut {
   readonly splitGapHours: number | undefined;
   readonly endPadMin: number;

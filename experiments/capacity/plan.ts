@@ -26,11 +26,11 @@ export interface PlanOptions {
 /** How many hosts a policy needs. */
 export interface Plan {
   readonly policy: string;
-  /** the fewest with which all workloads meet the target; undefined: not with the most either */
+  /** the fewest hosts with which all workloads meet the target; undefined if `most` is too few */
   readonly hosts: number | undefined;
   /** the target's measure, by workload, with `hosts` hosts, or with the most that were tried */
   readonly values: readonly number[];
-  /** workloads that one host less would do for; undefined where there can be none less */
+  /** how many workloads still meet the target with one host less; undefined if not tried */
   readonly withOneLess: number | undefined;
   /** dollars for a week of these hosts */
   readonly weeklyCost: number;
@@ -44,8 +44,8 @@ interface Result {
 const HOURS_A_WEEK = 168;
 
 /**
- * Finds for each policy the fewest hosts, up all the time, that meet a target. More hosts meet it
- * as well, so halving the range finds them.
+ * Finds, for each policy, the smallest fixed cluster that meets a target. Uses binary search, on
+ * the assumption that more hosts never do worse.
  */
 export async function planHosts(options: PlanOptions): Promise<Plan[]> {
   const { trace, seeds, policies } = options;
@@ -69,7 +69,7 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
     const seed = usual.seed + at;
     const config = configFor(policy, options.config, { hosts, fixed: true, seed });
     const { summary, warnings } = await simulate({ trace: traces[at]!, policy, config, signal });
-    // Warnings tell of work that never ends, and of notebooks that cannot open until others close.
+    // A warning means that work never ended, or that notebooks had to wait for others to close.
     const result = { summary, isMet: warnings.length === 0 && isMet(target, summary) };
     results.set(key, result);
     return result;
@@ -96,7 +96,7 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
   };
 }
 
-/** Hosts that the busiest moment of the work fills. */
+/** The number of hosts that the trace's peak GPU demand would fill. */
 function firstGuess(trace: Trace, gpusPerHost: number): number {
   const gpus = oraclePeakGpuMillis(oracleOf(trace)) / 1000;
   return Math.ceil(gpus / Math.max(1, gpusPerHost));

@@ -6,8 +6,8 @@ import {
 } from '../fidelity/recorded-trace.ts';
 
 /**
- * What users did in all parts of a journal together. A kernel and a cell that are in several parts,
- * because the gateway was started again or began another file, count once.
+ * Merges the work of all journal parts. A kernel or cell counts once even if it spans several
+ * parts, as after a gateway restart or a file rotation.
  */
 export function workOfHistories(histories: readonly History[]): RecordedWork {
   const kernels = new Map<string, RecordedSession>();
@@ -17,7 +17,7 @@ export function workOfHistories(histories: readonly History[]): RecordedWork {
     endMs = Math.max(endMs, history.untilMs + shiftMs);
     const here = new Map<number, RecordedSession>();
     for (const past of history.sessions) {
-      // Numbers of sessions begin anew with each gateway.
+      // Session numbers restart with each gateway.
       const id = past.isKnown ? past.id : `${history.epochMs}-${past.session}`;
       const session = kernels.get(id) ?? {
         session: kernels.size,

@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 
-/** What a cluster is to achieve, such as `delay.p95<30s`. */
+/** A service-level target for capacity planning, such as `delay.p95<30s`. */
 export interface Target {
   readonly text: string;
   /** as people write it: `delay.p95` */
@@ -16,7 +16,7 @@ export interface Target {
   readonly value: number;
 }
 
-/** Measures by the names that people use for them. */
+/** Maps measure names such as `delay.p95` to columns of summary.csv. */
 const MEASURES = new Map(
   SUMMARY_COLUMNS.filter(({ kind }) => kind !== 'text').map(({ name }) => [
     name.replace(/_ms$/, '').replace(/_(p\d+|mean|max)$/, '.$1'),
@@ -59,7 +59,7 @@ function numberIn(text: string): number {
   return percent === null ? Number(text) : Number(percent[1]) / 100;
 }
 
-/** A cluster where cells wait until the end of the run achieves nothing. */
+/** Whether a run meets the target. A run with unfinished cells never does. */
 export function isMet({ column, isMost, value }: Target, summary: Summary): boolean {
   const measured = summary[column];
   if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;

@@ -1,14 +1,14 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Target } from './target.ts';
 
-/** Load follows the week. */
+/** A record must span a week, because load has a weekly cycle. */
 const LEAST_MS = 7 * 86_400_000;
-/** Resamples draw whole notebooks, and say little when there are few to draw from. */
+/** Resampling draws whole notebooks, so it needs enough of them. */
 const LEAST_NOTEBOOKS = 30;
-/** Cells that must lie beyond a percentile for it to be more than a few accidents. */
+/** Cells needed beyond a percentile for it to be more than noise. */
 const LEAST_IN_TAIL = 10;
 
-/** Why a plan from so small a record cannot be relied on; '' when it is large enough. */
+/** A warning if the record is too small for a reliable plan; otherwise ''. */
 export function tooLittle(
   { notebooks, cells, ms }: { notebooks: number; cells: number; ms: number },
   { measure }: Pick<Target, 'measure'>,

@@ -12,7 +12,7 @@ export interface UsersOptions {
   readonly hosts: number;
   /** the most hours that a user may wait in a week, on average */
   readonly mostWaitHours: number;
-  /** must be met as well */
+  /** an additional target that must be met */
   readonly target?: Target | undefined;
   readonly config: PartialConfig;
   readonly seeds: number;
@@ -20,11 +20,11 @@ export interface UsersOptions {
   readonly onProgress?: ((what: string) => void) | undefined;
 }
 
-/** What so many users wait: means over the workloads. */
+/** The results for one number of users, averaged over the workloads. */
 export interface Crowd {
   readonly users: number;
   readonly fits: boolean;
-  /** for cells to start and, while suspended, to go on */
+  /** hours per user and week spent waiting for cells to start or resume */
   readonly waitHoursAWeek: number;
   readonly delayP99Ms: number;
   /** bound / provisioned GPU-hours */
@@ -33,9 +33,9 @@ export interface Crowd {
 
 export interface UsersPlan {
   readonly policy: string;
-  /** the most that fit; 0 when not one does */
+  /** the most users that fit; 0 if none does */
   readonly users: number;
-  /** more were not tried */
+  /** the search reached its limit, so more users may fit */
   readonly isAtLimit: boolean;
   /** all numbers that were tried, ascending */
   readonly tried: readonly Crowd[];
@@ -67,7 +67,7 @@ export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
   return plans;
 }
 
-/** Fewer fit where more do, so doubling and then halving the range finds the most. */
+/** Finds the largest count that fits, by doubling and then bisection. `fits` must be monotonic. */
 export async function mostThatFit(
   guess: number,
   limit: number,

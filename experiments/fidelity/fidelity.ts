@@ -40,8 +40,9 @@ export interface ComparedHeadline {
   readonly relative: number;
 }
 
+/** How closely simulations match a recorded live run: the result of `nbos fidelity`. */
 export interface Fidelity {
-  /** whether core answered the recorded events as in the live run, over so many of them */
+  /** whether replaying the journal reproduced the live effects; `compared` events were checked */
   readonly isSame: boolean;
   readonly compared: number;
   readonly events: number;
@@ -51,8 +52,8 @@ export interface Fidelity {
   readonly seeds: number;
   readonly headlines: readonly ComparedHeadline[];
   /**
-   * measures of the cells of every other two sessions, with latencies fitted from the remaining
-   * ones; empty where these have no cell
+   * cross-validation: cell measures of half of the sessions, with latencies fitted to the other
+   * half; empty if there are too few sessions or cells
    */
   readonly heldOut: readonly ComparedHeadline[];
   readonly live: Summary;
@@ -61,10 +62,7 @@ export interface Fidelity {
 }
 
 export interface FidelityOptions {
-  /**
-   * simulations, each with draws of its own: one is one of many courses that the same users and
-   * latencies can take
-   */
+  /** number of simulations, each with its own random latencies */
   readonly seeds: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -105,14 +103,14 @@ export async function fidelityOf(
   return { ...checked, fitted, seeds, headlines, heldOut, live, simulated: simulated[0]! };
 }
 
-/** What is known of a live run. `counts` chooses the sessions whose cells are measured. */
+/** Measurements of a live run. `counts` selects the sessions whose cells are measured. */
 interface Measured {
   readonly work: RecordedWork;
   summary(counts?: (session: number) => boolean): Summary;
   samples(counts?: (session: number) => boolean): StepSamples;
 }
 
-/** Repeating the run also shows steps that no cell waited for, such as starts for the pool. */
+/** Measures by replay, which also sees steps that no cell waited for, such as pool starts. */
 function repeated(part: JournalPart, name: string): Measured {
   const work = recordedWork(historyOf(part));
   return {
@@ -154,11 +152,11 @@ async function simulations(
       untilMs: 0,
       oversize: 'drop',
       releaseAfter: 'commit',
-      // Where CUDA never started, no process kept a card.
+      // Without `cards-kept` events CUDA never started, so no process kept a GPU.
       ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
-      // The seed stays: by it core chooses at random, as it did in the live run.
+      // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
       latencySeed: draw,
-      // Of those that might have joined only those that did are simulated.
+      // Simulate only the hosts that actually joined.
       ...(part.config.fixed ? { hosts: Math.max(1, mostHosts(part.events)) } : {}),
     };
     const config = configFor(policy, part.config, fitted, asLive);
@@ -172,8 +170,8 @@ async function simulations(
 const OF_CELLS = /^(delay|tct)_p\d+_ms$|^(immediate|reuse)_share$/;
 
 /**
- * Whether the simulator tells of users what it was not fitted to: of each four sessions the first
- * two are fitted, and the cells of the others are compared.
+ * Cross-validation: of every four sessions, the first two are used to fit latencies, and the cells
+ * of the other two are compared.
  */
 async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
   const { measured, trace } = run;
@@ -196,7 +194,7 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
 /** These follow from the trace, so they say nothing about how well it is simulated. */
 const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
 
-/** The measures that tell of one run alone. */
+/** Compares the measures that describe a single run and need no baseline. */
 function headlinesOf(
   measures: readonly Measure[],
   live: Summary,
@@ -253,11 +251,11 @@ function shownTable(headlines: readonly ComparedHeadline[]): string {
   return textTable(FIDELITY_HEADS, fidelityRows(headlines), { right: [1, 2, 3, 4] });
 }
 
-/** Nearer than this a simulation is as good as another live run. */
+/** An error below this share is treated as normal variation between live runs. */
 const CLOSE = 0.1;
 const MOST_NAMED = 3;
 
-/** The same in one or two sentences, for people who do not read tables. */
+/** Summarizes the comparison in one or two sentences. */
 export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
   const distance = ({ name, error, relative }: ComparedHeadline): number =>
     Math.abs(unitOf(name) === 'share' || !Number.isFinite(relative) ? error : relative);

@@ -3,9 +3,9 @@ import { mean, quantileSorted, sortedCopy } from '../../traces/inspect/quantiles
 import type { StepSamples } from './step-samples.ts';
 
 /**
- * Options of the simulator under which its steps take as long as those of a live run: the quantiles
- * of each step. What did not occur in the live run keeps its default. A drawn model or data set
- * would add time that no live cell spent, so there are none.
+ * Simulator options that reproduce a live run's step durations, as quantiles of each step. Steps
+ * that did not occur keep their defaults. Model and data set sizes are cleared, because loading
+ * them would add time that no live cell spent.
  */
 export function fittedLatencies(samples: StepSamples): PartialConfig {
   const { election, executorChange } = samples;
@@ -13,7 +13,7 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
   return {
     ...table('requestHopMs', samples.requestHop),
     ...table('replyHopMs', samples.replyHop),
-    // In a run without a second cell in a row on one replica nothing is known of such a one.
+    // If no replica ran two cells in a row, use the times of executor changes instead.
     ...table('raftCommitMs', election.length > 0 ? election : executorChange),
     ...table('executorChangeMs', executorChange),
     ...table('stateCommitMs', samples.stateCommit),
@@ -49,8 +49,8 @@ function table<Name extends keyof PartialConfig>(
 }
 
 /**
- * A kernel that opens takes as long as the fastest did: users of the live run sent their first cell
- * when their kernel was there, and a longer start would delay it again.
+ * Container start times. Opening a kernel uses the fastest observed time: live users sent their
+ * first cell once the kernel was ready, so a longer start would count that wait twice.
  */
 function starts({
   coldStart,
@@ -60,7 +60,7 @@ function starts({
   renewal,
 }: StepSamples): PartialConfig {
   return {
-    // Where no cell waited for one, those of the pool are all that is known.
+    // If no cell waited for a cold start, use the pool's start times.
     ...table('coldStartMs', coldStart.length > 0 ? coldStart : poolStart),
     ...table('poolStartMs', poolStart),
     ...table('prewarmedStartMs', prewarmedStart),
@@ -76,7 +76,10 @@ function hostStarts(samples: readonly number[]): PartialConfig {
   return { hostStartMeanMs: middle, hostStartSdMs: sd };
 }
 
-/** Medians. The simulated models have no size, so these times are all that a process takes. */
+/**
+ * Median times to park, restore, end and rebuild a process. The simulated models have no size, so
+ * no transfer time is added.
+ */
 function cardTimes(samples: StepSamples): PartialConfig {
   const median = (list: readonly number[]): number | undefined =>
     list.length === 0 ? undefined : quantileSorted(sortedCopy(Float64Array.from(list)), 0.5);

@@ -4,7 +4,7 @@ import { CellStatistics } from '../../sim/record/cell-statistics.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { noSamples, type StepSamples } from './step-samples.ts';
 
-/** Measures and step times of a live run that this version's scheduler does not repeat. */
+/** Measures and step times of a live run that this scheduler version cannot reproduce. */
 
 const GPU_MS_PER_HOUR = 1000 * 3_600_000;
 
@@ -23,7 +23,7 @@ export function summaryOfRecord(history: History, counts: Counts = () => true): 
   }
   const measures = statistics.measures();
   if (cells.some(({ status, reason }) => status === 'completed' && reason === '')) {
-    // A record without reasons does not say either which cells started at once, or where.
+    // A record without reasons also lacks the data for these two shares.
     measures['immediate_share'] = null;
     measures['reuse_share'] = null;
   }
@@ -55,7 +55,7 @@ export function samplesOfRecord(history: History, counts: Counts = () => true): 
   for (const cell of history.cells) {
     if (cell.status !== 'completed' || !counts(cell.session)) continue;
     addCell(samples, cell, history.config.replicas > 1);
-    // The kernel was there at the latest when this cell started.
+    // The kernel was ready no later than this cell's start.
     const startedAt = runSpan(cell)?.[0];
     if (startedAt !== undefined) samples.openingStart.push(startedAt - openedAt.get(cell.session)!);
   }

@@ -22,10 +22,10 @@ import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetiti
 import { Core } from '../../core/scheduler.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 
-/** What one start of a gateway recorded until it ended. */
+/** One part of a journal: a `start` line and the lines up to the next one. */
 export interface JournalPart {
   readonly start: JournalStart;
-  /** an error when the policy's file is gone or broken: the part can be read, but not repeated */
+  /** an error if the policy's file is missing or broken: the part can be read, but not replayed */
   readonly policy: Policy | NbosError;
   /** options that were added since have their defaults */
   readonly config: Config;
@@ -52,7 +52,7 @@ export async function readJournal(folder: string): Promise<JournalPart[]> {
 }
 
 /**
- * The parts of a journal. A last line that is cut off is left out: its writer was killed.
+ * Parses a journal into parts. Ignores a truncated last line, which a killed writer may leave.
  * @throws NbosError journal-invalid, format-version
  */
 export async function parseJournal(text: string, where: string): Promise<JournalPart[]> {
@@ -131,14 +131,14 @@ export function policyOf({ policy }: JournalPart): Policy {
   return policy;
 }
 
-/** What the part says happened; no scheduler is asked. */
+/** Extracts the history from a part's lines, without running the scheduler. */
 export function historyOf({ start, lines }: JournalPart): JournalHistory {
   return historyOfPart(start, lines);
 }
 
 /**
- * Returns '' when this version's scheduler answers the part's events as recorded, else why not.
- * Only with '' may `replayPart` stand for the record.
+ * Returns '' if this scheduler version reproduces the part's recorded effects, else the reason why
+ * not. Only with '' may the result of `replayPart` be treated as the record.
  */
 export function whyNotRepeated(part: JournalPart): string {
   if (part.policy instanceof NbosError)
@@ -150,7 +150,7 @@ export function whyNotRepeated(part: JournalPart): string {
     const hash = createHash('sha256').update(left.text).digest('hex');
     return hash === left.hash ? '' : DECIDES_OTHERWISE;
   } catch {
-    // Events and snapshots of another scheduler can fail in any way in this one.
+    // Events and snapshots from another scheduler version can cause any kind of error.
     return DECIDES_OTHERWISE;
   }
 }
@@ -174,7 +174,7 @@ export function mostHosts(events: readonly Event[]): number {
   return most;
 }
 
-/** Sees a recorded run again; as the simulator's observers do. */
+/** Observes the replay of a recorded run, like the simulator's observers. */
 export interface ReplayObserver {
   watch(state: Core['state']): void;
   before(at: number): void;
@@ -183,18 +183,18 @@ export interface ReplayObserver {
 
 export interface Replayed {
   readonly core: Core;
-  /** whether each recorded hash of effects came out again; true when none was recorded */
+  /** whether every recorded hash of effects was reproduced; true if none was recorded */
   readonly isSame: boolean;
-  /** events until which hashes were compared */
+  /** number of events that the compared hashes cover */
   readonly compared: number;
   /** hash of the effects of all events */
   readonly hash: string;
 }
 
 /**
- * Gives core the events of a part again and compares what it answers. Of the cell `explain` it also
- * says why hosts were refused.
- * @throws NbosError journal-invalid when core refuses an event that it took in the recorded run
+ * Replays a part's events through the scheduler, and compares the effects with the recorded hashes.
+ * For the cell `explain`, the scheduler also reports why hosts were refused.
+ * @throws NbosError journal-invalid if the scheduler rejects a recorded event
  */
 export function replayPart(
   part: JournalPart,

@@ -31,11 +31,11 @@ export interface RecordedSession {
 /** What users did in a recorded part, by session number, and when it ended. */
 export interface RecordedWork {
   readonly sessions: ReadonlyMap<number, RecordedSession>;
-  /** at of the last event */
+  /** time of the last event */
   readonly endMs: number;
 }
 
-/** Who opened what, and how long each cell ran. */
+/** Extracts the sessions and their cells' run times from a history. */
 export function recordedWork(history: History): RecordedWork {
   const sessions = new Map<number, RecordedSession>();
   const taken = new Set<string>();
@@ -57,14 +57,14 @@ export function recordedCell(past: PastCell): RecordedCell {
   return { session, cell, submittedAt, need, runMs, repliedAt };
 }
 
-/** Path of a notebook without what nbos replay adds. */
+/** Strips the prefix and suffix that `nbos replay` adds to a notebook's path. */
 export function notebookName(path: string): string {
   return path.replace(/^replay\/(?:[^/]+\/)?(.*)\.ipynb$/, '$1');
 }
 
 /**
- * The work as a trace whose session and cell numbers are those of the events, so that reports can
- * be made of a replay: numbers that did not occur are sessions and cells of nothing.
+ * Converts the work into a trace whose session and cell indexes match the journal's events, so that
+ * a replay can produce reports. Unused indexes are filled with empty sessions and cells.
  */
 export function indexedTrace(work: RecordedWork, name: string): Trace {
   const count = Math.max(-1, ...work.sessions.keys()) + 1;
@@ -139,8 +139,8 @@ function endOf({ closedAt, openedAt, cells }: RecordedSession, work: RecordedWor
 }
 
 /**
- * How the users of a run went on: after each reply (`closed`), or without waiting for it, so that
- * cells queued up in some kernel (`open`).
+ * `closed` if users always waited for a reply before the next cell; `open` if cells queued up in
+ * some kernel.
  */
 export function loopOf({ sessions }: RecordedWork): 'closed' | 'open' {
   const isQueued = [...sessions.values()].some(({ cells }) =>
@@ -153,9 +153,8 @@ export function loopOf({ sessions }: RecordedWork): 'closed' | 'open' {
 }
 
 /**
- * The work as an ordinary trace, for the simulator; undefined when nobody did anything. For the
- * closed loop, time between a reply and the next cell is the user's and stays, but not what the
- * live system took: there the cells of a session come as if each had been answered at once.
+ * Converts the work into an ordinary trace for the simulator; undefined if there are no sessions.
+ * For a closed loop, users' think times are kept and the live system's delays are removed.
  */
 export function workloadTrace(
   work: RecordedWork,
@@ -166,7 +165,7 @@ export function workloadTrace(
   const builder = new TraceBuilder();
   for (const session of work.sessions.values()) {
     const { id, user, openedAt, need, gpuType, cells } = session;
-    // What the live system has added to the session's time so far.
+    // Total delay that the live system has added to this session so far.
     let delayMs = 0;
     const times = cells.map(({ submittedAt, runMs, repliedAt }) => {
       const submitMs = Math.max(openedAt, submittedAt - delayMs);

@@ -1,15 +1,14 @@
-/** A pool container that a cell took, some time after another session had left it. */
+/** One reuse of a pool container, `idleMs` after another session left it. */
 export interface Taken {
   readonly idleMs: number;
-  /** whether a process was there for it again */
+  /** whether the container had a fresh process by then */
   readonly isReady: boolean;
 }
 
 /**
- * How long containers take until a process is there again, when all that is known is whether one
- * was, at some moment: as many values as were taken, of the distribution that makes what was found
- * most likely (isotonic regression of the shares that were ready, by pooling adjacent violators).
- * None where all were ready.
+ * Estimates how long a pool container takes to get a fresh process, given only whether it was ready
+ * when it was reused. Returns one sample per observation from the maximum-likelihood distribution
+ * (isotonic regression of the ready share, by pooling adjacent violators). Empty if all were ready.
  */
 export function renewalSamples(taken: readonly Taken[]): number[] {
   const sorted = taken.toSorted((a, b) => a.idleMs - b.idleMs);
@@ -25,7 +24,7 @@ export function renewalSamples(taken: readonly Taken[]): number[] {
     }
     blocks.push(block);
   }
-  // What is ready at the first look may have been so from the start.
+  // Containers that were ready at the earliest observation may have been ready from the start.
   blocks[0]!.sinceMs = 0;
   const longest = sorted.at(-1)!.idleMs;
   return sorted.map((_, index) => {

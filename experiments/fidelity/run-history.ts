@@ -17,15 +17,15 @@ import {
 const FIRST_DATE_MS = Date.UTC(1980);
 
 export interface RunHistory extends History {
-  /** false for a run without cells.csv, as experiments keep them for most seeds */
+  /** false for a run without cells.csv, which experiments omit for most seeds */
   readonly hasCells: boolean;
   /** the row of summary.csv; undefined when the run has none */
   readonly summary: Summary | undefined;
 }
 
 /**
- * What the reports of a run folder, of any version, say happened. Needs neither the trace nor the
- * policy of the run.
+ * Reconstructs a run's history from the reports in its folder, in any format version. Needs neither
+ * the run's trace nor its policy.
  * @throws NbosError as `readRun` and `readReport`
  */
 export async function readHistory(folder: string): Promise<RunHistory> {
@@ -91,7 +91,9 @@ export function epochOfOrigin(originMs: number): number {
   return originMs > FIRST_DATE_MS ? Math.round(originMs) : 0;
 }
 
-/** A gateway, `nbos replay` and the simulator each name the beginning in their own member. */
+/**
+ * The run's start time, which a gateway, `nbos replay` and the simulator store in different fields.
+ */
 function epochOf(run: RunRecord): number {
   const { epochMs, live, trace } = run as {
     epochMs?: number;

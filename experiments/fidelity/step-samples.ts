@@ -10,45 +10,45 @@ import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
 import { type JournalPart, replayPart } from './journal.ts';
 import { renewalSamples } from './renewal.ts';
 
-/** ms of each step of a live run that the simulator draws, one value an occurrence. */
+/** Durations in ms, one per occurrence in a live run, of each step that the simulator models. */
 export interface StepSamples {
-  /** from the client until core knows the cell */
+  /** from the client to the scheduler */
   readonly requestHop: number[];
   readonly replyHop: number[];
-  /** until the last executor is elected again, and is in step */
+  /** re-election of the last executor, until it is up to date */
   readonly election: number[];
-  /** until another replica is elected and has taken in the state of the cells before */
+  /** election of another replica, until it has loaded the state of earlier cells */
   readonly executorChange: number[];
-  /** the same of a kernel with one replica that is there, and so its executor */
+  /** the equivalent of an election for a running kernel with a single replica */
   readonly soloStart: number[];
   readonly stateCommit: number[];
   readonly soloCommit: number[];
   readonly deviceLoad: number[];
-  /** a cell's wait for neighbours to be parked, or ended, where its own process needed nothing */
+  /** wait for other processes to be parked (or ended), if the cell's own process was ready */
   readonly park: number[];
   readonly processEnd: number[];
-  /** for its own process, alone and after a neighbour was parked */
+  /** wait for the cell's own process to be restored, alone or after another was parked */
   readonly restore: number[];
   readonly parkAndRestore: number[];
   readonly rebuild: number[];
-  /** of a kernel that opens: its user waits for it before the first cell */
+  /** start of a new kernel, which its user waits for before the first cell */
   readonly openingStart: number[];
   /**
-   * of a replica or container that a cell waits for; of a container that is there for this cell
-   * until the cell starts in it: the faster one is there, the more is left to do then
+   * Cold start of a replica or container that a cell waits for. A container made for one cell is
+   * timed until the cell starts, because a quicker container start leaves more to do afterwards.
    */
   readonly coldStart: number[];
   readonly poolStart: number[];
-  /** of one that a cell waits for */
+  /** start of a prewarmed container that a cell waits for */
   readonly prewarmedStart: number[];
-  /** a pool container that ran another session, from its return until a process was there again */
+  /** from a container's return to the pool until it had a fresh process */
   readonly renewal: number[];
   readonly hostStart: number[];
-  /** commits that moved a replica, once its process was there */
+  /** Raft commits that moved a replica, after its process had started */
   readonly migration: number[];
-  /** large state: into a moved replica, or before a cell */
+  /** loading large state into a moved replica, or before a cell */
   readonly stateRead: number[];
-  /** large state after a cell, which waits for it */
+  /** writing large state after a cell, if the reply waits for it */
   readonly stateWrite: number[];
 }
 
@@ -87,8 +87,8 @@ export function noSamples(): StepSamples {
 }
 
 /**
- * Collects what a recorded run says about how long things take.
- * @param isCounted which sessions are looked at; what belongs to none always is
+ * Collects the step durations of a recorded run by replaying it.
+ * @param isCounted selects the sessions; steps that belong to no session always count
  */
 export function stepSamples(
   part: JournalPart,
@@ -107,15 +107,15 @@ export function stepSamples(
   return collector.samples;
 }
 
-/** A container that was asked for. */
+/** A requested container start. */
 interface SeenStart {
   readonly effect: StartContainer;
   readonly at: number;
-  /** since a cell has left it; Infinity for a new one */
+  /** time since a cell last left the container; Infinity for a new container */
   readonly idleMs: number;
-  /** when its process was there; -1 before */
+  /** when the container's process started; -1 until then */
   startedAt: number;
-  /** from then until its cell started, without the reading of state */
+  /** from `startedAt` until the cell started, excluding the state read */
   untilCellMs: number;
 }
 
@@ -123,11 +123,11 @@ interface SeenStart {
 interface SeenJoin {
   readonly effect: JoinReplica;
   event?: ReplicaJoined;
-  /** what it took in before its first cell */
+  /** time spent loading state before the replica's first cell */
   readMs: number;
 }
 
-/** A run under way: what was asked for, and what it has told so far. */
+/** An execution in progress: its `execute` effect, and the outcomes so far. */
 interface SeenRun {
   readonly effect: Execute;
   readonly changes: boolean;
@@ -136,6 +136,7 @@ interface SeenRun {
   askedAt?: number;
 }
 
+/** Derives step durations from the events and effects of a replay. */
 class Collector {
   readonly samples = noSamples();
   readonly #isCounted: (session: number) => boolean;
@@ -150,7 +151,7 @@ class Collector {
   readonly #runs = new Map<number, SeenRun>();
   /** container of the last executor, by session */
   readonly #executors = new Map<number, number>();
-  /** when a cell has last left it, by container */
+  /** when a cell last left each container */
   readonly #leftAt = new Map<number, number>();
 
   constructor(isCounted: (session: number) => boolean) {
@@ -236,8 +237,8 @@ class Collector {
   }
 
   /**
-   * A live replica that is moved is there for the scheduler before its process is, and says so a
-   * second time. Others that say it again have begun anew, which no cell waited for.
+   * A migrating live replica reports `container-started` twice, and only the second report means
+   * that its process runs. Other repeated reports are restarts that no cell waited for.
    */
   #started(container: number, now: number): void {
     const start = this.#latest.get(container);
@@ -259,7 +260,7 @@ class Collector {
     let { stateReadMs, electionMs } = released;
     const join = this.#joins.get(container);
     if (join?.effect.readState && join.effect.cell === effect.cell) {
-      // What a moved replica takes in before its first cell is part of the move.
+      // A moved replica's state read before its first cell counts as part of the migration.
       join.readMs = stateReadMs;
       stateReadMs = 0;
     } else if (effect.readState) {
@@ -280,7 +281,7 @@ class Collector {
     else this.#add(voters <= 1 ? 'soloCommit' : 'stateCommit', session, commitMs);
   }
 
-  /** What took longer than one event, once all is known of it. */
+  /** Adds the samples that span several events. Call it after the last event. */
   end(): void {
     const done = this.#starts.filter(({ startedAt }) => startedAt !== -1);
     for (const start of done) {
@@ -303,8 +304,8 @@ class Collector {
   }
 
   /**
-   * Starts for the pool. Kernels that open all at once are simulated as if each were alone, so what
-   * starts beside them, and slower for it, does not count unless there is nothing else.
+   * Samples the pool's container starts. The simulator models no contention, so starts that overlap
+   * the initial opening of kernels are excluded, unless there are no others.
    */
   #pooled(starts: readonly SeenStart[]): void {
     const opening = starts.filter(({ effect: { session, cell } }) => session !== -1 && cell === -1);
@@ -318,8 +319,8 @@ class Collector {
   }
 
   /**
-   * Containers that another session had left start as a prewarmed one when a process is there for
-   * them again, else as a cold one: nearer to which of both, as a ratio.
+   * Classifies each start of a reused pool container as prewarmed or cold, by whether it took less
+   * or more than the geometric mean of the two medians.
    */
   #retaken(starts: readonly SeenStart[]): void {
     const { coldStart, poolStart, prewarmedStart } = this.samples;
@@ -337,7 +338,7 @@ function medianOf(values: readonly number[]): number {
   return quantileSorted(sortedCopy(Float64Array.from(values)), 0.5);
 }
 
-/** ms until there was nothing left to wait for. */
+/** Total duration of a start in ms, including the wait until its cell began. */
 function lasted({ at, startedAt, untilCellMs }: SeenStart): number {
   return startedAt - at + untilCellMs;
 }

@@ -30,10 +30,10 @@ export interface RecordedRun {
 }
 
 /**
- * Makes a run folder of a recorded journal: the journal itself and every report, by the simulator's
- * own recorder over the events of the live run. Of several parts (the gateway was started again in
- * between) reports tell the last. The journal of a gateway whose scheduler decides differently
- * gives cells.csv and summary.csv only, from the record.
+ * Writes a run folder from a recorded journal: the journal itself, and all reports, produced by the
+ * simulator's recorder from the live events. If the journal has several parts, as after a gateway
+ * restart, the reports cover the last. If this scheduler cannot reproduce the journal, only
+ * cells.csv and summary.csv are written, from the record.
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(
@@ -98,7 +98,7 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
   return summary;
 }
 
-/** The summary of the live run, by repeating a part for which `whyNotRepeated` has no reason. */
+/** Summarizes a live run by replaying a part. `whyNotRepeated` must have returned '' for it. */
 export function measure(
   part: JournalPart,
   work: RecordedWork,

@@ -29,7 +29,7 @@ interface Bar {
 const BAR = 13;
 const GROUP_TITLE = 22;
 
-/** Bars with confidence intervals: one panel a measure, one group a fault kind or setting. */
+/** Bars with confidence intervals: a panel per measure, a group per fault kind or setting. */
 export function barsFigure(
   name: string,
   title: string,

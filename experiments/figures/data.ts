@@ -43,7 +43,7 @@ export function thinIndexes(n: number, limit = 600): number[] {
   return Array.from({ length: limit }, (_, i) => Math.round((i * (n - 1)) / (limit - 1)));
 }
 
-/** Means of a step series over at most `limit` equal spans of time: what is below it stays equal. */
+/** Downsamples a step series to at most `limit` means over equal spans, preserving its area. */
 export function thinMeans(timeMs: Float64Array, y: Float64Array, limit = 240): Point[] {
   const n = timeMs.length;
   const first = timeMs[0] ?? 0;
@@ -73,7 +73,7 @@ export function integrateHours(timeMs: Float64Array, y: Float64Array): Float64Ar
   return total;
 }
 
-/** The axis of time that runs share: in hours, or in days when the longest has many. */
+/** The runs' shared time axis: in hours, or in days if the longest run exceeds five days. */
 export function timeAxis(runs: readonly RunColumns[]): { label: string; perMs: number } {
   const endMs = Math.max(0, ...runs.map((run) => run.timeline.timeMs.at(-1) ?? 0));
   const isLong = endMs > 5 * DAY_MS;

@@ -17,7 +17,7 @@ export interface SvgFigure extends Pick<Figure, 'name' | 'title'> {
   readonly svg: string;
 }
 
-/** The figure in its present form. */
+/** Converts a deprecated `SvgFigure` into a `Figure`. */
 export function presentFigure(figure: Figure | SvgFigure): Figure {
   if ('draw' in figure) return figure;
   const { name, title, svg } = figure;

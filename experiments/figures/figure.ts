@@ -1,13 +1,13 @@
 import { type Looks, looksOf, type Names, withNames } from './drawing/looks.ts';
 
-/** What a report shows of one subject: words, and one or several drawings side by side. */
+/** One figure of a report: a title, a caption, and one or more panels side by side. */
 export interface Figure {
-  /** beginning of the names of its files */
+  /** prefix of the figure's file names */
   readonly name: string;
   readonly title: string;
   /** what is drawn and how to read it, in a sentence or two */
   readonly caption: string;
-  /** policies, or what else it tells apart by colour and dashes */
+  /** names of the series (usually policies) that get their own colour and dashes */
   readonly policies: readonly string[];
   /** each panel is a complete SVG document, without any external resource */
   readonly draw: (looks: Looks) => readonly string[];

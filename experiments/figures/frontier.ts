@@ -19,7 +19,7 @@ export interface FrontierPanel {
   readonly settings: readonly Setting[];
 }
 
-/** The settings that no other beats in both GPU-hours and delay, quickest first. */
+/** The Pareto front: settings that no other beats in both GPU-hours and delay, fastest first. */
 export function unbeaten<S extends Pick<Setting, 'gpuHours' | 'delayMs'>>(all: readonly S[]): S[] {
   const kept: S[] = [];
   for (const each of all.toSorted((a, b) => a.delayMs - b.delayMs || a.gpuHours - b.gpuHours))
@@ -27,7 +27,7 @@ export function unbeaten<S extends Pick<Setting, 'gpuHours' | 'delayMs'>>(all: r
   return kept;
 }
 
-/** What each policy must pay for a given delay, above the lower bound of `boundHours`. */
+/** Plots GPU-hours, as a multiple of the lower bound `boundHours`, against delay. */
 export function frontierFigure(panels: readonly FrontierPanel[], boundHours: number): Figure {
   const policies = [...new Set(panels.flatMap(({ settings }) => settings.map((s) => s.policy)))];
   return {

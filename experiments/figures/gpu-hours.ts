@@ -6,7 +6,7 @@ import { type Looks, ORACLE, renamed } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
-/** GPUs provisioned and bound over time, one row a run. */
+/** GPUs provisioned and bound over time, one row per run. */
 export function gpusFigure(runs: readonly RunColumns[]): Figure {
   const title = 'GPUs over time';
   return {
@@ -121,5 +121,5 @@ function sumsPanel(title: string, runs: readonly RunColumns[], looks: Looks): st
   });
 }
 
-/** What open sessions ask for stands in for reservation where that policy takes no part. */
+/** Style of the sessions' GPU demand, which is drawn if no run uses the reservation policy. */
 const RESERVED: Series['look'] = { ...ORACLE, dash: '10 4' };

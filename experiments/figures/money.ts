@@ -21,7 +21,7 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
   };
 }
 
-/** Cost and margin as lines; margins are drawn down to this, %. */
+/** Lower limit of the margin axis, in %. */
 const LEAST_MARGIN = -100;
 
 function overTime(runs: readonly RunColumns[], looks: Looks): string[] {

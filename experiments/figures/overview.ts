@@ -11,7 +11,7 @@ import type { Figure } from './figure.ts';
 const TOP = 14;
 const BOTTOM = 22;
 
-/** What each policy costs and how long its users wait, in one row a policy. */
+/** GPU-hours and delay, one row per policy. */
 export function overviewFigure(runs: readonly RunColumns[]): Figure {
   const title = 'GPU-hours and delay';
   return {

@@ -21,7 +21,7 @@ interface Cell {
   readonly share: number;
 }
 
-/** Mean time per completed cell in each step beside the user's code: a row a step, a column a run. */
+/** Mean time per completed cell in each step outside user code: steps as rows, runs as columns. */
 export function stepsFigure(all: readonly RunColumns[]): Figure {
   const title = 'Where the time beside user code goes';
   return {
@@ -102,7 +102,7 @@ function stepsPanel(
   });
 }
 
-/** The steps that matter to some run, and their sum. */
+/** The steps that reach LEAST_SHARE in at least one run, then the sum. */
 function rowsOf(runs: readonly RunColumns[]): string[] {
   const cells = runs.flatMap(cellsOf).filter(({ share }) => share >= LEAST_SHARE);
   return [...STEPS.filter((step) => cells.some((cell) => cell.step === step)), 'sum'];

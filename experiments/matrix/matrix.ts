@@ -12,12 +12,12 @@ import type { TraceSpec } from './trace-source.ts';
 /** A policy by name or path, with options of its own: `{ "policy": "notebookos", "replicas": 5 }`. */
 export interface PolicyEntry {
   readonly label: string;
-  /** name, path, or a policy that a script has at hand: only runs in its own process can use it */
+  /** a name, a path, or a policy object, which works only for runs in this process */
   readonly policy: string | Policy;
   readonly config: PartialConfig;
 }
 
-/** One value of the dimension `clusters` or `options`: some options and how reports call them. */
+/** One value of the dimension `clusters` or `options`: a set of options and its label. */
 export interface OptionSet {
   readonly label: string;
   readonly config: PartialConfig;
@@ -104,7 +104,7 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
   return matrix;
 }
 
-/** Number of points; throws `experiment-invalid` where they are too many to be meant. */
+/** Counts the points. Throws `experiment-invalid` above MOST_RUNS. */
 export function pointCount(matrices: readonly Matrix[]): number {
   let total = 0;
   for (const m of matrices) {
@@ -166,7 +166,7 @@ function optionsOf({ ideal, ...rest }: Record<string, unknown>, where: string): 
   return { ...(ideal ? IDEAL : {}), ...parseConfig(rest, where) };
 }
 
-/** How reports call the policy of a name or path. */
+/** The label in reports of a policy given by name or path. */
 export function policyLabel(policy: string): string {
   return basename(policy).replace(/\.[cm]?[jt]s$/, '');
 }
@@ -178,7 +178,7 @@ function optionSet(set: Record<string, unknown>, where: string, cluster = false)
   return { label: cluster ? clusterLabel(rest) : describe(rest), config };
 }
 
-/** How reports call a cluster: `30x8 fixed`. */
+/** The label of a cluster in reports, such as `30x8 fixed`. */
 export function clusterLabel(set: Readonly<Record<string, unknown>>): string {
   const { hosts, gpusPerHost, fixed, ...rest } = set;
   const size = hosts === undefined ? 'default' : `${hosts}x${gpusPerHost ?? 8}`;

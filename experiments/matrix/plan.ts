@@ -9,11 +9,11 @@ import { codeVersion } from './code-version.ts';
 import { type Matrix, type MatrixPoint, pointCount, pointsOf } from './matrix.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
 
-/** Everything that one run needs; plain data, but for what a script has at hand. */
+/** Everything that one run needs. Plain data, unless the trace or policy is an in-memory object. */
 export interface PlannedRun {
-  /** names the result: equal keys mean equal results; begins with the policy and the seed */
+  /** identifies the result, so equal keys mean equal results; starts with the policy and seed */
   readonly key: string;
-  /** what it is called in progress and errors */
+  /** the run's name in progress and error messages */
   readonly title: string;
   readonly trace: TraceSpec;
   /** name, absolute path, or the policy itself */
@@ -58,7 +58,9 @@ export async function planMatrices(matrices: readonly Matrix[]): Promise<Planned
 
 let atHand = 0;
 
-/** Nobody can tell whether a policy in memory is still the one of an earlier run. */
+/**
+ * An in-memory policy gets a unique hash: nothing shows whether it changed since an earlier run.
+ */
 async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   if (typeof policy === 'string') return resolvePolicy(policy);
   const guarded = guardPolicy(policy, `policy ${policy.name}`);
@@ -117,7 +119,7 @@ function policyToRun(named: string | Policy, { file, policy }: ResolvedPolicy): 
   return file === '' ? named : file;
 }
 
-/** What the run is called in progress and errors. */
+/** The run's name in progress and error messages. */
 function titleOf(point: MatrixPoint): string {
   const parts = [
     point.matrix,

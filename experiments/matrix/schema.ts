@@ -156,7 +156,7 @@ function placed(policy: string, base: string): string {
 function check<S extends z.ZodType>(schema: S, value: unknown, where: string): z.infer<S> {
   const result = schema.safeParse(value);
   if (result.success) return result.data;
-  // A misspelt member is also a missing one: what was written says more.
+  // A misspelt key also causes a missing-key issue. The unknown key is the more useful report.
   const { issues } = result.error;
   const issue = issues.find((each) => each.code === 'unrecognized_keys') ?? issues[0]!;
   const at = issue.path.map((step) =>

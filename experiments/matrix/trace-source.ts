@@ -57,7 +57,7 @@ export interface TraceAtHand extends TraceChanges {
 
 export class TraceInMemory {
   readonly trace: Trace;
-  /** the file that the script read it from, if it says so */
+  /** the file from which the script loaded the trace, if known */
   readonly origin: FileTrace | undefined;
 
   constructor(trace: Trace, origin?: FileTrace) {
@@ -65,7 +65,7 @@ export class TraceInMemory {
     this.origin = origin;
   }
 
-  /** What identifies it in keys and reports. */
+  /** The trace's identity in run keys and reports. */
   toJSON(): object {
     const { name, hash } = this.trace;
     return { name, hash };
@@ -97,7 +97,7 @@ export async function buildTrace(spec: TraceSpec, seed: number, again: boolean):
 const HOUR_MS = 3_600_000;
 const LOADED_KEPT = 2;
 
-/** Keeps the last few traces: runs that follow each other mostly share one. */
+/** Caches the last few traces, because consecutive runs usually share one. */
 class Recent<T> {
   readonly #traces = new Map<string, Promise<T>>();
 
@@ -122,7 +122,7 @@ function baseTrace(spec: TraceSpec, seed?: number): Promise<Trace> {
   });
 }
 
-/** Reads the file of a trace; once, when several runs of this process need it one after the other. */
+/** Loads a trace file, cached across consecutive runs in this process. */
 export function loadFile(spec: FileTrace, onProgress?: OnProgress): Promise<LoadedTrace> {
   const { path, format = 'auto', import: options } = spec;
   return files.get(canonicalJson([path, format, options]), () =>
@@ -154,9 +154,9 @@ function changed(trace: Trace, spec: TraceSpec): Trace {
 const identities = new Map<string, Promise<string>>();
 
 /**
- * What a trace is made from, as text: the checksum of its bytes or the request of its synthesis,
- * and every change. Equal identities under equal code give equal traces, so results are keyed by it
- * without loading the trace. Throws `file-not-found`.
+ * A text that identifies a trace: the file's checksum or the synthesis request, plus all changes.
+ * With the same code, equal identities give equal traces, so results can be keyed without loading
+ * the trace. Throws `file-not-found`.
  */
 export async function traceIdentity(spec: TraceSpec): Promise<string> {
   if (!('path' in spec)) return canonicalJson(withoutLabel(spec));

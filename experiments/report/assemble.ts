@@ -12,10 +12,9 @@ import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
 
 /**
- * Writes results.csv (one row a run, in matrix order), the tables of an experiment as CSV, figures
- * and report.html, and removes the tables and figures that only an earlier report had.
- * Each file appears whole; writing them twice, or from two processes at once,
- * changes nothing.
+ * Writes results.csv (one row per run, in matrix order), the experiment's tables as CSV, the
+ * figures and report.html, and removes stale tables and figures. Files are written atomically, so
+ * repeated or concurrent calls are safe.
  */
 export function writeAssembled(
   study: Study,

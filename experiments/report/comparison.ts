@@ -43,7 +43,7 @@ function grouped<T>(members: readonly T[], keyOf: (member: T) => string): T[][] 
   return [...groups.values()];
 }
 
-/** Finds the run that a run is compared with. */
+/** Finds the summary of a run's baseline. */
 export type Partner = (row: ResultRow) => Summary | undefined;
 
 /**
@@ -63,14 +63,14 @@ export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): P
 }
 
 export interface Intervals {
-  /** Student's t: for a reader who expects it */
+  /** Student's t interval; `value` is the bootstrap interval */
   readonly t: Interval;
   readonly value: Interval;
   readonly min: number;
   readonly max: number;
 }
 
-/** A measure over the seeds of a group; runs in which it cannot be told are left out. */
+/** A measure over the seeds of a group. Runs without a finite value are skipped. */
 export function measureGroup(group: Group, measure: Measure, partner: Partner): Intervals {
   const values = group.rows
     .map((row) => measure.of(row.summary, partner(row)))
@@ -80,7 +80,7 @@ export function measureGroup(group: Group, measure: Measure, partner: Partner): 
   return { t: tInterval(values), value: bootstrapInterval(values), min, max };
 }
 
-/** Policies on the same trace, cluster and options, each beside the first of them. */
+/** Policies on the same trace, cluster and options, each compared with the first. */
 export interface Comparison {
   readonly trace: string;
   readonly cluster: string;
@@ -89,22 +89,22 @@ export interface Comparison {
   readonly policies: readonly ComparedPolicy[];
   readonly seeds: number;
   readonly varies: Varies;
-  /** how the trace was read and what was left out of it, with the first seed */
+  /** notes on how the trace was read and what was dropped, for the first seed */
   readonly notes: readonly string[];
 }
 
 /**
- * What differs between the runs of a policy, and so what its intervals tell about. `latencies`: how
- * long everything takes, and random choices. `workloads`: the sessions too.
+ * What varies between a policy's runs, and so what its confidence intervals cover. `latencies`:
+ * step durations and random choices. `workloads`: the sessions as well.
  */
 export type Varies = 'nothing' | 'latencies' | 'workloads';
 
 export interface ComparedPolicy {
   readonly policy: string;
   readonly measures: readonly ComparedMeasure[];
-  /** in a few words, whether it kept up with the trace; '' when it did */
+  /** a short phrase on how the policy fell behind the trace; '' if it kept up */
   readonly shortfall: string;
-  /** sentences about work that came late or never */
+  /** remarks on work that finished late or not at all */
   readonly remarks: readonly string[];
   /** whether it did the work that the baseline did, with every seed */
   readonly isSameWork: boolean;
@@ -161,7 +161,7 @@ function comparedPolicy(
   };
 }
 
-/** Runs with the same seed saw the same draws, so their differences vary less than they do. */
+/** Paired differences by seed, which vary less than the runs because they share random draws. */
 function differenceOf(group: Group, measure: Measure, partner: Partner): Interval {
   const values = group.rows.map((row) => {
     const baseline = partner(row);

@@ -20,7 +20,7 @@ const MOST_GROUPS_IN_BARS = 8;
 /** More comparisons than this are read in intervals.csv, not one table after the other. */
 const MOST_OVERVIEWS = 8;
 
-/** Findings of an experiment that brings none of its own: its policies beside each other. */
+/** The default analysis of an experiment: compares its policies side by side. */
 export async function comparePolicies(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows);
   const shown = comparisons.length <= MOST_OVERVIEWS ? comparisons : [];

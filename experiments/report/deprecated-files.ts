@@ -10,7 +10,7 @@ import { RESULT } from '../run/store.ts';
 import { writeCsv } from './csv.ts';
 import { IN_DIFFERENCES, measuredAgainstReservation } from './deprecated-measures.ts';
 
-/** What the folder of a comparison still has, because programs of users read it. */
+/** Deprecated files that a comparison still writes, because users' programs read them. */
 export const DEPRECATED_COMPARISON_FILES = [
   { name: 'compare.csv', use: 'results.csv' },
   { name: 'differences.csv', use: 'intervals.csv' },
@@ -162,8 +162,8 @@ function differencesOf(
 }
 
 /**
- * Makes `to` a second folder of a run; returns false when another run, or a file, has that name.
- * Hard links take no space, and no writer changes a file in place.
+ * Mirrors a run folder at `to`; returns false if another run or a file has that name. Hard links
+ * take no space, and are safe because no writer changes a file in place.
  */
 function linkRun(from: string, to: string): boolean {
   const names = readdirSync(from, { withFileTypes: true })

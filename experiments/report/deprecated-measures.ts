@@ -12,7 +12,7 @@ export const DEPRECATED_MEASURES = [
   { name: 'not_completed_pct', use: 'not_completed_share' },
 ] as const;
 
-/** Deprecated savings are against this policy wherever it stands, and unknown without it. */
+/** The baseline of the deprecated savings, whatever its position. Without it they are unknown. */
 export const RESERVATION = 'reservation';
 
 /** A measure in seconds and percent, the units of the deprecated results. */
@@ -69,7 +69,7 @@ export interface SeededRun {
 }
 
 export interface Measured extends Omit<ComparedMeasure, 'measure'> {
-  /** of a saving: with some seed, the work done differs from reservation's by more than 1 % */
+  /** for savings: with some seed, the work done differs from reservation's by more than 1 % */
   readonly workDiffers: boolean;
 }
 

@@ -15,7 +15,7 @@ type Row = Table['rows'][number];
 /** Columns of the experiments' tables whose numbers are in the unit of the row's measure. */
 const IN_UNIT_OF_MEASURE = /^(mean|min|max|change|with_defaults|difference|(\w+_)?(low|high))$/;
 
-/** A table as its CSV file has it: deprecated measures and columns follow the present ones. */
+/** Appends the deprecated measures and columns to a table, for its CSV file. */
 export function withDeprecatedCells(table: Table, results: readonly ResultRow[]): Table {
   if (!table.columns.includes('measure')) return table;
   const rows = [...table.rows, ...inPercent(table)];
@@ -31,7 +31,7 @@ export function withDeprecatedCells(table: Table, results: readonly ResultRow[])
   };
 }
 
-/** A study of a user may call a table of its own "intervals", so the columns decide. */
+/** Checks the columns, because a user's study may name its own table "intervals". */
 function isIntervals({ columns }: Table): boolean {
   return columns.join() === intervalTable([]).columns.join();
 }

@@ -4,24 +4,24 @@ import type { Verdict } from './verdict.ts';
 
 export interface Table {
   readonly title: string;
-  /** file name without its ending */
+  /** file name without the extension */
   readonly name: string;
-  /** its numbers are written for people: it is shown, and no CSV file is made of it */
+  /** the values are formatted for display, so no CSV file is written */
   readonly isForPeople?: true;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly (string | number)[])[];
 }
 
-/** What a study of a user may conclude. */
+/** Findings as a user's study may return them, including the deprecated form of figures. */
 export interface StudyFindings extends Omit<Findings, 'figures'> {
   readonly figures: readonly (Figure | SvgFigure)[];
 }
 
-/** What is made of the results of an experiment, beyond results.csv. */
+/** The analysis of an experiment's results: all that its report has beyond results.csv. */
 export interface Findings {
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
-  /** what to say first of each policy; none where an experiment is not about policies */
+  /** the headline result of each policy; absent if the experiment does not compare policies */
   readonly verdicts?: readonly Verdict[];
   /** sentences for the top of the report and for the terminal */
   readonly remarks: readonly string[];

@@ -19,7 +19,7 @@ export interface Overview {
   readonly differences: Table | undefined;
 }
 
-/** @param setting what the tables are about, for their titles; '' where that is plain */
+/** @param setting describes the setting in the tables' titles; '' to omit it */
 export function overviewOf(comparison: Comparison, setting = ''): Overview {
   const { policies, baseline, seeds } = comparison;
   const about = setting === '' ? '' : `: ${setting}`;
@@ -87,7 +87,7 @@ export function shownInterval({ mean, low, high }: Interval, name: string): stri
   return isPoint ? value! : `${value} [${least}, ${most}]`;
 }
 
-/** More remarks than this are read in intervals.csv. */
+/** Maximum number of remarks shown. The rest are in intervals.csv. */
 const MOST_REMARKS = 8;
 
 /** Which policies did not do all of the work, or not in time; with the setting where there are several. */
@@ -118,7 +118,7 @@ export function sameWorkNote(baseline: string): string {
   );
 }
 
-/** What a reader must know to read the tables of a comparison right. */
+/** Footnotes that explain how to read a comparison's tables. */
 export function notesOf({ policies, baseline, seeds, varies }: Comparison): string[] {
   const notes: string[] = [];
   if (policies.some(({ isSameWork }) => !isSameWork))

@@ -13,14 +13,15 @@ import type { Table } from './findings.ts';
 import { inWords } from './sentences.ts';
 import type { Verdict } from './verdict.ts';
 
+/** The content of a report.html. */
 export interface Page {
   readonly title: string;
-  /** what the first sentences tell; none where a report is not about policies */
+  /** the source of the opening sentences; empty if the report does not compare policies */
   readonly verdicts: readonly Verdict[];
   readonly remarks: readonly string[];
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
-  /** name and value of what the reader needs to repeat it */
+  /** names and values needed to reproduce the results */
   readonly settings: readonly (readonly [name: string, value: string])[];
 }
 
@@ -76,11 +77,11 @@ code { font-size: .8rem; overflow-wrap: anywhere; white-space: pre-wrap; }
 @media print { body { padding: 0; font-size: 10pt; } figure, tr { break-inside: avoid; }
   .scroll { overflow: visible; } }`;
 
-/** Below the first table only short ones are open. */
+/** After the main table, those with more rows than this are collapsed. */
 const SHORT_ROWS = 12;
 const MAIN_ROWS = 40;
 
-/** A report as one HTML file: nothing in it is fetched from anywhere, and nothing in it runs. */
+/** Renders a report as one self-contained HTML file, without scripts or external resources. */
 export function reportPage(page: Page, { figures, looks }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
   const main = page.tables.find(({ rows }) => rows.length <= MAIN_ROWS);
@@ -120,7 +121,7 @@ ${body}
 }
 
 function figureHtml({ title, caption, panels }: DrawnFigure): string {
-  // The page has the rules for a dark screen once, for all drawings.
+  // The page includes the dark-mode rules once, for all drawings.
   const drawn = panels.map((svg) => svg.trim().replace(/<style>.*?<\/style>\n/s, ''));
   const size = ['one', 'two', 'three', 'four'][drawn.length - 1] ?? 'whole';
   return `<figure class="${size}">
@@ -163,12 +164,12 @@ function gridHtml(table: Table, looks: DrawnFigures['looks']): string {
 <tbody>${rows.join('\n')}</tbody></table></div>`;
 }
 
-/** Whether a cell is neither a number, with or without its unit, nor the sign for none. */
+/** Whether a cell is text: neither a number, with or without a unit, nor the dash for none. */
 function isWord(value: string | number | null | undefined): boolean {
   return typeof value === 'string' && !/^([-−+–]?\$?[\d.,]|[-–]?$)/.test(value);
 }
 
-/** A number that cannot be told is null once it went through a file. */
+/** NaN becomes null when it is stored as JSON. */
 function cellHtml(value: string | number | null): string {
   if (value === null || Number.isNaN(value)) return '–';
   return typeof value === 'number' ? shortNumber(value) : escapeText(value);

@@ -7,9 +7,9 @@ import type { Figure } from '../figures/index.ts';
 import { figureFiles } from './files.ts';
 import type { Page } from './page.ts';
 
-/** Written with the report of an experiment or a comparison: what its page shows. */
+/** The file that holds the content of an experiment's or comparison's report page. */
 export const REPORT_INDEX = 'report.json';
-/** 1: no `format`; verdicts, and captions and policies of figures, may be missing. */
+/** Version 1 has no `format`, and may lack verdicts and the captions and policies of figures. */
 export const REPORT_FORMAT = { format: 'nbos-report', version: 2 } as const;
 
 /** A page whose figures are files in figures/. */

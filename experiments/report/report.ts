@@ -54,7 +54,7 @@ function rank(name: string): number {
   return name === 'reservation' ? 0 : 1;
 }
 
-/** A run of its own as a result of a matrix, so that one report serves both. */
+/** Wraps a standalone run as a matrix result, so that the same report code serves both. */
 async function rowOf(folder: string, label?: string): Promise<ResultRow> {
   const { record, config, summary, policy } = await loadRun(folder);
   const { name = 'a trace', hash = '' } = (record['trace'] ?? {}) as Partial<Trace>;

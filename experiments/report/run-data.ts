@@ -6,7 +6,7 @@ import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts'
 import { type RunRecord, readReport, readRun } from '../../traces/files/run-folder.ts';
 import type { RunColumns, TimelineColumns } from '../figures/data.ts';
 
-/** A run folder as the figures want it. */
+/** A run folder, loaded in the form that figures need. */
 export interface LoadedRun extends RunColumns {
   readonly record: RunRecord;
   readonly config: Config;

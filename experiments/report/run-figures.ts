@@ -17,8 +17,8 @@ import { loadRun } from './run-data.ts';
 const MOST_POLICIES = 8;
 
 /**
- * The figures that compare the policies on the first trace, cluster and options. What sums up a run
- * is shown as the mean over all seeds, what happens in its course for the first seed.
+ * The figures that compare policies on the first trace, cluster and options. Summary figures show
+ * means over all seeds; time series and distributions show the first seed.
  */
 export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
   const groups = groupsOf(firstSetting(rows)).slice(0, MOST_POLICIES);
@@ -45,7 +45,7 @@ function withNote(note: string): (figure: Figure) => Figure {
   return (figure) => ({ ...figure, caption: `${figure.caption} ${note}` });
 }
 
-/** What happens in the course of single runs; figures whose reports were not kept are left out. */
+/** Time series and distributions of single runs. Skips figures whose reports were not kept. */
 function courseFigures(runs: readonly RunColumns[]): Figure[] {
   const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
   const withCells = runs.filter((run) => run.delaysMs.length > 0);

@@ -1,12 +1,12 @@
 import { distinctForm, durationLabel, shortNumber } from '../figures/index.ts';
 import type { Verdict } from './verdict.ts';
 
-/** More policies than this are not told one by one. */
+/** Above this many policies, the summary names only the extremes. */
 const MOST_NAMED = 5;
 
 /**
- * The result in words: the largest difference, GPU-hours against the baseline, then delays. Where a
- * policy has several verdicts (other traces, clusters or options), its range is told.
+ * The result as sentences: the largest difference, GPU-hours against the baseline, then delays. A
+ * policy with several verdicts (other traces, clusters or options) is reported as a range.
  */
 export function inWords(verdicts: readonly Verdict[]): string[] {
   const baseline = verdicts[0]?.baseline;
@@ -39,7 +39,7 @@ const TIMES = [
   ['meanTctMs', 'a cell was answered on average after'],
 ] as const;
 
-/** Added to both times of a ratio, because nobody cares that 0.2 s are 70 times 3 ms. */
+/** Added to both times of a ratio, so that an imperceptible gap (0.2 s to 3 ms) ranks low. */
 const NOTICED_MS = 10_000;
 
 interface Gap {
@@ -49,7 +49,7 @@ interface Gap {
   readonly text: string;
 }
 
-/** The time in which two policies differ most; undefined when their GPU-hours differ more. */
+/** The time measure in which two policies differ most; undefined if GPU-hours differ more. */
 function timeGap(own: Verdict, other: Verdict): Gap | undefined {
   let largest: Gap | undefined;
   let toBeat = Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
@@ -65,8 +65,8 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
 }
 
 /**
- * A difference in time that is larger than every saving. The first policy after the baseline is
- * the subject of a comparison; that a further one is slower is no news.
+ * A sentence on the largest time difference, if it exceeds every saving. Being slower is reported
+ * only for the first policy after the baseline, which is the comparison's subject.
  */
 function largestDifference(verdicts: readonly Verdict[]): string[] {
   const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
@@ -86,8 +86,8 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
 }
 
 /**
- * Platforms usually stop idle kernels, so a comparison with such a policy comes first. It takes the
- * first other policy besides the baseline.
+ * Most platforms cull idle kernels, so if a policy does that, the summary starts by comparing it
+ * with the first other policy that is not the baseline.
  */
 function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
   const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
@@ -113,7 +113,7 @@ function timeForm(times: readonly number[]): Form {
   return distinctForm(times, (ms, extra) => durationLabel(ms / 1000, 2 + extra));
 }
 
-/** A share in percent. One that is not 0 does not look like 0. */
+/** A percent formatter with enough digits that no nonzero share shows as 0. */
 function percentForm(ranges: readonly Range[]): Form {
   const shares = [0, ...ranges.flatMap(({ low, high }) => [low, high])];
   return distinctForm(shares, (share, extra) => String(Number((100 * share).toFixed(extra))));

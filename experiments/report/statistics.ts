@@ -1,17 +1,17 @@
 import { hash4 } from '../../core/hash.ts';
 import { mean as meanOf, quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
 
-/** A mean with the bounds of its confidence interval; all NaN for no value, bounds NaN for one. */
+/** A mean and its confidence interval. With one value the bounds are NaN; with none, all are. */
 export interface Interval {
   readonly mean: number;
   readonly low: number;
   readonly high: number;
-  /** values it rests on */
+  /** number of values */
   readonly count: number;
 }
 
 export interface IntervalOptions {
-  /** share of repetitions whose interval holds the true mean, 0 … 1; default 0.95 */
+  /** confidence level, 0 … 1; default 0.95 */
   readonly confidence?: number;
 }
 
@@ -43,7 +43,9 @@ export function tInterval(values: ArrayLike<number>, options: IntervalOptions = 
   return { mean, low: mean - half, high: mean + half, count };
 }
 
-/** Percentile bootstrap interval of a mean: no assumption on the shape. The same seed, the same result. */
+/**
+ * Percentile bootstrap interval of a mean, for any distribution. Deterministic for a given seed.
+ */
 export function bootstrapInterval(
   values: ArrayLike<number>,
   options: BootstrapOptions = {},

@@ -1,22 +1,22 @@
 import { type Comparison, measured } from './comparison.ts';
 
 /**
- * What a reader wants to know of a policy first, for sentences such as "notebookos needed 58 %
- * fewer GPU-hours than reservation for the same work; half of the cells started within 0.2 s".
- * Values are means over seeds, NaN where there is none.
+ * A policy's headline results, for sentences such as "notebookos needed 58 % fewer GPU-hours than
+ * reservation for the same work; half of the cells started within 0.2 s". Values are means over
+ * seeds, or NaN if unavailable.
  */
 export interface Verdict {
   readonly policy: string;
-  /** the policy that it is compared with; for the first verdict of a comparison itself */
+  /** the policy that this one is compared with; the baseline's own verdict names itself */
   readonly baseline: string;
-  /** trace, cluster and options, as far as they tell this comparison from others of the report */
+  /** the trace, cluster and options that distinguish this comparison within the report */
   readonly setting: string;
   readonly gpuHours: number;
-  /** share of them in which cells ran, 0 … 1 */
+  /** share of `gpuHours` in which cells ran, 0 … 1 */
   readonly utilization: number;
   /** by how much its GPU-hours are below the baseline's, 0 … 1; negative when they are above */
   readonly savedShare: number;
-  /** otherwise `savedShare` must not be told without saying that the work differs */
+  /** if false, report `savedShare` only with the caveat that the work differs */
   readonly isSameWork: boolean;
   /** half of the cells started within this time */
   readonly medianDelayMs: number;
@@ -24,11 +24,11 @@ export interface Verdict {
   readonly p95DelayMs?: number;
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
-  /** it was told how long each cell would run, which no live system knows */
+  /** the policy was given each cell's run time in advance, which no live system knows */
   readonly knowsFuture?: boolean;
   /** how often users came back to a kernel without its variables */
   readonly stateLosses?: number;
-  /** sentences about work that came late or never */
+  /** remarks on work that finished late or not at all */
   readonly remarks: readonly string[];
 }
 
@@ -58,7 +58,7 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
 
 type Setting = Pick<Comparison, 'trace' | 'cluster' | 'options'>;
 
-/** Trace, cluster and options where others of the same report have other ones. */
+/** Names the trace, cluster and options of a setting, omitting those that all settings share. */
 export function settingOf(setting: Setting, among: readonly Setting[]): string {
   return (['trace', 'cluster', 'options'] as const)
     .filter((part) => among.some((other) => other[part] !== setting[part]))

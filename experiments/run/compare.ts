@@ -19,7 +19,7 @@ import { REPORT_INDEX } from '../report/report-index.ts';
 import { runExperiment } from './runner.ts';
 
 export interface CompareOptions {
-  /** what `loadTrace` gave, or where to find a trace */
+  /** a loaded trace, or the description of one to load */
   readonly trace: Trace | TraceSpec;
   /** names, paths of policy files, or policies; the first is what the others are compared with */
   readonly policies: readonly (string | Policy)[];
@@ -33,18 +33,18 @@ export interface CompareOptions {
   readonly out?: string | undefined;
   /** reports that the runs of the first seed keep there; default: all but events.csv */
   readonly reports?: readonly ReportName[] | undefined;
-  /** take the place of what lies in `out` */
+  /** overwrite earlier results in `out` */
   readonly replace?: boolean | undefined;
   /** @deprecated Use `simulate({ check })`. Checks the invariants after every step (slow). */
   readonly check?: boolean | undefined;
   /** worker processes; default 0: all runs in this process */
   readonly jobs?: number | undefined;
-  /** what repeats it, for the report */
+  /** the command that reproduces the comparison, shown in the report */
   readonly command?: string | undefined;
-  /** what figures call the policies */
+  /** display names of the policies in figures */
   readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** runs that have ended, with the share of the one in progress */
+  /** `done` counts finished runs plus the completed fraction of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   readonly onWarning?: ((warning: string) => void) | undefined;
 }
@@ -104,7 +104,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     onProgress,
     onWarning: ({ policyName, seed }, text) => warnOfRun(policyName, seed, text),
   });
-  // Runs that were found in the folder have not warned yet.
+  // Runs reused from the folder have not reported their warnings yet.
   for (const row of rows)
     for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
   const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);

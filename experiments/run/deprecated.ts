@@ -28,7 +28,7 @@ export interface CompareOptions extends run.CompareOptions {
 }
 
 export interface ComparedMeasure extends report.ComparedMeasure {
-  /** with the unit of the values beside it */
+  /** includes the unit of the values */
   readonly measure: MeasureWithUnit;
   /** @deprecated Read `isSameWork` of the policy. Whether this saving is for different work. */
   readonly isMarked: boolean;
@@ -61,7 +61,7 @@ export async function compare({ source, ...options }: CompareOptions): Promise<C
   return { ...compared, policies: compared.policies.map((each) => withDeprecated(each, compared)) };
 }
 
-/** A comparison as people see it. */
+/** Removes the deprecated measures from a comparison, for display. */
 export function withoutDeprecatedMeasures(compared: ComparedPolicies): report.Comparison {
   const policies = compared.policies.map((policy) => {
     return { ...policy, measures: policy.measures.slice(0, -COMPARED.length) };

@@ -6,7 +6,7 @@ import { readVersioned } from '../../traces/files/versioned.ts';
 import { codeVersion } from '../matrix/code-version.ts';
 
 const MARK = 'experiment.json';
-/** 1: no `format`, no `code`. */
+/** Version 1 has no `format` and no `code`. */
 export const MARK_FORMAT = { format: 'nbos-experiment', version: 2 } as const;
 
 /** experiment.json in a folder of results: the experiment that was last begun there. */

@@ -4,15 +4,15 @@ import { NbosError } from '../../core/errors.ts';
 
 const MIB = 2 ** 20;
 const POLL_MS = 50;
-/** From this share of live objects on, V8 collects almost without pause, and soon gives up. */
+/** Above this share of live heap, V8 collects almost continuously and soon aborts. */
 const FULL_SHARE = 0.8;
-/** How V8 refuses one allocation. */
+/** Matches V8's messages for a failed allocation. */
 const REFUSED =
   /allocation failed|Invalid (string|array buffer) length|(Map|Set) maximum size exceeded|could not allocate/i;
 const REFUSED_CODES: readonly unknown[] = ['ENOMEM', 'ERR_MEMORY_ALLOCATION_FAILED'];
 const LESS = 'take a part of the trace (nbos trace sample), or fewer --jobs';
 
-/** Of long-lived objects. Node tells only the sum with the small space of new objects. */
+/** The old-space limit. Node reports only the total with the small young generation. */
 function heapLimitBytes(): number {
   const flags = `${process.env['NODE_OPTIONS']} ${process.execArgv.join(' ')}`;
   const given = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
@@ -50,7 +50,7 @@ export function watchHeap(onFull: (error: NbosError) => void): NodeJS.Timeout {
   let collectAt = most;
   return setInterval(() => {
     if (getHeapStatistics().used_heap_size < collectAt) return;
-    // Garbage must not count.
+    // Force a collection, so that only live objects count.
     setFlagsFromString('--expose-gc');
     runInNewContext('gc()');
     const live = getHeapStatistics().used_heap_size;

@@ -13,21 +13,23 @@ export interface PoolOptions<Run, Outcome> {
   readonly timeoutMs: number;
   /** the limit counts the worker's CPU time, so that a busy machine fails no run */
   readonly countsCpuTime?: boolean;
-  /** program of the worker: it calls `serveOrders` */
+  /** the worker's script, which must call `serveOrders` */
   readonly worker: URL;
   readonly signal?: AbortSignal | undefined;
-  /** what the worker is sent, as plain data; asked just before the run starts */
+  /** builds the plain-data message for the worker, just before the run starts */
   readonly orderOf: (run: Run) => unknown;
   readonly onDone: (run: Run, outcome: Outcome) => void;
   /** returns whether to go on with other runs */
   readonly onFailure: (run: Run, error: PlainError) => boolean;
   readonly onWarning?: ((run: Run, text: string) => void) | undefined;
-  /** runs that have ended, with the shares of those in progress */
+  /** `done` counts finished runs plus the completed fraction of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
 }
 
 const STDERR_MS = 1_000;
-/** A worker that sleeps uses no CPU time: it is given up after so many times its limit. */
+/**
+ * A blocked worker uses no CPU, so it also times out after this multiple of the limit in real time.
+ */
 const SLOWEST = 30;
 const LOOK_MS = 100;
 const KILLED = 'The system does that when it lacks memory: give it more, or use fewer --jobs.';
@@ -143,7 +145,7 @@ class Pool<Run, Outcome> {
           child,
           isHeapFull ? plainError(heapFull()) : crash(`its worker process ${how}`, complaint, hint),
         );
-      // `exit` can come before the last of stderr, which a process of a policy may keep open.
+      // `exit` can precede the end of stderr, which a policy's subprocess may hold open.
       void finished(child.stderr!, { signal: AbortSignal.timeout(STDERR_MS) }).then(lose, lose);
     });
     return child;
@@ -221,7 +223,7 @@ class Pool<Run, Outcome> {
       clearTimeout(slot.timer);
       return slot.child ? ended(slot.child) : undefined;
     });
-    // Their temporary folders may be removed only once nobody writes there.
+    // Wait for the workers to exit, so that the caller can remove their temporary folders.
     void Promise.all(gone).then(() =>
       error === undefined ? this.#resolve() : this.#reject(error),
     );

@@ -2,10 +2,10 @@ import type { Config } from '../../core/config/options.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { describe, type MatrixPoint } from '../matrix/matrix.ts';
 
-/** What a run gave, with its place in the matrix. */
+/** The result of a run, with its position in the matrix. */
 export interface ResultRow extends MatrixPoint {
   readonly key: string;
-  /** complete */
+  /** with all defaults applied */
   readonly config: Config;
   readonly summary: Summary;
   /** how the trace was read, and what was left out or changed so that its cells fit the hosts */

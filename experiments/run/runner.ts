@@ -17,9 +17,11 @@ import type { PlainError } from './worker-loop.ts';
 export interface ExperimentOptions {
   /** folder of results; created, shared by shards; without it nothing is written */
   readonly out?: string | undefined;
-  /** worker processes; 0: in this process, as runs need that use what a script has at hand */
+  /**
+   * number of worker processes; 0 runs in this process, as in-memory traces and policies require
+   */
   readonly jobs?: number | undefined;
-  /** remove results of other runs from `out` in the end */
+  /** remove the results of other runs from `out` at the end */
   readonly replace?: boolean | undefined;
   /** demand that `out` holds this experiment, begun before */
   readonly resume?: boolean | undefined;
@@ -28,19 +30,19 @@ export interface ExperimentOptions {
   readonly only?: string | undefined;
   /** longest time of one run, ms; default one hour */
   readonly timeoutMs?: number | undefined;
-  /** what figures call the policies */
+  /** display names of the policies in figures */
   readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   readonly onWarning?: ((run: PlannedRun, text: string) => void) | undefined;
-  /** program of the workers; default: the simulator */
+  /** the workers' script; default: the simulator */
   readonly worker?: URL | undefined;
 }
 
 export interface ExperimentOutcome {
   /** distinct runs of the whole experiment */
   readonly runs: number;
-  /** of them performed now, found in the store, and still missing (other shards) */
+  /** runs performed now, reused from the store, and still missing (left to other shards) */
   readonly performed: number;
   readonly reused: number;
   readonly missing: number;
@@ -53,7 +55,7 @@ export interface ExperimentOutcome {
 }
 
 const HOUR_MS = 3_600_000;
-/** So many failures end an experiment: more of the same would only take time. */
+/** Abort after this many failed runs, since the rest would probably fail too. */
 const MOST_FAILURES = 5;
 
 /**
@@ -72,7 +74,7 @@ export async function runExperiment(
   const { out, resume = false } = options;
   const mark = { name: study.name, runs: points.map((point) => point.run.key) };
   if (out !== undefined || resume) checkMark(out ?? '', mark, resume);
-  // A report that this program must not overwrite is refused now, and not after all runs.
+  // Fail on a report that must not be overwritten now, not after all runs.
   if (out !== undefined) readReportIndex(out);
   const store = out === undefined ? new MemoryStore() : new FolderStore(out);
   if (out !== undefined) writeMark(out, mark);

@@ -25,7 +25,7 @@ export interface ResultStore {
   dispose(): void;
 }
 
-/** Results that nobody asked to write down. */
+/** Keeps results in memory, for experiments without an output folder. */
 export class MemoryStore implements ResultStore {
   readonly #results = new Map<string, StoredResult>();
 
@@ -55,7 +55,7 @@ export class MemoryStore implements ResultStore {
 }
 
 export const RESULT = 'result.json';
-/** 1: no `format`, no `warnings`. */
+/** Version 1 has no `format` and no `warnings`. */
 export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
 let stores = 0;
 
@@ -92,7 +92,9 @@ export class FolderStore implements ResultStore {
     return folder;
   }
 
-  /** Takes what a run wrote to its temporary folder into the store; the first of two equals stays. */
+  /**
+   * Moves a run's temporary folder into the store. If the key is already there, that result stays.
+   */
   keep(result: StoredResult): void {
     const from = join(this.#temporary, result.key);
     const to = this.folder(result.key);
@@ -133,7 +135,10 @@ export class FolderStore implements ResultStore {
   }
 }
 
-/** For a folder that `keepOnly` left with files of the user. result.json comes last and completes it. */
+/**
+ * Fills an existing folder in which `keepOnly` left user files. result.json, which marks the run as
+ * complete, moves last.
+ */
 function moveFiles(from: string, to: string): void {
   for (const name of [...readdirSync(from).filter((each) => each !== RESULT), RESULT])
     renameSync(join(from, name), join(to, name));

@@ -1,7 +1,7 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { lackOfMemory } from './memory.ts';
 
-/** What a run tells while it goes on. */
+/** Callbacks through which a run reports progress and warnings. */
 export interface RunNews {
   readonly onProgress: (done: number, total: number) => void;
   readonly onWarning: (text: string) => void;
@@ -18,17 +18,17 @@ export interface PlainError {
   readonly code: ErrorCode | '';
   readonly message: string;
   readonly hint: string;
-  /** '' for an error that is the user's to mend */
+  /** '' for user errors, which need no stack trace */
   readonly stack: string;
 }
 
 const PROGRESS_MS = 200;
 
-/** Performs what the pool of the parent process orders, until the parent goes away. */
+/** A worker's main loop: performs the orders of the parent's pool until the parent disconnects. */
 export function serveOrders<Order, Outcome>(
   perform: (order: Order, news: RunNews) => Promise<Outcome>,
 ): void {
-  // The parent hears Ctrl-C and ends its workers; a second reaction here would look like a crash.
+  // Ignore Ctrl-C: the parent stops its workers, and exiting here would look like a crash.
   process.on('SIGINT', () => undefined);
   process.on('disconnect', () => process.exit(0));
   process.on('message', async (order: Order) => {

@@ -4,9 +4,9 @@ import type { KernelReport } from '../wire/messages.ts';
 const LOOK_MS = 250;
 
 /**
- * Resolves once no kernel is left on this host, after `limitMs` at the latest. Kernels that have
- * nowhere to go are not waited for: their logs are on other hosts, too. They count as such when no
- * cell runs here and none has left for `quietMs`, nor is on its way to another host.
+ * Resolves once all kernels have left this host, or after `limitMs`. Also resolves after `quietMs`
+ * without a running cell or a migration: the remaining kernels then have nowhere to go, and other
+ * hosts have their logs too.
  */
 export async function handedOver(
   replicas: { readonly size: number; reports(): readonly KernelReport[] },

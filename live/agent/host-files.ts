@@ -4,20 +4,20 @@ import { parseStored } from '../format-version.ts';
 import type { HostAddress } from '../wire/messages.ts';
 import { writeWhole } from '../write-whole.ts';
 
-/** What an agent remembers beside its logs, so that it finds the others without a gateway. */
+/** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface HostMemory {
   v: 1;
-  /** its own peer endpoint: others know it */
+  /** The agent's own endpoint, as its peers know it. */
   peer: string;
   hosts: readonly HostAddress[];
-  /** keys that were shut out; left out for none */
+  /** Revoked public keys, if any. */
   revoked?: readonly string[];
 }
 
 const NOTHING: HostMemory = { v: 1, peer: '', hosts: [] };
 
 /**
- * What is there; nothing when it is missing or not readable: the gateway knows it too.
+ * Reads agent.json. A missing or damaged file counts as empty, since the gateway has the data.
  * @throws NbosError format-version
  */
 export async function recallHost(folder: string): Promise<HostMemory> {

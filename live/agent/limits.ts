@@ -36,7 +36,7 @@ const HOST = {
     'how long a blob that no log entry names is kept after its cell',
     { min: 10_000 },
   ],
-  // Fewer than a link carries at once: thousands of files of one kernel leave room for others.
+  // Below a link's limit, so that one kernel with thousands of files leaves room for others.
   blobsAtOnce: [8, 'concurrent blob transfers per kernel and host', { max: 15 }],
   blobRefusals: [3, 'refusals of a blob after which a host is skipped'],
   storeReadsAtOnce: [4, 'concurrent reads from the store per kernel'],

@@ -4,14 +4,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import type { WorkspaceSight } from '../wire/messages.ts';
 
-/** Names of the files by which it is seen whether hosts share a workspace; no others are looked for. */
+/** Names of the marker files that test whether hosts share a workspace. Others are refused. */
 export const WORKSPACE_MARK = /^\.nbos-doctor-[0-9a-f]{12}$/;
 
-/** What another host has made is seen within this time in a shared file system, ms. */
+/** How long a file created by another host may take to appear in a shared file system. */
 const SEEN_MS = 3_000;
 const LOOK_MS = 100;
 
-/** Whether a mark is in this host's workspace. @throws NbosError request-invalid */
+/**
+ * Whether a marker file is visible in this host's workspace.
+ * @throws NbosError request-invalid
+ */
 export async function seesMark(
   workspace: string | undefined,
   mark: string,

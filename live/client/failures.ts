@@ -26,7 +26,7 @@ const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
 
 const START_IT = 'Start it with nbos up, or set NBOS_URL to where it is.';
 
-/** What a request that got no answer means to a person. */
+/** Converts a failure to get any response into an error with advice for the user. */
 export function unreachable(url: string, error: unknown, advice = START_IT): NbosError {
   const { name, cause, message } = error as Error & { cause?: NodeJS.ErrnoException };
   if (name === 'TimeoutError')
@@ -43,7 +43,7 @@ export function unreachable(url: string, error: unknown, advice = START_IT): Nbo
   );
 }
 
-/** What a refused request means to a person. */
+/** Converts an HTTP error response into an error with advice for the user. */
 export function refusal(url: string, path: string, status: number, text: string): NbosError {
   const body = told(text);
   const code = typeof body['code'] === 'string' ? body['code'] : '';

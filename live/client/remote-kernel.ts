@@ -9,7 +9,7 @@ import type { AdminClient } from './admin-client.ts';
 /** A start may have to wait for hosts; the gateway answers within a minute or refuses. */
 const CREATE_MS = 90_000;
 const HANDSHAKE_MS = 10_000;
-/** One of two gateways is given up when it answers no ping for so long: its machine may be gone. */
+/** With two gateways, a connection whose ping is unanswered this long is closed, to fail over. */
 const PING_MS = 3_000;
 const RETRY_MS = 200;
 const MOST_RETRY_MS = 5_000;
@@ -20,7 +20,7 @@ const MOST_WAITING = 10_000;
 
 interface Outgoing {
   readonly frame: Buffer;
-  /** id of a request to run a cell, '' for all else */
+  /** msg_id of an execute_request; '' for other messages */
   readonly cell: string;
 }
 
@@ -37,17 +37,17 @@ export interface CreateRemote extends Partial<KernelListener> {
   env: Record<string, string>;
   /** notebook that the kernel belongs to; '' for none */
   path: string;
-  /** ms that the gateway may be away before the kernel is given up; a minute when left out */
+  /** how long to keep reconnecting before the kernel is given up; a minute by default */
   awayMs?: number;
 }
 
 /**
- * A kernel of a gateway as an ordinary client has it: made over REST, spoken to over a WebSocket in
- * the framing v1, which is opened again when it closes.
+ * A client for one kernel of a gateway. It creates the kernel over REST, and talks to it over a
+ * WebSocket with the v1 framing, which reconnects automatically.
  */
 export class RemoteKernel {
   readonly id: string;
-  /** of our connection; messages may carry other sessions */
+  /** session id of our connection; messages may carry other session ids */
   readonly session = randomUUID();
   readonly #listener: Partial<KernelListener>;
   readonly #client: AdminClient;
@@ -57,8 +57,8 @@ export class RemoteKernel {
   #socket: WebSocket | undefined;
   #waiting: Outgoing[] = [];
   /**
-   * Requests to run cells that have no reply yet. They are sent again over the next connection: a
-   * gateway that ended may not have read them. One that knows a cell runs it no second time.
+   * Unanswered execute_requests. They are resent after a reconnect, because a gateway that exited
+   * may not have read them. The gateway deduplicates them, so no cell runs twice.
    */
   readonly #unanswered = new Map<string, Outgoing>();
   #awaySince = 0;
@@ -78,7 +78,10 @@ export class RemoteKernel {
     this.#jupyterSession = jupyterSession;
   }
 
-  /** Makes a kernel and connects to it. @throws what the gateway refuses with */
+  /**
+   * Creates a kernel and connects to it.
+   * @throws NbosError with the gateway's error
+   */
   static async create(client: AdminClient, wanted: CreateRemote): Promise<RemoteKernel> {
     const { id, jupyterSession } = await made(client, wanted);
     const kernel = new RemoteKernel(client, id, jupyterSession, wanted);
@@ -109,8 +112,8 @@ export class RemoteKernel {
   }
 
   /**
-   * Ends the kernel; one that is gone already is no error. `isFinal`: its notebook is to begin with
-   * a new one.
+   * Shuts the kernel down, and succeeds if it is already gone. With `isFinal`, the kernel is not
+   * retained for its notebook.
    */
   async close(isFinal = false): Promise<void> {
     if (this.#closed) return;
@@ -168,7 +171,7 @@ export class RemoteKernel {
         this.#unanswered.delete(parseHeader(message.parent)?.msg_id ?? '');
       if (header !== undefined) this.#listener.onMessage?.(channel, message, header);
     } catch (error) {
-      // One bad frame is the gateway's fault; what follows it may be whole.
+      // Skip a malformed frame: later ones may be valid.
       if (!(error instanceof NbosError)) throw error;
     }
   }
@@ -212,7 +215,7 @@ function endWhenSilent(socket: WebSocket): void {
   socket.once('close', () => clearInterval(timer));
 }
 
-/** A kernel by itself first: only that request carries variables; then a session by its path. */
+/** Creates the kernel first, because only that request takes `env`, and then its session. */
 async function made(
   client: AdminClient,
   { spec, env, path }: CreateRemote,

@@ -18,10 +18,10 @@ const RUN_MS = 40_000;
 export interface ProbeRun {
   code: number;
   outOfMemory: boolean;
-  /** its last line is what the probe found */
+  /** its last line is the probe's result */
   output: string;
   words: string;
-  /** whether the socket that it made is seen on this machine */
+  /** whether the socket that the probe created is visible on this machine */
   socketSeen: boolean;
 }
 
@@ -36,7 +36,7 @@ export interface ProbeOf {
 }
 
 /**
- * Runs the probe in a container that is made as a kernel's is, and removes it, whatever happens.
+ * Runs the probe in a container configured like a kernel's, and always removes the container.
  * @throws NbosError engine-absent, engine-denied, engine-failed, image-missing, usage
  */
 export async function runProbe(of: ProbeOf): Promise<ProbeRun> {
@@ -53,7 +53,7 @@ export async function runProbe(of: ProbeOf): Promise<ProbeRun> {
     const socketSeen = await succeeds(access(join(directory, SOCKET)));
     return { ...ended, socketSeen };
   } finally {
-    // By its name: an answer that came too late may have made it all the same.
+    // Remove by name: a create request that timed out may still have succeeded.
     const remove = (at: Docker): Promise<unknown> =>
       at.getContainer(name).remove({ force: true, v: true });
     await engine.ask('removing it', remove).catch(() => undefined);
@@ -67,7 +67,7 @@ async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'sock
   await engine
     .ask('its start', () => container.start())
     .catch((error: Error) => {
-      // A program that cannot be run is told by the code and this message.
+      // Keep the message: with the exit code, it explains why the program cannot run.
       refused = error.message;
     });
   if (refused === '') await engine.ask('its end', () => engine.exitCode(name), { ms: RUN_MS });

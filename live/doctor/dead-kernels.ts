@@ -7,7 +7,7 @@ import { type Engine, statusOf } from '../agent/container/engine.ts';
 import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
 import { type Finding, ok, problem, problemOf, type Told } from './finding.ts';
 
-/** A kernel that dies again and again tells the same each time. */
+/** Most deaths shown: a crash loop repeats the same cause. */
 const MOST_DEATHS = 5;
 
 interface Death {

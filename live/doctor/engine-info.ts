@@ -19,7 +19,10 @@ const INFO = z.object({
 
 export type EngineInfo = z.infer<typeof INFO>;
 
-/** What the engine says of itself. @throws NbosError engine-absent, -denied, -failed */
+/**
+ * The container engine's `docker info`.
+ * @throws NbosError engine-absent, engine-denied, engine-failed
+ */
 export async function infoOf(engine: Engine): Promise<EngineInfo> {
   const answer = await engine.ask('what it is', (docker) => docker.info());
   const parsed = INFO.safeParse(answer);
@@ -31,7 +34,7 @@ export async function infoOf(engine: Engine): Promise<EngineInfo> {
   );
 }
 
-/** Whether it can filter system calls. */
+/** Whether the engine can filter system calls. */
 export function hasSeccomp({ SecurityOptions: options }: EngineInfo): boolean {
   return (options ?? []).some((option) => option.includes('seccomp'));
 }

@@ -1,10 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Subject } from './subject.ts';
 
-/** `warning`: it works, with less than there could be; `problem`: it will not work. */
+/** `warning`: it works, but with limitations; `problem`: it will not work. */
 export type Level = 'ok' | 'warning' | 'problem';
 
-/** What one look told, for people. */
+/** One result of a check, as text for the operator. */
 export interface Told {
   level: Level;
   /** what was found, with its place and figures */
@@ -17,16 +17,16 @@ export interface Finding extends Told {
   check: string;
 }
 
-/** One thing about a host that is looked at. */
+/** One diagnostic check of `nbos doctor`. */
 export interface Check {
   name: string;
-  /** a check, or several, that must have found no problem for this one to mean anything */
+  /** names of prerequisite checks; this one is skipped if any of them found a problem */
   after?: string | readonly string[];
-  /** for a check that may take longer than most, ms */
+  /** overrides the default timeout */
   limitMs?: number;
   /** whether the command line asks for it */
   applies(subject: Subject): boolean;
-  /** An NbosError that it throws is told as a problem. */
+  /** Runs the check. An error that it throws is reported as a problem. */
   look(subject: Subject): Promise<Told[]>;
 }
 
@@ -42,7 +42,7 @@ export function problem(found: string, todo: string): Told {
   return { level: 'problem', found, todo };
 }
 
-/** What an error tells, as a problem. */
+/** Converts an error to a problem. */
 export function problemOf(error: unknown): Told {
   if (error instanceof NbosError) return problem(`${error.code}: ${error.message}`, error.hint);
   const { message } = error as Error;

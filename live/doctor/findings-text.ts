@@ -4,14 +4,14 @@ const MARKS: Readonly<Record<Level, string>> = { ok: 'ok', warning: 'warning', p
 const MARK_WIDTH = 8;
 const CHECK_WIDTH = 14;
 
-/** One line for people, with what to do below it. */
+/** Formats a finding as one line, with the advice on a second line. */
 export function findingText({ check, level, found, todo }: Finding): string {
   const line = `${MARKS[level].padEnd(MARK_WIDTH)}${check.padEnd(CHECK_WIDTH)}${found}`;
   const indent = ' '.repeat(MARK_WIDTH + CHECK_WIDTH);
   return todo === '' ? `${line}\n` : `${line}\n${indent}→ ${todo}\n`;
 }
 
-/** The last line. */
+/** The summary line: the numbers of problems and warnings. */
 export function verdictText(findings: readonly Finding[]): string {
   const count = (wanted: Level): number => findings.filter(({ level }) => level === wanted).length;
   const [problems, warnings] = [count('problem'), count('warning')];

@@ -11,8 +11,8 @@ const OLDEST_MINOR = 9;
 export const SOCKET = 'probe.sock';
 
 /**
- * Run where kernels run, by their Python: what there is, and whether it may do what it must. Its
- * arguments are the workspace and, in a container, the folder for sockets.
+ * A script, run by the kernels' Python where kernels run, that reports versions and tests
+ * permissions. Its arguments are the workspace and, in a container, the folder for sockets.
  */
 export const PROBE = `
 import ctypes, fcntl, json, os, platform, socket, sys
@@ -75,7 +75,7 @@ const PROBED = z.object({
   libc: z.string(),
   /** release of Linux */
   linux: z.string(),
-  /** '' where it worked, else why not */
+  /** this and the next three: '' on success, else the error */
   write: z.string(),
   lock: z.string(),
   pages: z.string(),
@@ -85,7 +85,10 @@ const PROBED = z.object({
 
 export type Probed = z.infer<typeof PROBED>;
 
-/** What the probe printed. @throws NbosError kernel-failed */
+/**
+ * Parses the probe's output.
+ * @throws NbosError kernel-failed
+ */
 export function probedIn(output: string, what: string): Probed {
   const line = output.trim().split('\n').pop() ?? '';
   try {
@@ -99,7 +102,10 @@ export function probedIn(output: string, what: string): Probed {
   }
 }
 
-/** Runs the probe as kernels run that are plain processes. @throws NbosError kernel-failed */
+/**
+ * Runs the probe as a plain process, like an uncontained kernel.
+ * @throws NbosError kernel-failed
+ */
 export function localProbe(
   python: string,
   workspace: string,
@@ -121,7 +127,7 @@ export function localProbe(
   });
 }
 
-/** What the probe means for the workspace, and for how changed state is found. */
+/** The probe's findings about the workspace, change tracking and /dev/shm. */
 export function probeTold(
   { uid, write, lock, pages, linux, shmMb }: Probed,
   hasAccounts = false,
@@ -149,7 +155,7 @@ export function probeTold(
   return told;
 }
 
-/** The oldest Linux whose pages can be asked which were written. */
+/** The oldest Linux version that can report which pages were written. */
 const PAGES_SINCE = [6, 7];
 
 function pagesText(pages: string, linux: string): string {
@@ -161,7 +167,7 @@ function pagesText(pages: string, linux: string): string {
   return `changed arrays are found by their hash, which is slower (no page tracking: ${why})`;
 }
 
-/** What is wrong with a Python for kernels; undefined where nothing is. */
+/** The problem if an image's Python is too old or lacks ipykernel; otherwise undefined. */
 export function lackIn({ python, ipykernel }: Probed, image: string): Told | undefined {
   if (Number(python.split('.')[1]) < OLDEST_MINOR && python.startsWith('3.'))
     return problem(

@@ -4,10 +4,10 @@ import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
 import type { Address } from '../client/running.ts';
 import type { GrantSettings } from '../grants/settings.ts';
 
-/** What is looked at: parts that the command line did not name are undefined or ''. */
+/** What the doctor examines. Parts that the command line did not name are undefined or ''. */
 export interface Subject {
   engine: Engine | undefined;
-  /** how kernels are kept in containers of it */
+  /** settings for kernel containers in that engine */
   docker: DockerSettings | undefined;
   /** absolute path */
   workspace: string;
@@ -21,15 +21,15 @@ export interface Subject {
   gateway: Address | undefined;
   /** the gateway's PEM files, where they are on this machine; `name`: its public host, or '' */
   certificate?: { cert: string; key: string; name: string } | undefined;
-  /** TCP ports that shall be free here */
+  /** TCP ports that must be free on this machine */
   ports: readonly number[];
   python: string;
   /** the site's accounts, environments and data sets */
   grants?: GrantSettings;
   env: NodeJS.ProcessEnv;
-  /** leases, parking and moves are tried on idle cards */
+  /** whether to test leases, parking and moves on idle GPUs */
   triesGpus?: boolean;
-  /** where NVIDIA's driver is asked, if not in the usual places */
+  /** overrides the locations used to query NVIDIA's driver */
   nvidia?: NvidiaPlaces;
 }
 

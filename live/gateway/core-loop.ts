@@ -6,33 +6,33 @@ import type { Event, TimerKind } from '../../core/events.ts';
 import type { Core } from '../../core/scheduler.ts';
 
 type WithoutTime<E> = E extends Event ? Omit<E, 'at'> : never;
-/** An event before it has its moment. */
+/** An event without its timestamp, which the loop adds. */
 export type Occurrence = WithoutTime<Event>;
 
 export interface CoreLoopOptions {
   core: Core;
-  /** ms on a clock that may jump; the loop makes it monotone */
+  /** Time in ms. The clock may jump: the loop makes it monotonic. */
   clock: () => number;
   log: Logger;
-  /** a number that the sessions of one user share */
+  /** The number of the user who owns a session. */
   userOf?: (session: number) => number | undefined;
-  /** is told of every event that core has taken, and has its effects performed */
+  /** Called with each event that core has accepted, to perform its effects. */
   perform: (event: Event, effects: readonly Effect[]) => void;
   /**
-   * Core, or what performs its effects, has failed: the books may be wrong from here on, and take
-   * no further event.
+   * Called when core or an effect has thrown. Core's state may be inconsistent, so the loop accepts
+   * no more events.
    */
   onBroken: (error: unknown) => void;
 }
 
 const MAX_TIMER_MS = 2 ** 31 - 1;
-/** Events that one call may cause in a row; more is a ring of effects and outcomes. */
+/** Most events that one `post` may trigger. More means that events and effects form a cycle. */
 const MAX_CHAIN = 100_000;
 
 /**
- * Gives core its events one after the other, each with the moment at which it is taken, and has the
- * effects performed in order. An event that comes while effects are performed waits its turn. An
- * event that contradicts the books is refused, and changes nothing.
+ * Feeds events to core one at a time, timestamps them, and performs their effects in order. Events
+ * posted while effects are being performed are queued. An event that contradicts core's state is
+ * logged and dropped.
  */
 export class CoreLoop {
   readonly core: Core;
@@ -51,7 +51,7 @@ export class CoreLoop {
 
   constructor({ core, clock, log, perform, onBroken, userOf }: CoreLoopOptions) {
     this.core = core;
-    // Journals say who owns what only where the policy could decide by it.
+    // Record session owners in the journal only if the policy can use them.
     this.#userOf = knowsUsers(core.state) ? userOf : undefined;
     this.#perform = perform;
     this.#onBroken = onBroken;
@@ -60,7 +60,7 @@ export class CoreLoop {
     this.epochMs = clock();
   }
 
-  /** The moment on core's clock, ms. */
+  /** The current time on core's clock, in ms. */
   now(): number {
     this.#at = Math.max(this.#at, Math.floor(this.#clock() - this.epochMs));
     return this.#at;
@@ -114,7 +114,7 @@ export class CoreLoop {
     const wait = Math.min(MAX_TIMER_MS, Math.max(0, at - this.now()));
     const handle = setTimeout(() => {
       this.#timers.delete(handle);
-      // Never early: core compares moments.
+      // Node's timers can fire early, and core compares timestamps.
       if (this.now() < at) this.setTimer(timer, key, at);
       else this.post({ kind: 'timer', timer, key });
     }, wait);

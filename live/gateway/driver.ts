@@ -24,10 +24,10 @@ export interface DriverOptions extends Uses<'loop' | 'table'> {
 
 const LOSSES: ReadonlySet<string> = new Set(['container-lost', 'host-lost', 'session-closed']);
 
-/** Has core's effects performed by those whose business they are, in order. */
+/** Dispatches core's effects, in order, to the components that perform them. */
 export class Driver {
   readonly #options: DriverOptions;
-  /** containers of visits, by core's number of the execution in them */
+  /** The container of each running visit, by core's execution number. */
   readonly #runs = new Map<number, number>();
 
   constructor(options: DriverOptions) {
@@ -89,7 +89,7 @@ export class Driver {
     if (LOSSES.has(event.kind)) this.#forgetLost();
   }
 
-  /** Core never stops a container that it has lost, which would keep its kernel in memory. */
+  /** Core emits no stop for a lost container, so its entry would keep the kernel in memory. */
   #forgetLost(): void {
     const { table, loop } = this.#options;
     for (const [container, kernel] of table.owners)
@@ -104,21 +104,21 @@ export class Driver {
       for (const { container } of kernel.members.values())
         if (container !== -1) table.owners.set(container, kernel);
     } else if (event.kind === 'execution-released' || event.kind === 'execution-failed') {
-      // A container that has come back to core's pool is to be warm for any kernel.
+      // A container that returns to core's pool needs a fresh prewarmed process.
       const known = loop.core.state.containers.get(this.#runs.get(event.execution) ?? -1);
       this.#runs.delete(event.execution);
       if (known?.role === 'pool') pools.startSpare(known);
     }
   }
 
-  /** What the event has taken from a cell, '' for its host. */
+  /** Describes the GPU that the event took from a cell. '' for other events, such as host loss. */
   #lossOf(event: Event): string {
     if (event.kind !== 'device-excluded') return '';
     const host = this.#options.hosts.byNumber(event.host);
     return host === undefined ? '' : lossOf(host, event.device);
   }
 
-  /** Core runs a visit in a container that it has started for it, or that is warm in its books. */
+  /** Runs a cell. A visiting kernel is first started in the container if it is not there yet. */
   #execute(run: Execute): void {
     const { cells, table, pools, lifecycle } = this.#options;
     const { container, execution, ticket } = run;
@@ -128,17 +128,17 @@ export class Driver {
     const cell = kernel?.cells.get(run.cell);
     if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
       return;
-    // It may be on its way elsewhere, for a cell that was taken back since.
+    // The kernel may be moving to another container, for a cell that was since withdrawn.
     const isHere = kernel.memberOfContainer(container)?.ready === true && !isOnItsWay(kernel);
     if (isHere || !kernel.visits) cells.place(run);
     else {
       const starts = [this.#give(kernel, run, pools.has(container))];
-      // Effects are the books' own: copies outlive the step.
+      // Copy the effect: core owns the object, and it is needed after this step.
       lifecycle.step(kernel, { kind: 'start', starts, run: { ...run } });
     }
   }
 
-  /** All containers of the session that this step starts: the first replicas know of each other. */
+  /** Starts all of a session's new containers together, so that its replicas know their peers. */
   #start(session: number, effects: readonly Effect[]): void {
     const { table, loop, lifecycle } = this.#options;
     const kernel = table.bySession(session);
@@ -154,7 +154,7 @@ export class Driver {
     lifecycle.step(kernel, { kind: 'start', starts });
   }
 
-  /** The container is this kernel's now. The process of the kernel that visited it before ends. */
+  /** Assigns the container to the kernel, and stops the process of its previous kernel. */
   #give(kernel: LiveKernel, effect: Execute | StartContainer, isPrewarmed: boolean): Start {
     const { table, hosts, pools, lifecycle } = this.#options;
     const { container } = effect;

@@ -16,13 +16,13 @@ const PORT_MS = 10_000;
 const AGAIN_MS = 100;
 
 export interface KeptOptions extends Omit<GatewayOptions, 'onBroken'> {
-  /** The scheduler fails again and again: nothing is served any more. */
+  /** Called when the scheduler has failed too often, or a restart has failed. Serving has ended. */
   onGivenUp: (error: unknown) => void;
 }
 
 /**
- * A gateway that starts anew, at the same addresses, when its scheduler has failed. Agents and
- * cells go on meanwhile, and what agents report is all that the next one needs.
+ * A gateway that restarts itself on the same addresses when its scheduler fails. Agents and cells
+ * keep running, and the new instance rebuilds its state from the agents' reports.
  */
 export class KeptGateway implements Gateway {
   #options: KeptOptions;
@@ -39,7 +39,7 @@ export class KeptGateway implements Gateway {
   static async start(options: KeptOptions): Promise<KeptGateway> {
     const kept = new KeptGateway(options);
     const first = kept.#start(options);
-    // A scheduler that fails meanwhile must find something to end.
+    // If the scheduler fails during startup, the restart must wait for startup to finish.
     kept.#changing = first.then(
       () => undefined,
       () => undefined,
@@ -52,7 +52,7 @@ export class KeptGateway implements Gateway {
     const { leadership, http, linkHost = '127.0.0.1', linkPort } = options;
     const onBroken = (error: unknown): void => this.#broken(error);
     if (leadership === undefined) return startGateway({ ...options, onBroken });
-    // Whoever starts a second gateway hears now what is wrong, not when the first has failed.
+    // Report configuration errors now, not when this standby has to take over.
     refuseUnfit(options);
     refuseInsecure(http);
     const { hosts, lost } = await leadership.gained({
@@ -66,7 +66,7 @@ export class KeptGateway implements Gateway {
 
   #broken(error: unknown): void {
     const { log, onGivenUp } = this.#options;
-    // It may fail while it starts: then there is something to close a moment later.
+    // The delay lets a gateway that failed during startup be assigned to `#current` first.
     this.#changing = this.#changing
       .then(() => sleep(AGAIN_MS))
       .then(() => this.#again(error))
@@ -82,7 +82,7 @@ export class KeptGateway implements Gateway {
       ...GATEWAY_LIMITS,
       ...this.#options.limits,
     };
-    // To stand by for the other gateway is no failure.
+    // Losing leadership does not count as a failure.
     const isLost = error instanceof NbosError && error.code === 'no-quorum';
     if (!isLost)
       this.#restarts = [...this.#restarts.filter((at) => now - at < schedulerFailuresMs), now];
@@ -136,7 +136,7 @@ export class KeptGateway implements Gateway {
   }
 }
 
-/** Starts what listens on ports that were given up just now: they are free a moment later. */
+/** Retries `start` while its port is taken: a port that was just closed is freed with a delay. */
 export async function untilFree<T>(start: () => Promise<T>): Promise<T> {
   for (const late = performance.now() + PORT_MS; ; await sleep(AGAIN_MS))
     try {

@@ -1,12 +1,12 @@
 import type { GatewayNotice, GatewayRequest } from '../wire/messages.ts';
 
-/** How the gateway speaks to its agents; see AgentLinks of live/wire. */
+/** The gateway's connections to its agents; see AgentLinks of live/wire. */
 export interface Agents {
   /**
-   * Rejects with the agent's own error, `link-timeout` or `link-lost`; resolves with what the kind
-   * of request promises.
+   * Sends a request and resolves with the answer, whose type depends on the request. Rejects with
+   * the agent's own error, `link-timeout` or `link-lost`.
    */
   request(host: string, request: GatewayRequest, timeoutMs?: number): Promise<unknown>;
-  /** Never waits; false when there is no link. */
+  /** Sends a notice without waiting. Returns false if the host is not connected. */
   tell(host: string, notice: GatewayNotice, frames?: readonly Uint8Array[]): boolean;
 }

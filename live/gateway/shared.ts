@@ -8,29 +8,29 @@ import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Waiters } from './waiters.ts';
 
-/** What many parts of the gateway need. */
+/** Dependencies that many of the gateway's components share. */
 export interface Shared {
   loop: CoreLoop;
   table: KernelTable;
   links: Agents;
   log: Logger;
-  /** Some change while the gateway serves, so look them up each time. */
+  /** Some limits change at run time, so do not cache them. */
   limits: GatewayLimits;
   waiters: Waiters;
   specs: () => Promise<KernelSpecs>;
-  /** ids of the hosts that belong to the system, in order: core's first numbers */
+  /** ids of the configured hosts, in the order of core's first host numbers */
   expected: readonly string[];
-  /** kernels have a process for their cells only */
+  /** true if the policy gives a kernel a process only while a cell runs (a "visit") */
   isVisiting: boolean;
   isUp: (host: string) => boolean;
   isHeard: (host: string) => boolean;
   /** the gateway is shutting down, and takes no new work */
   isDraining: () => boolean;
-  /** Tells the record that a kernel has a number, or another name, from now on. */
+  /** Records that a kernel got its session number, or was renamed. */
   onNamed: (kernel: LiveKernel) => void;
-  /** Gives the kernel's state machine an event, from a part that its runner uses. */
+  /** Sends an event to the kernel's state machine. For components that LifecycleRunner uses. */
   tellLife: (kernel: LiveKernel, event: LifeEvent) => void;
 }
 
-/** The options of a part name those that it uses. */
+/** Lets a component's options declare which shared dependencies it uses. */
 export type Uses<Names extends keyof Shared> = Pick<Shared, Names>;

@@ -5,7 +5,7 @@ import { refuseNewer } from '../format-version.ts';
 
 const FORMAT = 1;
 
-/** Something that a gateway keeps for the next gateway, because no agent knows it. */
+/** State that must survive a gateway restart and that no agent can report. */
 export interface StateFile<State> {
   /** undefined when the file is missing or damaged. @throws NbosError format-version */
   read(): State | undefined;
@@ -13,7 +13,7 @@ export interface StateFile<State> {
   write(state: State): void;
 }
 
-/** As a JSON file of the given shape. `onUnusable` hears of a file that is damaged. */
+/** A StateFile stored as JSON of the given shape. Calls `onUnusable` if the file is damaged. */
 export function stateFile<State>(
   path: string,
   shape: { parse(value: unknown): State },

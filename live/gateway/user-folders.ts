@@ -4,14 +4,14 @@ import { join, relative, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { User } from './kernels/service.ts';
 
-/** The folder that all replicas of all kernels have in common, and who sees what of it. */
+/** The folder that all replicas of all kernels share, and which parts of it users see. */
 export interface WorkspaceSettings {
   folder: string;
-  /** the path by which this process reaches it, where folders above are closed to its user */
+  /** the path that this process uses, which differs if it cannot traverse the parent folders */
   reached: string;
-  /** all users have all of it */
+  /** every user sees the whole workspace */
   isShared: boolean;
-  /** kernels see nothing else of this machine: they are in containers, or on others */
+  /** kernels cannot see the rest of this machine: they run in containers or on other machines */
   isContained: boolean;
   /** folders that /api/contents never shows, wherever they lie */
   hidden: readonly string[];
@@ -21,15 +21,15 @@ export interface WorkspaceSettings {
 export const SHARED_FOLDER = 'shared';
 
 /**
- * Names of the folders at the top of the workspace that are a user's: their own and the shared one.
- * undefined: all of the workspace, for administrators and where it `isShared`.
+ * The top-level workspace folders that a user may access: the user's own and the shared one.
+ * Undefined means the whole workspace, for administrators or if `isShared`.
  */
 export function foldersOf({ id, admin }: User, isShared: boolean): readonly string[] | undefined {
   return admin || isShared ? undefined : [id, SHARED_FOLDER];
 }
 
 /**
- * Makes those that are not there yet. A workspace that is not on this machine is left to its hosts.
+ * Creates missing folders. Does nothing if the workspace is not on this machine.
  * @throws NbosError file-unwritable
  */
 export async function makeFolders(
@@ -49,8 +49,8 @@ export async function makeFolders(
 }
 
 /**
- * Makes the folders of users who have none yet, as when a system that had one folder for all is
- * updated. What to tell its operator then, else ''.
+ * Creates folders for users who have none, as after an upgrade from a single shared folder. Returns
+ * a message for the operator, or '' if none was created.
  */
 export async function firstFolders(
   settings: WorkspaceSettings,
@@ -71,7 +71,7 @@ export async function firstFolders(
   );
 }
 
-/** Whether a path is that of a folder, or of something in it. Links are not looked at. */
+/** Whether `path` is `folder` or lies inside it. Does not resolve symbolic links. */
 export function isIn(path: string, folder: string): boolean {
   const way = relative(folder, path);
   return way !== '..' && !way.startsWith(`..${sep}`);

@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { SHARED_FOLDER } from './user-folders.ts';
 
-/** Names are also names of directories, and keys of objects: `__proto__` must not be one. */
+/** Names are used as directory names and object keys, so `__proto__` must not match. */
 const NAME = /^(?!__)[\p{L}\p{N}_][\p{L}\p{M}\p{N}._@+'#-]*$/u;
 const NAME_BYTES = 200;
 

@@ -3,7 +3,9 @@ export class Waiters {
   readonly #checks = new Set<() => void>();
   #isDue = false;
 
-  /** Resolves with true once `holds`, and with false after `ms` or when `signal` aborts. */
+  /**
+   * Resolves with true once `holds()` is true, or with false after `ms` or when `signal` aborts.
+   */
   until(holds: () => boolean, ms?: number, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve) => {
       const end = (): void => {
@@ -22,7 +24,7 @@ export class Waiters {
     });
   }
 
-  /** Something has changed. The conditions are checked once the caller has finished its work. */
+  /** Schedules a check of all conditions, after the caller's synchronous work has finished. */
   changed(): void {
     if (this.#checks.size === 0 || this.#isDue) return;
     this.#isDue = true;

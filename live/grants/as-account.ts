@@ -4,17 +4,17 @@ import { fileURLToPath } from 'node:url';
 import type { Account } from './grant.ts';
 
 /**
- * Starts the module `name` beside the module `beside` (its `import.meta.url`) in a new Node. The
- * child gets none of our environment, which may hold tokens.
+ * Forks the module `name`, which is in the same directory as the module `beside` (an
+ * `import.meta.url`). The child gets an empty environment, because ours may hold tokens.
  */
 export function forkBeside(beside: string, name: string, stdio: StdioOptions): ChildProcess {
   const file = fileURLToPath(new URL(`${name}${extname(beside)}`, beside));
-  // Only the source needs the loader that this process was started with.
+  // Only .ts sources need the loader that this process was started with.
   const execArgv = file.endsWith('.ts') ? process.execArgv : [];
   return fork(file, [], { env: {}, execArgv, stdio });
 }
 
-/** Gives up root for good. Modules must be loaded before, since the account may not read them. */
+/** Drops root permanently. Load all modules first: the account may be unable to read them. */
 export function become({ uid, gid, groups }: Pick<Account, 'uid' | 'gid' | 'groups'>): void {
   process.setgroups!([...groups]);
   process.setgid!(gid);

@@ -14,8 +14,8 @@ const MIRROR = 'http://deb.debian.org/debian';
 const STEP_MS = 20 * 60_000;
 
 /**
- * Makes the base image where no registry can be reached: debootstrap fills a folder, which becomes
- * an image. Needs root on Linux. Rejects `image-failed`.
+ * Builds the base image without a registry: runs debootstrap into a folder, and imports that. Needs
+ * root on Linux. Rejects with `image-failed`.
  */
 export async function bootstrapBase(
   engine: Engine,
@@ -34,7 +34,7 @@ export async function bootstrapBase(
     note(`debootstrap ${RELEASE} from ${MIRROR}: about a minute`);
     const words = ['--variant=minbase', RELEASE, folder, MIRROR];
     await run('debootstrap', words, signal, (line) => {
-      // Hundreds of lines name a package each.
+      // Skip the hundreds of per-package progress lines.
       if (/^[IWE]: (Retrieving|Validating|Extracting|Unpacking|Configuring) /.test(line)) return;
       note(line);
     });
@@ -54,14 +54,14 @@ async function importFolder(
   name: { repo: string; tag: string },
   signal: AbortSignal,
 ): Promise<void> {
-  // Packages in the cache of apt are half of what debootstrap leaves.
+  // Exclude apt's package cache, which is half of debootstrap's output.
   const words = ['--create', '--exclude=./var/cache/apt/archives/*.deb', '--exclude=./proc/*'];
   const tar = spawn('tar', [...words, '--directory', folder, '.'], {
     stdio: ['ignore', 'pipe', 'pipe'],
     signal,
   });
   const ended = outcome(tar, 'tar', [tar.stderr]);
-  // Awaited below; until then its failure is not one that nobody hears.
+  // Avoids an unhandled rejection until it is awaited below.
   ended.catch(() => undefined);
   try {
     const answers = await engine.ask(
@@ -78,8 +78,8 @@ async function importFolder(
 }
 
 /**
- * Runs a program to its end; rejects `image-failed` with its last lines. When it is given up, all
- * that it has started ends with it: nothing writes any more where is tidied up next.
+ * Runs a program, and rejects with `image-failed` and its last output if it fails. On timeout or
+ * abort, kills its whole process group, so that nothing writes to the folder during cleanup.
  */
 async function run(
   program: string,
@@ -93,7 +93,7 @@ async function run(
     try {
       process.kill(-child.pid, 'SIGKILL');
     } catch {
-      // It has ended by itself.
+      // It has already exited.
     }
   };
   const late = setTimeout(end, STEP_MS);

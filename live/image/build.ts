@@ -7,7 +7,7 @@ import { type Engine, statusOf } from '../agent/container/engine.ts';
 import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
 import { followAnswers } from './engine-progress.ts';
 
-/** Tells from which recipe an image was made. */
+/** The image label that holds the hash of its Dockerfile and build arguments. */
 const RECIPE_LABEL = 'org.notebookos.recipe';
 const BUILD_MS = 30 * 60_000;
 
@@ -15,7 +15,7 @@ export interface ImageBuild {
   readonly engine: Engine;
   /** name of the image */
   readonly tag: string;
-  /** image to begin from; '' is that of the Dockerfile */
+  /** base image; '' for the Dockerfile's default */
   readonly base: string;
   /** make the base with debootstrap */
   readonly bootstrap: boolean;
@@ -32,8 +32,8 @@ export interface BuiltImage {
 }
 
 /**
- * Builds the image of kernels by the Dockerfile beside this file, unless the engine has one of the
- * same recipe. Rejects `image-failed`, and what `Engine.ask` does.
+ * Builds the kernel image from the Dockerfile beside this file, unless the engine has one from the
+ * same recipe. Rejects with `image-failed`, or as `Engine.ask` does.
  */
 export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const { engine, tag, note } = build;
@@ -61,7 +61,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
           t: tag,
           labels: { [RECIPE_LABEL]: recipe },
           buildargs: { ...proxies(), ...chosen },
-          // Packages come the way that the engine's machine itself has; some engines have no other.
+          // Download packages over the host's network, because some engines have no other.
           networkmode: 'host',
           forcerm: true,
           abortSignal: signal,
@@ -98,7 +98,7 @@ async function imageAt(
   }
 }
 
-/** The image of the recipe before; one that containers still use stays, with its id alone. */
+/** Removes the previous image. One that containers still use stays, untagged. */
 async function removeOld(engine: Engine, id: string): Promise<void> {
   await engine
     .ask('removal of the image before', (docker) => docker.getImage(id).remove())
@@ -107,7 +107,7 @@ async function removeOld(engine: Engine, id: string): Promise<void> {
     });
 }
 
-/** Builds of an engine take these from who asks for them. */
+/** The proxy variables as build arguments: a build does not inherit them by itself. */
 function proxies(): Record<string, string> {
   const names = ['http_proxy', 'https_proxy', 'no_proxy'];
   const given = [...names, ...names.map((name) => name.toUpperCase())].flatMap((name) => {
@@ -117,7 +117,7 @@ function proxies(): Record<string, string> {
   return Object.fromEntries(given);
 }
 
-/** Beside the sources; the built files lie one folder deeper and have no copy of it. */
+/** The Dockerfile's folder. It is not copied to the built files, which are one level deeper. */
 function recipeFolder(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const candidates = [here, join(here, '../../../live/image')];

@@ -1,17 +1,17 @@
 import { NbosError } from '../../core/errors.ts';
 
-/** So many of the last lines of a build are told when it fails. */
+/** Number of output lines included in a build's error message. */
 const LAST_LINES = 4;
 
-/** One of the JSON objects in which an engine tells how a build or an import goes. */
+/** One JSON progress message of an engine's build or import. */
 interface Progress {
   stream?: string;
   error?: string;
 }
 
 /**
- * Reads what an engine says while it works, to its end. `onStep` gets the line of each step.
- * Rejects `image-failed` with the last lines and `hint` when it reports a failure or goes away.
+ * Reads an engine's progress stream to its end, and calls `onStep` for each build step. Rejects
+ * with `image-failed`, the last lines and `hint` if the engine reports an error or disconnects.
  */
 export async function followAnswers(
   answers: AsyncIterable<Buffer | string>,

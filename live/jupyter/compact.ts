@@ -1,11 +1,11 @@
 import type { JupyterMessage } from './message.ts';
 
-/** A larger message is left where it is. */
+/** Larger messages are not copied. */
 const MAX_BYTES = 32 * 1024;
 
 /**
- * The same message with its text parts in one piece of memory. What comes from a socket has each
- * part in a foreign piece, which costs the garbage collector much when many are kept.
+ * Copies a message's JSON parts into one buffer. Each part from a socket is a separate external
+ * allocation, and keeping many of those is expensive for the garbage collector.
  */
 export function compact(message: JupyterMessage): JupyterMessage {
   const { header, parent, metadata, content, buffers } = message;

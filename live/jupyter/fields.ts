@@ -6,16 +6,16 @@ const COLON = 0x3a;
 const decoder = new TextDecoder();
 
 /**
- * A string field of a JSON object in bytes, without parsing the whole: undefined when the bytes are
- * not an object, have no such field at their top level, or it is not a string. The first of two
- * fields of one name counts. For headers, which pass by the thousand.
+ * Reads a top-level string field from UTF-8 JSON without parsing all of it, which matters for
+ * headers. Undefined if the JSON is not an object or has no such string. Of duplicate keys, the
+ * first counts.
  */
 export function readField(json: Uint8Array, name: string): string | undefined {
   const place = placeOfField(json, name);
   return place === undefined ? undefined : textAt(json, place);
 }
 
-/** The same object with another text as its field `name`; as it is without such a field. */
+/** Replaces the string field `name`. Returns the JSON unchanged if it has no such field. */
 export function withField(json: Uint8Array, name: string, text: string): Uint8Array {
   const place = placeOfField(json, name);
   if (place === undefined || textAt(json, place) === text) return json;
@@ -92,10 +92,10 @@ function skipSpace(json: Uint8Array, from: number): number {
   return at;
 }
 
-/** Strings, lists and objects of one JSON text: the time to parse it grows with their number. */
+/** Most strings, arrays and objects in one JSON text. Parsing time grows with their number. */
 export const MOST_VALUES = 500_000;
 
-/** Whether parsing would hold up the loop: 16 MB of `[{},{},…]` take seconds. */
+/** Whether parsing would block the event loop: 16 MB of `[{},{},…]` take seconds. */
 export function hasTooManyValues(json: Uint8Array): boolean {
   if (json.length <= MOST_VALUES) return false;
   let values = 0;
@@ -110,7 +110,7 @@ export function hasTooManyValues(json: Uint8Array): boolean {
   return values > MOST_VALUES;
 }
 
-/** The value of UTF-8 JSON; undefined when it is none, or has too many values. */
+/** Parses UTF-8 JSON. Undefined if it is invalid or has too many values. */
 function parseJson(bytes: Uint8Array): unknown {
   if (hasTooManyValues(bytes)) return undefined;
   try {
@@ -120,14 +120,14 @@ function parseJson(bytes: Uint8Array): unknown {
   }
 }
 
-/** A JSON object in bytes; undefined when the bytes are anything else. */
+/** Parses UTF-8 JSON. Undefined unless it is an object. */
 export function parseObject(bytes: Uint8Array): Record<string, unknown> | undefined {
   const value = parseJson(bytes);
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   return value as Record<string, unknown>;
 }
 
-/** A header whole; undefined unless it has the two fields without which nothing can be answered. */
+/** Parses a header. Undefined without `msg_id` and `msg_type`, which every reply needs. */
 export function parseHeader(bytes: Uint8Array): MessageHeader | undefined {
   const header = parseObject(bytes);
   if (typeof header?.['msg_id'] !== 'string' || typeof header['msg_type'] !== 'string')

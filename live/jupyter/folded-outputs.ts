@@ -2,7 +2,7 @@ import { hasTooManyValues, parseObject, readField } from './fields.ts';
 import type { JupyterMessage } from './message.ts';
 import { TerminalText } from './terminal-text.ts';
 
-/** An output as nbformat 4 has it. */
+/** A cell output in nbformat 4. */
 export type NotebookOutput =
   | { output_type: 'stream'; name: string; text: string }
   | {
@@ -21,7 +21,7 @@ export type NotebookOutput =
 interface Shown {
   output: NotebookOutput;
   displayId: string;
-  /** of a stream, which more text may follow */
+  /** The text of a stream output, which may still grow. */
   text: TerminalText | undefined;
   bytes: number;
 }
@@ -30,11 +30,11 @@ interface Update {
   data: Record<string, unknown>;
   metadata: Record<string, unknown>;
   bytes: number;
-  /** how many outputs were there before it: later displays keep their own content */
+  /** Number of outputs before the update. Later displays keep their own content. */
   shownBefore: number;
 }
 
-/** Most bytes of a cell's outputs that are kept; what comes later is left out, and said. */
+/** Most bytes of output kept per cell. Later outputs are dropped, with a note. */
 const MAX_BYTES = 32 * 1024 * 1024;
 const KINDS = new Set([
   'stream',
@@ -46,9 +46,8 @@ const KINDS = new Set([
 ]);
 
 /**
- * The outputs of one cell as a notebook shows them: streams joined, lines written over by \r once,
- * cleared outputs gone, displays that were updated in their last state. So a progress bar of a
- * thousand steps is one line.
+ * Collects a cell's outputs as a notebook shows them: joins streams, and applies \r, clear_output
+ * and display updates. A progress bar with a thousand steps becomes one line.
  */
 export class FoldedOutputs {
   #shown: Shown[] = [];
@@ -57,10 +56,12 @@ export class FoldedOutputs {
   #clearOnNext = false;
   #bytes = 0;
   #leftOut = 0;
-  /** comm_id of Output widgets that take what the cell puts out: a page shows it there only */
+  /**
+   * comm_ids of the Output widgets that are capturing. Captured output shows only in the widget.
+   */
   readonly #taking = new Set<string>();
 
-  /** Takes an iopub message of the cell; others than outputs change nothing. */
+  /** Adds an iopub message of the cell. Messages that do not affect outputs are ignored. */
   add(message: JupyterMessage): void {
     const type = readField(message.header, 'msg_type') ?? '';
     if (type === 'comm_msg') this.#followWidget(message.content);
@@ -70,7 +71,7 @@ export class FoldedOutputs {
     else if (hasTooManyValues(message.content)) this.#leftOut++;
   }
 
-  /** An Output widget names the request whose outputs it takes, and none when it ends. */
+  /** An Output widget sets `msg_id` to the request that it captures, and to '' when it stops. */
   #followWidget(content: Uint8Array): void {
     // Other widgets may send megabytes, which need not be parsed.
     if (!Buffer.from(content.buffer, content.byteOffset, content.length).includes('"msg_id"'))
@@ -82,7 +83,7 @@ export class FoldedOutputs {
     else this.#taking.add(id);
   }
 
-  /** The same for a message that has been parsed. */
+  /** Like `add`, for content that is already parsed. */
   addOutput(type: string, content: Readonly<Record<string, unknown>>): void {
     if (type === 'clear_output') {
       if (content['wait'] === true) this.#clearOnNext = true;
@@ -98,7 +99,7 @@ export class FoldedOutputs {
     else this.#show(type, content);
   }
 
-  /** Gives all displays of an id new content; also for ids that an earlier cell has shown. */
+  /** Updates all displays with the content's display id. The update may come from a later cell. */
   update(content: Readonly<Record<string, unknown>>): void {
     const id = displayIdOf(content);
     if (id === '') return;
@@ -108,13 +109,13 @@ export class FoldedOutputs {
     this.#updates.set(id, { data, metadata, bytes, shownBefore: this.#shown.length });
   }
 
-  /** In one pass: a search through all displays for each update could take minutes. */
+  /** Applies all updates in one pass: searching the displays for each could take minutes. */
   #applyUpdates(): void {
     for (const [at, shown] of this.#shown.entries()) {
       const update = this.#updates.get(shown.displayId);
       if (update === undefined || at >= update.shownBefore || !('data' in shown.output)) continue;
       const { data, metadata, bytes } = update;
-      // One update may change thousands of displays, and each is written out with all of it.
+      // One update may change thousands of displays, and each stores a full copy.
       const more = bytes - shown.bytes;
       if (this.#bytes + more > MAX_BYTES) {
         this.#leftOut++;
@@ -202,7 +203,7 @@ function objectOf(value: unknown): Record<string, unknown> {
     : {};
 }
 
-/** Characters of the values, as JSON has them. */
+/** Total length of the values as text or JSON. */
 function sizeOf(fields: Record<string, unknown>): number {
   const lengthOf = (value: unknown): number =>
     typeof value === 'string' ? value.length : JSON.stringify(value).length;

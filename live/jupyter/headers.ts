@@ -6,7 +6,7 @@ const PROTOCOL_VERSION = '5.4';
 
 const EMPTY = bytesOf('{}');
 
-/** A header of our own. `session` tells our messages from those of clients. */
+/** Creates a header. `session` distinguishes our messages from those of clients. */
 export function newHeader(type: string, session: string, username = 'nbos'): MessageHeader {
   return {
     msg_id: randomUUID(),
@@ -27,7 +27,7 @@ export interface MessageParts {
   buffers?: readonly Uint8Array[];
 }
 
-/** A message from its parts as objects; what is left out is `{}`. */
+/** Builds a message. Missing parts default to `{}`. */
 export function messageOf(parts: MessageParts): JupyterMessage {
   return {
     header: bytesOf(JSON.stringify(parts.header)),
@@ -42,7 +42,6 @@ function jsonBytes(value: object | undefined): Uint8Array {
   return value === undefined ? EMPTY : bytesOf(JSON.stringify(value));
 }
 
-/** Text as UTF-8. */
 export function bytesOf(text: string): Uint8Array {
   return Buffer.from(text, 'utf8');
 }
@@ -51,7 +50,7 @@ export function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 }
 
-/** An iopub `stream` message of ours in answer to the request with header `parent`. */
+/** Creates an iopub `stream` message in response to the request with header `parent`. */
 export function streamNote(
   text: string,
   parent: Uint8Array,

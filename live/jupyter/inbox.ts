@@ -13,7 +13,7 @@ export const INBOX_LIMITS = defaultsOf(INBOX);
 export type InboxLimits = typeof INBOX_LIMITS;
 export const INBOX_OPTIONS = optionsOf('kernel', INBOX);
 
-/** Whether no further message may join those that wait for a process. */
+/** Whether the queue of messages for a process has reached a limit. */
 export function isFull(
   waiting: readonly { message: JupyterMessage }[],
   { maxQueued, maxQueuedBytes }: InboxLimits,
@@ -26,7 +26,7 @@ const WHY =
   'too many messages wait for this kernel (maxQueued, maxQueuedBytes, userMessageBytes), so this ' +
   'message was not delivered. Try again when the kernel is idle.';
 
-/** What the sender of a message gets when there is no room: an error reply, or else a note. */
+/** The response to a message that does not fit: an error reply for a request, else a note. */
 export function refusalOf(
   channel: Channel,
   { header: parent }: JupyterMessage,

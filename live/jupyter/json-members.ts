@@ -4,10 +4,10 @@ const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
 /**
- * The members of a JSON object as text, each exactly as it was written: numbers keep their form
- * (1.0 is no integer to Python, and 2⁶⁰ more than a double holds). Of a key that comes twice the
- * last counts, as with `JSON.parse`.
- * @throws NbosError message-invalid for what is not a JSON object
+ * Splits a JSON object into the exact source text of its members, so that numbers keep their form
+ * (1.0 is a float to Python, and 2⁶⁰ exceeds a double's exact integers). Of duplicate keys the last
+ * counts, as with `JSON.parse`.
+ * @throws NbosError message-invalid if the text is not a JSON object
  */
 export function membersOf(json: string): Map<string, string> {
   let value: unknown;
@@ -24,7 +24,7 @@ export function membersOf(json: string): Map<string, string> {
   return membersOfValid(json);
 }
 
-/** The text is known to be valid, so that strings and nesting are all there is to follow. */
+/** The JSON is known to be valid, so only strings and nesting need tracking. */
 function membersOfValid(json: string): Map<string, string> {
   const members = new Map<string, string>();
   let at = json.indexOf('{') + 1;

@@ -3,8 +3,8 @@ export type Channel = 'shell' | 'control' | 'stdin' | 'iopub';
 export const CHANNELS: readonly Channel[] = ['shell', 'control', 'stdin', 'iopub'];
 
 /**
- * One Jupyter message as it travels: each part is UTF-8 JSON, unparsed, so that a message passes
- * through gateway and agents without being read. `buffers` are the binary parts.
+ * A Jupyter message in transit. Each part is unparsed UTF-8 JSON, so that the gateway and agents
+ * can forward it without parsing. `buffers` are the binary parts.
  */
 export interface JupyterMessage {
   readonly header: Uint8Array;
@@ -14,10 +14,10 @@ export interface JupyterMessage {
   readonly buffers: readonly Uint8Array[];
 }
 
-/** What a buffer takes in memory beside its bytes: a message may have thousands of empty ones. */
+/** Memory overhead per buffer. It matters because a message may have thousands of empty ones. */
 export const BUFFER_BYTES = 200;
 
-/** Bytes of all parts. */
+/** Total bytes of all parts, including the overhead of buffers. */
 export function sizeOf({ header, parent, metadata, content, buffers }: JupyterMessage): number {
   const parts = header.length + parent.length + metadata.length + content.length;
   return buffers.reduce((sum, buffer) => sum + buffer.length + BUFFER_BYTES, parts);

@@ -1,14 +1,14 @@
 const PLAIN_LINES = /[^\r\b]*\n/y;
 
 /**
- * Text as a terminal would show it: \r goes back to the start of the line and what follows writes
- * over it, \b goes back by one. Lines that are done are kept as one text; the open line lies in a
- * buffer, since a string would be copied whole for each character that is written over.
+ * Text as a terminal would show it: \r returns to the start of the line, \b goes back one
+ * character, and later text overwrites. The current line is kept in a buffer, because overwriting
+ * part of a string would copy all of it.
  */
 export class TerminalText {
   #done: string[] = [];
   #doneLength = 0;
-  /** UTF-16 of the open line, and room for more */
+  /** The current line in UTF-16, with spare capacity. */
   #line = Buffer.alloc(0);
   #lineLength = 0;
   #column = 0;
@@ -32,7 +32,7 @@ export class TerminalText {
     }
   }
 
-  /** Takes whole lines without \r and \b at once, since there may be millions. Returns their length. */
+  /** Fast path for whole lines without \r and \b; there may be millions. Returns their length. */
   #plainLines(text: string, from: number): number {
     PLAIN_LINES.lastIndex = from;
     const lines = PLAIN_LINES.exec(text)?.[0] ?? '';

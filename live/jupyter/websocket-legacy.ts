@@ -9,8 +9,8 @@ const MOST_BUFFERS = 65_536;
 const EMPTY = Buffer.from('{}');
 
 /**
- * The framing without subprotocol. Text: one JSON object with the parts and `channel`. With
- * buffers a binary frame: u32be count, that many u32be offsets, the JSON, the buffers.
+ * Encodes a message for a WebSocket without a subprotocol: a text frame with one JSON object, or,
+ * with buffers, a binary frame of u32be count, that many u32be offsets, the JSON and the buffers.
  */
 export function encodeLegacy(
   channel: Channel,
@@ -65,8 +65,8 @@ function withBuffers(json: Buffer, buffers: readonly Uint8Array[]): Buffer {
 }
 
 /**
- * The JSON parts come out exactly as they were written. Jupyter's own server passes a browser's
- * binary messages on as text frames: these begin with a zero byte, which no JSON does.
+ * Decodes a frame, preserving the exact text of the JSON parts. Jupyter Server forwards a browser's
+ * binary messages as text frames; those begin with a zero byte, unlike JSON.
  * @throws NbosError message-invalid
  */
 export function decodeLegacy(data: Buffer, binary: boolean): FramedMessage {

@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { CHANNELS, type Channel, type JupyterMessage } from './message.ts';
 
-/** Subprotocol of this framing; it must be chosen by whoever is offered it. */
+/** WebSocket subprotocol of this framing. A server must select it when a client offers it. */
 export const V1_SUBPROTOCOL = 'v1.kernel.websocket.jupyter.org';
 
 export interface FramedMessage {
@@ -10,7 +10,7 @@ export interface FramedMessage {
 }
 
 const WORD = 8;
-/** channel, header, parent, metadata, content, and the end */
+/** Offsets of channel, header, parent, metadata and content, plus the end of the frame. */
 const FIXED_OFFSETS = 6;
 /** More binary parts than any client sends; a frame that claims more is garbage. */
 const MOST_BUFFERS = 65_536;
@@ -87,7 +87,7 @@ function offsetsOf(frame: Buffer): number[] {
   return offsets;
 }
 
-/** Above 2⁵³ it is inexact, and out of every bound all the same. */
+/** Values above 2⁵³ are inexact, but fail the bounds checks anyway. */
 function readWord(frame: Buffer, at: number): number {
   return frame.readUInt32LE(at) + frame.readUInt32LE(at + 4) * 2 ** 32;
 }
@@ -95,7 +95,7 @@ function readWord(frame: Buffer, at: number): number {
 const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
-/** Looks at the braces only: whether the rest is JSON is for whoever reads it. */
+/** Checks only the outer braces. The eventual reader validates the JSON. */
 function jsonObject(part: Buffer): Buffer {
   if (part.length < 2 || part[0] !== OPEN || part[part.length - 1] !== CLOSE)
     throw invalid('has a part that is no JSON object');

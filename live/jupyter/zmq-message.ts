@@ -4,7 +4,7 @@ import type { JupyterMessage } from './message.ts';
 const DELIMITER = Buffer.from('<IDS|MSG>');
 const EMPTY = Buffer.alloc(0);
 
-/** A message as it comes from a ZMQ socket: frames before the delimiter tell whom to answer. */
+/** A message from a ZMQ socket. `identities` are the routing frames before the delimiter. */
 export interface ZmqMessage {
   readonly identities: readonly Uint8Array[];
   readonly message: JupyterMessage;
@@ -44,9 +44,9 @@ export function signatureOf(message: JupyterMessage, key: string): string {
 }
 
 /**
- * The message in frames from a ZMQ socket, undefined when they are not one or, with a key, when the
- * signature is wrong. Without a key signatures are not looked at, for sockets that only the owner
- * of a private directory can reach. Never throws. The parts are not parsed, nothing is copied.
+ * Splits ZMQ frames into a message, without parsing or copying the parts. Undefined if the frames
+ * are malformed or the signature is wrong; never throws. An empty `key` skips the signature check,
+ * for sockets in a private directory.
  */
 export function parseZmqFrames(frames: readonly Uint8Array[], key = ''): ZmqMessage | undefined {
   const at = frames.findIndex((frame) => isDelimiter(frame));

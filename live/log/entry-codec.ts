@@ -5,12 +5,11 @@ import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
 import { parseInTurns, stringifyInTurns } from './json-in-turns.ts';
 
-/** An entry as the payload of the Raft log. */
 export function encodeEntry(entry: LogEntry): string {
   return JSON.stringify(entry);
 }
 
-/** As `encodeEntry`, for entries so large that other kernels must not wait for them. */
+/** Like `encodeEntry`, but yields to the event loop so that other kernels do not wait. */
 export async function encodeLargeEntries(entries: readonly LogEntry[]): Promise<string[]> {
   const payloads: string[] = [];
   for (const entry of entries) payloads.push(await stringifyInTurns(entry));
@@ -20,8 +19,8 @@ export async function encodeLargeEntries(entries: readonly LogEntry[]): Promise<
 const UTF8 = new TextDecoder();
 
 /**
- * The entry that a payload holds. Throws `entry-invalid` for anything else, and `format-version`
- * for an entry that a newer build wrote.
+ * Parses a Raft payload. Throws `entry-invalid` if it is malformed, and `format-version` if a newer
+ * build wrote it.
  */
 export function parseEntry(payload: Payload): LogEntry {
   const text = typeof payload === 'string' ? payload : UTF8.decode(payload);
@@ -35,7 +34,7 @@ export function parseEntry(payload: Payload): LogEntry {
   return value;
 }
 
-/** As `parseEntry`, for a payload so large that other kernels must not wait for it. */
+/** Like `parseEntry`, but yields to the event loop so that other kernels do not wait. */
 export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
   const text = typeof payload === 'string' ? payload : UTF8.decode(payload);
   const value = await parseInTurns(text).catch(() => Promise.reject(invalid('it is no JSON')));
@@ -43,7 +42,7 @@ export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
   return value;
 }
 
-/** Throws as `parseEntry`, for a value that is no text. */
+/** Validates an already parsed value. Throws like `parseEntry`. */
 export function checkEntry(value: unknown): asserts value is LogEntry {
   const v = (value as { v?: unknown } | null)?.v;
   refuseNewer("an entry of a kernel's log", value, ENTRY_FORMAT);

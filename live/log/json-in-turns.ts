@@ -1,14 +1,14 @@
 /**
- * JSON of megabytes, read and written in pieces, with a turn of the event loop after each piece.
- * With a worker thread, the loop would still have to copy all objects in one turn.
+ * Parses and writes megabytes of JSON in pieces, yielding to the event loop after each. A worker
+ * thread would not help: the main thread would still copy all objects in one turn.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 
 /** Characters of one piece. */
 export const PIECE_CHARS = 256 * 1024;
-/** A guess: writing one value costs as much as writing so many characters. */
+/** Estimated cost of writing one value, in characters. */
 const CHARS_A_VALUE = 16;
-/** Each level is gone through again, so a value that lies deeper is handled in one piece. */
+/** Each nesting level rescans its text, so deeper values are handled in one piece. */
 const MOST_LEVELS = 6;
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] =
@@ -43,7 +43,7 @@ async function entriesIn(piece: string, level: number): Promise<[string, unknown
   return [[JSON.parse(key), await parseInTurns(piece.slice(head.length), level)]];
 }
 
-/** Cuts members apart at their commas. A piece that is longer than `PIECE_CHARS` is one member. */
+/** Splits members at top-level commas. A piece longer than `PIECE_CHARS` is a single member. */
 async function piecesOf(members: string): Promise<string[]> {
   const pieces: string[] = [];
   let [from, lastComma, depth, inString, turnAt] = [0, -1, 0, false, PIECE_CHARS];
@@ -71,12 +71,12 @@ function depthChange(code: number): number {
   return code === CLOSE_LIST || code === CLOSE_OBJECT ? -1 : 0;
 }
 
-/** Whether the JSON of a value has more than one piece. */
+/** Whether the value's JSON would be longer than one piece. */
 export function isLarge(value: unknown): boolean {
   return roomAfter(value, PIECE_CHARS) < 0;
 }
 
-/** As `JSON.stringify`, for plain data that nobody changes meanwhile. */
+/** Like `JSON.stringify`. The value must be plain data and must not change meanwhile. */
 export async function stringifyInTurns(value: unknown, level = 0): Promise<string> {
   if (typeof value !== 'object' || level === MOST_LEVELS || !isLarge(value))
     return JSON.stringify(value);
@@ -92,7 +92,7 @@ export async function stringifyInTurns(value: unknown, level = 0): Promise<strin
   return isList ? `[${text}]` : `{${text}}`;
 }
 
-/** What the value leaves of so many characters, about. Counting stops below 0. */
+/** Subtracts the value's estimated JSON length from `chars`. Stops counting below 0. */
 function roomAfter(value: unknown, chars: number): number {
   let room = chars - CHARS_A_VALUE - (typeof value === 'string' ? value.length : 0);
   if (typeof value !== 'object' || value === null) return room;

@@ -1,19 +1,17 @@
 /**
- * How long a silent host is waited for before a cell that runs there is given up: the longer the
- * cell has run, the more would be lost.
+ * The grace period before a cell on an unresponsive host is given up. It grows with the cell's
+ * running time, because more work would be lost.
  */
 export interface Patience {
-  /** ms */
   readonly leastMs: number;
-  /** ms */
   readonly mostMs: number;
-  /** of the time that the cell has run */
+  /** Grace period as a fraction of the cell's running time. */
   readonly share: number;
 }
 
 export const PATIENCE: Patience = { leastMs: 3_000, mostMs: 300_000, share: 0.05 };
 
-/** ms of silence after which a cell that had run for `ranMs` before it is given up. */
+/** The grace period for a cell that had run for `ranMs` when its host stopped responding. */
 export function patienceMs({ leastMs, mostMs, share }: Patience, ranMs: number): number {
   return Math.min(mostMs, Math.max(leastMs, ranMs * share));
 }

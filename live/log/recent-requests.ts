@@ -1,7 +1,7 @@
-/** Requests that share one string. */
+/** Most requests packed into one string. */
 const A_BLOCK = 64;
 
-/** Requests in a row of one client. */
+/** Consecutive requests from one client. */
 interface Block {
   /** the part of their keys that names the client */
   readonly client: string;
@@ -11,9 +11,9 @@ interface Block {
 }
 
 /**
- * The cells of a kernel's latest requests, by their key: session, a newline, message id. Every host
- * keeps thousands for each kernel, also while it sleeps, so they are packed into few strings. A Map
- * takes about three times the memory.
+ * Maps a kernel's latest requests to their cells. A key is the session, a newline and the message
+ * id. Hosts keep thousands per kernel, even hibernated ones, so they are packed into a few strings.
+ * A Map takes about three times the memory.
  */
 export class RecentRequests {
   readonly #most: number;
@@ -33,7 +33,7 @@ export class RecentRequests {
     return undefined;
   }
 
-  /** Adds a key that is not there; beyond the limit, the oldest is forgotten. */
+  /** Adds a new key, and evicts the oldest one when over the limit. */
   add(key: string, cell: number): void {
     const { client, head } = partsOf(key);
     let last = this.#blocks.at(-1);

@@ -1,6 +1,6 @@
 import type { AbortEntry, CellTimings, KernelMeta, SubmitEntry } from './entries.ts';
 
-/** Entries as the gateway needs them: states and bodies of requests left out. */
+/** A log entry summarized for the gateway, without state and request bodies. */
 export type AppliedEntry =
   /** the first entry, or one that annotates the kernel */
   | { type: 'create'; meta: KernelMeta }
@@ -12,14 +12,14 @@ export type AppliedEntry =
       epoch: number;
       executor: number;
       won: boolean;
-      /** the cell that runs instead, when it lost to one */
+      /** The cell that is already running, if that is why this START was ignored. */
       running?: number;
     }
   | {
       type: 'end';
       cell: number;
       attempt: number;
-      /** false when something else had decided the cell before */
+      /** False if the END was ignored, as when another entry had already decided the cell. */
       won: boolean;
       executor: number;
       reply: { content: string; metadata: string };
@@ -37,7 +37,7 @@ export interface OpenCell {
   executor: number;
   devices: readonly number[];
   count: number;
-  /** as its START says */
+  /** From the cell's START. */
   startedAt?: number;
 }
 
@@ -48,7 +48,7 @@ export interface DecidedCell {
   /** header of the request as JSON text, the parent of a late reply */
   header: string;
   count: number;
-  /** its request said `stop_on_error: false`: cells behind it run although it failed */
+  /** The request had `stop_on_error: false`, so later cells run even if it failed. */
   goesOn?: boolean;
   /** index in the log at which it was decided */
   at?: number;

@@ -1,4 +1,4 @@
-/** Checks on values that came from outside, each for one shape. */
+/** Type guards for validating untrusted values. */
 
 export type Fields = Readonly<Record<string, unknown>>;
 
@@ -10,7 +10,7 @@ export function isText(value: unknown): value is string {
   return typeof value === 'string';
 }
 
-/** An integer from 0 that counting up keeps exact. */
+/** A non-negative safe integer. */
 export function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
@@ -23,7 +23,7 @@ export function areAll(value: unknown, is: (each: unknown) => boolean): value is
   return Array.isArray(value) && value.every((each) => is(each));
 }
 
-/** Every field that `shape` names is there and passes. */
+/** Whether the value is an object that passes the check of every field in `shape`. */
 export function hasShape(
   value: unknown,
   shape: Readonly<Record<string, (field: unknown) => boolean>>,

@@ -34,7 +34,7 @@ export interface About {
   title: string;
   /** what a reader should know who sees it for the first time */
   description: string;
-  /** of Grafana: s, bytes, percentunit, …; plain numbers when left out */
+  /** a Grafana unit: s, bytes, percentunit, …; plain numbers by default */
   unit?: string;
 }
 
@@ -67,8 +67,8 @@ export function table({ title, description, unit = 'short' }: About, expr: strin
 }
 
 /**
- * As `table`, of a number that is counted in log lines. A click on a row sets the variable `label`
- * of the dashboard to what the row has there.
+ * Like `table`, for a count of log lines. Clicking a row sets the dashboard variable `label` to
+ * that row's value.
  */
 export function logTable(about: About, expr: string, value: string, label: string) {
   const query = new LokiQuery().refId('A').expr(expr).queryType('instant').datasource(LOKI);
@@ -113,12 +113,12 @@ export function logs({ title, description }: About, expr: string) {
 }
 
 export interface Board {
-  /** of its file, and of its address in Grafana behind "nbos-" */
+  /** its file name, and its Grafana uid after "nbos-" */
   name: string;
   title: string;
   description: string;
   panels: readonly Builder<Panel>[];
-  /** that readers may fill in */
+  /** text box variables that readers can fill in */
   texts?: readonly { name: string; label: string }[];
 }
 

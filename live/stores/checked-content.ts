@@ -4,10 +4,10 @@ import { NbosError } from '../../core/errors.ts';
 import type { Content } from './store.ts';
 import { corrupt, reasonIn } from './store-errors.ts';
 
-/** Large enough for few turns of the loop, small enough to be hashed in one of them. */
+/** Large enough to need few event loop turns, small enough to hash within one. */
 export const PIECE_BYTES = 256 * 1024;
 
-/** Bytes in memory. */
+/** Content backed by bytes in memory. */
 export function contentOf(bytes: Uint8Array): Content {
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   return {
@@ -24,7 +24,7 @@ export function* inPieces(bytes: Uint8Array): Generator<Uint8Array> {
     yield bytes.subarray(at, at + PIECE_BYTES);
 }
 
-/** A file that nobody writes to any more. */
+/** Content backed by a file, which must not change any more. */
 export function contentOfFile(path: string, bytes: number, sha256: string): Content {
   return {
     bytes,
@@ -35,8 +35,8 @@ export function contentOfFile(path: string, bytes: number, sha256: string): Cont
 }
 
 /**
- * The same content, whose last piece comes only if all of it has the right length and checksum:
- * whoever stores it never has all bytes of a wrong one.
+ * Wraps content so that its last piece is withheld until length and checksum are verified. A store
+ * therefore never receives a complete corrupt object.
  */
 export function guarded(store: string, key: string, content: Content, onPiece: () => void) {
   return {
@@ -57,7 +57,7 @@ export function guarded(store: string, key: string, content: Content, onPiece: (
   } satisfies Content;
 }
 
-/** What cannot be read here is no fault of the store. */
+/** Reports a local read error as `file-not-found`, so that the store is not blamed. */
 async function* readable(key: string, content: Content): AsyncGenerator<Uint8Array> {
   try {
     yield* content.open();
@@ -70,7 +70,7 @@ async function* readable(key: string, content: Content): AsyncGenerator<Uint8Arr
   }
 }
 
-/** Length and checksum of what goes by. */
+/** Running length and SHA-256 of a stream. */
 export class Sum {
   bytes = 0;
   readonly #hash: Hash = createHash('sha256');
@@ -85,7 +85,7 @@ export class Sum {
     return this.#hash.digest('hex');
   }
 
-  /** Throws `store-corrupt`; `sha256` is not compared when ''. */
+  /** Throws `store-corrupt` on a mismatch. An empty `sha256` is not compared. */
   check(store: string, key: string, bytes: number, sha256: string): void {
     if (this.bytes !== bytes) throw corrupt(store, key, `${this.bytes} bytes instead of ${bytes}`);
     if (sha256 !== '' && this.digest() !== sha256)

@@ -4,28 +4,28 @@ import { type Content, isKey, type ObjectInfo, type ObjectStore, type PutMode } 
 import { corrupt, reasonIn, unreachable } from './store-errors.ts';
 
 export interface StoreLimits {
-  /** tries of one operation, the first included */
+  /** Attempts per operation, including the first. */
   tries: number;
-  /** ms before the second try, doubled for each one after */
+  /** Backoff before the second attempt; doubles each time. */
   retryMs: number;
-  /** ms in which nothing comes or goes after which a try is given up */
+  /** An attempt fails after this long without progress. */
   stallMs: number;
 }
 
 export const STORE_LIMITS: StoreLimits = { tries: 3, retryMs: 200, stallMs: 30_000 };
 
-/** What another try may mend. */
+/** Error codes that are worth a retry. */
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-corrupt']);
 
 /**
- * A store that can be relied on: each operation is tried again a few times, none waits without
- * end, what is read was checked on its way, and a reading that breaks off goes on where it was.
- * @throws NbosError as ObjectStore says
+ * Wraps an ObjectStore with retries, stall timeouts and checksum verification. An interrupted read
+ * resumes where it stopped.
+ * @throws NbosError as described at ObjectStore
  */
 export class CheckedStore {
   readonly #store: ObjectStore;
   readonly #limits: StoreLimits;
-  /** ends what is under way */
+  /** Callbacks that abort the operations in progress. */
   readonly #ends = new Set<(reason: string) => void>();
   #closed = false;
 
@@ -38,7 +38,7 @@ export class CheckedStore {
     return this.#store.name;
   }
 
-  /** False when `create` was asked for and it is there already. */
+  /** False if `mode` is 'create' and the object already exists. */
   put(key: string, content: Content, mode: PutMode = 'replace'): Promise<boolean> {
     return this.#tried(key, (signal, moved) =>
       this.#store.put(key, guarded(this.name, key, content, moved), mode, signal, moved),
@@ -46,9 +46,9 @@ export class CheckedStore {
   }
 
   /**
-   * The object's bytes, each piece given to `take`, in order and one at a time. False when there
-   * is none. Rejects `store-corrupt` when length or checksum are not the expected ones: then what
-   * was taken is of no use.
+   * Streams an object to `take`, one piece at a time and in order. False if the object does not
+   * exist. Rejects `store-corrupt` on a wrong length or checksum; the caller must then discard the
+   * pieces.
    */
   async read(
     key: string,
@@ -79,7 +79,7 @@ export class CheckedStore {
     return found;
   }
 
-  /** All of a small object at once; undefined when there is none. */
+  /** Reads a small object into memory. Undefined if it does not exist. */
   async readWhole(key: string, sha256: string): Promise<Buffer | undefined> {
     const pieces: Uint8Array[] = [];
     const found = await this.read(key, { sha256 }, (piece) => void pieces.push(piece));
@@ -104,7 +104,7 @@ export class CheckedStore {
     if (keys.length > 0) await this.#retried((signal) => this.#store.remove(keys, signal));
   }
 
-  /** What is under way ends with an error. */
+  /** Operations in progress reject. */
   async close(): Promise<void> {
     this.#closed = true;
     for (const end of this.#ends) end('it was closed');
@@ -138,7 +138,7 @@ export class CheckedStore {
     }
   }
 
-  /** One try, given up when nothing moves. */
+  /** Runs one attempt, and aborts it after `stallMs` without progress. */
   async #watched<T>(work: (signal: AbortSignal, moved: () => void) => Promise<T>): Promise<T> {
     const { stallMs } = this.#limits;
     if (this.#closed) throw unreachable(this.name, 'it was closed');
@@ -168,7 +168,7 @@ export class CheckedStore {
     } finally {
       clearInterval(watch);
       this.#ends.delete(end);
-      // The loser of the race may fail still; the winner has told of it.
+      // The loser of the race may still reject, which must not be an unhandled rejection.
       done.catch(() => undefined);
       stalled.catch(() => undefined);
       giveUp.abort();
@@ -176,7 +176,7 @@ export class CheckedStore {
   }
 }
 
-/** Where it is taken to is no part of the store: it does not help to read again. */
+/** Reports a failure of `take` as `file-unwritable`, because rereading the store would not help. */
 async function taken(
   take: (piece: Uint8Array) => Promise<void> | void,
   piece: Uint8Array,

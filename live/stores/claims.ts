@@ -6,34 +6,34 @@ import type { CheckedStore } from './checked-store.ts';
 import type { Seal } from './seal.ts';
 import { corrupt } from './store-errors.ts';
 
-/** A generation of a kernel that somebody has claimed. */
+/** A claim on one generation of a kernel; see Claims. */
 export interface Claim {
-  /** from 1 on */
+  /** Starts at 1. */
   readonly generation: number;
-  /** it is decided what became of it */
+  /** The claim is settled: the generation has either begun or been given up. */
   readonly ended: boolean;
   /** ms since the epoch, on the store's clock */
   readonly at: number;
 }
 
-/** A generation that began, and the key of the table that it goes on from: '' for none. */
+/** A generation that has begun, with the key of the table that it started from, or ''. */
 export interface Begun {
   readonly generation: number;
   readonly from: string;
 }
 
 const CLAIM = /^kernels\/[^/]+\/claims\/(\d{16})(-end)?$/;
-/** So many others may claim at the same moment. */
+/** Attempts to claim, since other hosts may be claiming at the same time. */
 const MOST_TRIES = 8;
 
 /**
- * Whose a kernel in the store is. A group that begins anew from the store claims the next
- * generation, then looks for the newest table, then says that it began, and with which. Who saves
- * for an older one finds the claim after it has written its table, before it says so to anybody or
- * removes anything: its table is either seen by the claimant, or of no use.
+ * Decides which Raft group owns a kernel in the store. A group that restores the kernel claims the
+ * next generation, looks up the newest table, and then records that it has begun with that table. A
+ * saver of an older generation checks for claims after writing its table, and before reporting the
+ * save or deleting anything. So either the claimant sees the table, or the saver sees the claim.
  *
- * kernels/ID/claims/N is created by one only, and so is kernels/ID/claims/N-end, which decides
- * between the claimant and who gives it up in its stead.
+ * kernels/ID/claims/N and kernels/ID/claims/N-end can each be created only once. The latter settles
+ * the race between the claimant and a host that gives the claim up on its behalf.
  */
 export class Claims {
   readonly #store: CheckedStore;
@@ -49,7 +49,7 @@ export class Claims {
     return claimsIn(await this.#store.list(`kernels/${kernel}/claims/`));
   }
 
-  /** The next generation, which is nobody else's. */
+  /** Claims the next free generation and returns its number. */
   async claim(kernel: string): Promise<number> {
     for (let tried = 0; tried < MOST_TRIES; tried++) {
       const next = ((await this.list(kernel)).at(-1)?.generation ?? 0) + 1;
@@ -62,23 +62,23 @@ export class Claims {
     );
   }
 
-  /** False when it is another's. */
+  /** False if another host has claimed this generation. */
   async claimThis(kernel: string, generation: number): Promise<boolean> {
     return (await this.#decide(keyOf(kernel, generation), {})).ours;
   }
 
-  /** It begins with this table, '' for none. False when it was given up meanwhile. */
+  /** Begins the generation from table `from` ('' for none). False if it was given up meanwhile. */
   async begin(kernel: string, generation: number, from: string): Promise<boolean> {
     return (await this.#decide(`${keyOf(kernel, generation)}-end`, { from })).ours;
   }
 
-  /** It shall not begin. False when it has. */
+  /** Prevents the generation from beginning. False if it has already begun. */
   async giveUp(kernel: string, generation: number): Promise<boolean> {
     const { said } = await this.#decide(`${keyOf(kernel, generation)}-end`, {});
     return said.from === undefined;
   }
 
-  /** The newest generation that began; undefined while none did. */
+  /** The newest generation that has begun, if any. */
   async begun(kernel: string, claims: readonly Claim[]): Promise<Begun | undefined> {
     for (const { generation, ended } of [...claims].reverse()) {
       if (!ended) continue;
@@ -88,14 +88,14 @@ export class Claims {
     return undefined;
   }
 
-  /** Of generations older than this one, of which nobody asks any more. */
+  /** Deletes the obsolete claims that are older than `generation`. */
   async forgetBefore(kernel: string, claims: readonly Claim[], generation: number): Promise<void> {
     const old = claims.filter((claim) => claim.generation < generation);
     const keys = old.map((claim) => keyOf(kernel, claim.generation));
     await this.#store.remove(keys.flatMap((key) => [key, `${key}-end`]));
   }
 
-  /** What the object says, when it is there already; else what is said now. */
+  /** Creates the object unless it exists. Returns its content, and whether this call wrote it. */
   async #decide(key: string, said: Said): Promise<{ ours: boolean; said: Said }> {
     const token = randomBytes(12).toString('hex');
     const text = Buffer.from(JSON.stringify({ v: 1, token, ...said }));
@@ -103,7 +103,7 @@ export class Claims {
     if (await this.#store.put(key, content, 'create')) return { ours: true, said };
     const there = await this.#read(key);
     if (there === undefined) throw corrupt(this.#store.name, key, 'it went away');
-    // An earlier try of ours whose answer was lost.
+    // The object may be from an earlier attempt of this call, whose response was lost.
     return { ours: there.token === token, said: there };
   }
 
@@ -123,7 +123,7 @@ interface Said {
   readonly from?: string;
 }
 
-/** The claims among objects of a kernel, oldest first. */
+/** Extracts the claims from a listing of a kernel's objects, oldest first. */
 export function claimsIn(objects: readonly { key: string; modifiedAt: number }[]): Claim[] {
   const claims = new Map<number, Claim>();
   for (const { key, modifiedAt: at } of objects) {

@@ -9,19 +9,19 @@ import { PIECE_BYTES } from './checked-content.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
-/** Folder of objects that are being written; no key begins with a dot. */
+/** Directory of temporary files. It cannot clash with a key: no key begins with a dot. */
 const PARTS = '.parts';
-/** A part that was not written to for so long was left by a process that died, ms. */
+/** A temporary file unmodified for this long was left by a dead process. */
 const OLD_PART_MS = 3_600_000;
 
 let parts = 0;
 
-/** A folder of this machine, or one that is mounted here. */
+/** An ObjectStore in a local or mounted directory. */
 export class FileStore implements ObjectStore {
   readonly name: string;
   readonly #root: string;
   #prepared: Promise<void> | undefined;
-  /** folders that are on disk, with their parents */
+  /** Directories known to be durable, along with their parents. */
   readonly #folders = new Set<string>();
 
   constructor(root: string) {
@@ -42,7 +42,7 @@ export class FileStore implements ObjectStore {
           if (!(await linkNew(part, path))) return false;
         } else await rename(part, path);
       } finally {
-        // Two names of one file both outlive a rename of one to the other.
+        // rename() leaves both names in place if they are hard links to the same file.
         await rm(part, { force: true });
       }
       await syncFolder(dirname(path));
@@ -56,7 +56,7 @@ export class FileStore implements ObjectStore {
       if (file === undefined) return undefined;
       const { size } = await file.stat();
       const options = { start: from, highWaterMark: PIECE_BYTES, signal };
-      // A stream from the file's end on would have a start beyond its end.
+      // At the end of the file, a read stream's start would be past its end.
       if (from < size) return { bytes: size, stream: file.createReadStream(options) };
       await file.close();
       return { bytes: size, stream: nothing() };
@@ -119,7 +119,7 @@ export class FileStore implements ObjectStore {
     }
   }
 
-  /** Its parents' entries are synced too, or a crash could lose the folder. */
+  /** Creates a directory and syncs its parents, so that a crash cannot lose it. */
   async #folder(path: string): Promise<void> {
     if (this.#folders.has(path)) {
       if (await exists(path)) return;
@@ -137,7 +137,7 @@ export class FileStore implements ObjectStore {
       this.#folders.delete(at);
       const left = await readdir(at).catch(() => undefined);
       if (left === undefined || left.length > 0) return;
-      // One that has got an entry meanwhile is left.
+      // rmdir fails harmlessly if the directory has gained an entry meanwhile.
       if (!(await succeeds(rmdir(at)))) return;
     }
   }
@@ -174,7 +174,7 @@ async function write(path: string, content: Content, signal: AbortSignal): Promi
   }
 }
 
-/** A second name for the file that has the content, where both are on one disk. */
+/** Hard-links the content's file to `part`. False if impossible, as across file systems. */
 async function linked({ path, bytes }: Content, part: string): Promise<boolean> {
   if (path === undefined) return false;
   try {

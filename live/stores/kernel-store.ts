@@ -9,32 +9,32 @@ import { type Begun, type Claim, Claims, claimsIn } from './claims.ts';
 import type { Seal } from './seal.ts';
 import { corrupt } from './store-errors.ts';
 
-/** A table of state as it was after one entry of the log: enough to go on from, with its blobs. */
+/** A kernel's state table as of one log index. With its blobs, it can restore the kernel. */
 export interface SavedTable {
   readonly index: number;
-  /** as KernelLog.from takes it */
+  /** The input of KernelLog.from. */
   readonly state: KernelLogState;
 }
 
-/** A table of the store. */
+/** A table as listed in the store. */
 export interface StoredTable {
   readonly key: string;
   readonly index: number;
-  /** of the group that saved it, see Claims; 0 for the first */
+  /** Generation of the group that saved it, 0 for the first; see Claims. */
   readonly generation: number;
 }
 
 export interface StoredBlob {
   readonly key: string;
   readonly hash: string;
-  /** as of a table */
+  /** As in StoredTable. */
   readonly generation: number;
   readonly bytes: number;
 }
 
-/** What the store has of a kernel. */
+/** A kernel's objects in the store. */
 export interface SavedObjects {
-  /** of the oldest generations first */
+  /** Oldest generation first. */
   readonly blobs: readonly StoredBlob[];
   /** oldest first */
   readonly tables: readonly StoredTable[];
@@ -42,24 +42,24 @@ export interface SavedObjects {
   readonly claims: readonly Claim[];
 }
 
-/** Kernels of which it is noted where their blobs are. */
+/** Number of kernels whose blob keys are cached. */
 const MOST_NOTED = 32;
 
 const TABLE = /^kernels\/[^/]+\/tables\/(\d{16})-([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
 const BLOB = /^kernels\/[^/]+\/blobs\/([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
 
 /**
- * Kernels in a store: kernels/ID/blobs/SHA256, kernels/ID/tables/INDEX-SHA256 and, of kernels that
- * began anew from it, kernels/ID/claims/ and names that end with their generation. Objects never
- * change and carry their checksum in their name; the newest table that counts and is whole is the
- * kernel.
+ * Saves and reads kernels in an object store. Keys are kernels/ID/blobs/SHA256 and
+ * kernels/ID/tables/INDEX-SHA256. A restored kernel also has kernels/ID/claims/, and its keys end
+ * in their generation. Objects are immutable and named by checksum. The newest intact table that
+ * `counting` accepts is the kernel's state.
  * @throws NbosError as CheckedStore
  */
 export class KernelStore {
   readonly claims: Claims;
   readonly #store: CheckedStore;
   readonly #seal: Seal;
-  /** where blobs were, by hash, when a kernel was last looked at */
+  /** Blob keys by kernel and hash, from the last listing. */
   readonly #places = new Map<string, ReadonlyMap<string, string>>();
 
   constructor(store: CheckedStore, seal: Seal) {
@@ -73,8 +73,8 @@ export class KernelStore {
   }
 
   /**
-   * `path`: its file, which nobody writes to any more. Returns its key, which is the generation's
-   * own: whoever saved for an older one may remove what had that one's at any time.
+   * Uploads the file at `path`, which must not change, and returns its key. Each generation has its
+   * own keys, because an older generation's saver may delete its blobs at any time.
    */
   async saveBlob(
     kernel: string,
@@ -87,7 +87,7 @@ export class KernelStore {
     return key;
   }
 
-  /** False when the store does not have it. */
+  /** False if the store does not have the blob. */
   async readBlob(
     kernel: string,
     { hash, bytes }: { hash: string; bytes: number },
@@ -102,7 +102,7 @@ export class KernelStore {
     return found !== noted && (await read(found));
   }
 
-  /** Saves a table whose blobs are saved; returns its key. */
+  /** Saves a table. Its blobs must already be saved. */
   async saveTable(
     kernel: string,
     { index, state }: SavedTable,
@@ -129,8 +129,8 @@ export class KernelStore {
   }
 
   /**
-   * The newest table that counts and can be read; undefined when there is none at all. Rejects
-   * `store-corrupt` when none of those that are there can be.
+   * The newest readable table among those that `counting` accepts, or undefined if there are none.
+   * Rejects `store-corrupt` if all of them are damaged.
    */
   async latestTable(kernel: string): Promise<(SavedTable & { key: string }) | undefined> {
     const { tables, claims } = await this.objects(kernel);
@@ -148,7 +148,7 @@ export class KernelStore {
     return undefined;
   }
 
-  /** Undefined when it is gone by now. */
+  /** Undefined if the table has been deleted since the listing. */
   async readTable(
     kernel: string,
     { key, index, generation }: StoredTable,
@@ -181,20 +181,20 @@ export class KernelStore {
     return { blobs, tables, claims: claimsIn(objects) };
   }
 
-  /** Of several with one content, the last one is of the newest generation. */
+  /** Caches the blob keys. Among blobs with the same hash, the newest generation wins. */
   #note(kernel: string, blobs: readonly StoredBlob[]): void {
     this.#places.delete(kernel);
     this.#places.set(kernel, new Map(blobs.map(({ hash, key }) => [hash, key])));
     if (this.#places.size > MOST_NOTED) this.#places.delete(this.#places.keys().next().value!);
   }
 
-  /** Kernels that it has anything of. */
+  /** Ids of all kernels with objects in the store. */
   async kernels(): Promise<string[]> {
     const objects = await this.#store.list('kernels/');
     return [...new Set(objects.map(({ key }) => key.split('/')[1]!))];
   }
 
-  /** What each kernel takes, and when that has changed last, ms since the epoch. */
+  /** Each kernel's total size, and the time of its last change in ms since the epoch. */
   async usage(): Promise<{ kernel: string; bytes: number; changedAt: number }[]> {
     const kernels = new Map<string, { bytes: number; changedAt: number }>();
     for (const { key, bytes, modifiedAt } of await this.#store.list('kernels/')) {
@@ -210,10 +210,10 @@ export class KernelStore {
     await this.#store.remove(keys);
   }
 
-  /** All of a kernel. */
+  /** Deletes all objects of a kernel. */
   async remove(kernel: string): Promise<void> {
     const objects = await this.#store.list(`${folderOf(kernel)}/`);
-    // Without its tables the rest is nothing, whenever this breaks off.
+    // Delete tables first, so that an interrupted removal leaves no table without its blobs.
     const keys = objects.map(({ key }) => key).sort((a, b) => order(a) - order(b));
     await this.#store.remove(keys);
   }
@@ -235,7 +235,7 @@ function blobKey(kernel: string, hash: string): string {
   return `${folderOf(kernel)}/blobs/${hash}`;
 }
 
-/** A table is not taken for one of another kernel or another time. */
+/** Binds a sealed table to its kernel, index and generation, so it cannot pass for another. */
 function sealName(kernel: string, index: number, generation: number): string {
   return generation === 0 ? `${kernel}/${index}` : `${kernel}/${index}/${generation}`;
 }
@@ -244,14 +244,14 @@ function named(key: string, generation: number): string {
   return generation === 0 ? key : `${key}.${generation}`;
 }
 
-/** Of tables those that are the kernel's: its generation's, and the one that this began with. */
+/** The valid tables: those of the current generation, and the one that it started from. */
 export function counting(tables: readonly StoredTable[], begun: Begun | undefined): StoredTable[] {
   if (begun === undefined) return tables.filter(({ generation }) => generation === 0);
   const { generation, from } = begun;
   return tables.filter((table) => table.generation === generation || table.key === from);
 }
 
-/** A line for all but the units, then one for each: none takes long to make. */
+/** Serializes the state as JSON lines, a header and one line per unit, so that no step is slow. */
 function* linesOf({ units, ...head }: KernelLogState): Generator<Buffer> {
   let lines = `${JSON.stringify(head)}\n`;
   for (const unit of units) {

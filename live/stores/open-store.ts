@@ -13,7 +13,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const FORMS =
   'file:FOLDER, s3://BUCKET/PREFIX, redis://HOST/DB/PREFIX or webhdfs://HOST:PORT/FOLDER';
 
-/** How long the clients of S3 and Redis wait, where that is not their usual time. */
+/** Overrides the default timeouts of the S3 and Redis clients. */
 export interface StoreWaits {
   storeConnectMs: number;
   redisCommandMs: number;
@@ -28,8 +28,8 @@ const KINDS: Record<string, (url: URL, env: Environment, waits?: StoreWaits) => 
 };
 
 /**
- * The store that a URL names; nothing is connected yet. Credentials come from the environment or
- * where the service's own tools find them, never from the URL: command lines are seen by others.
+ * Creates the store for a URL, without connecting yet. Credentials come from the environment or the
+ * service's usual configuration, never from the URL: other users can see command lines.
  * @throws NbosError config-bad-value
  */
 export function openStore(
@@ -56,7 +56,7 @@ export function openStore(
   return kind(url, env, waits);
 }
 
-/** `file:` with a relative folder made absolute, so that it means the same from elsewhere. */
+/** Makes a relative `file:` URL absolute, so that it works from any directory. */
 export function absoluteStore(text: string): string {
   return /^file:/.test(text) ? `file:${folderOf(text)}` : text;
 }
@@ -73,8 +73,8 @@ function folderOf(text: string): string {
 }
 
 /**
- * The URL with which another machine finds the same store: with what the environment adds, and
- * without anything that could be a secret. `text` has passed `openStore`.
+ * The URL by which another machine reaches the same store. Includes settings from the environment,
+ * but nothing that could be a secret. `text` must be valid for `openStore`.
  */
 export function sharedUrl(text: string, env: Environment = process.env): string {
   const { name } = openStore(text, env);
@@ -160,7 +160,7 @@ function webHdfsOf(url: URL, env: Environment): ObjectStore {
   });
 }
 
-/** '' or words that end with '/'. */
+/** Validates a key prefix, and returns '' or a path that ends in '/'. */
 function prefixOf(url: URL, path: string): string {
   const prefix = path.replace(/\/+$/, '');
   if (prefix === '') return '';

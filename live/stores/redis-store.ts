@@ -19,12 +19,12 @@ export interface RedisPlace {
 }
 
 /**
- * All chunks under way must pass within the timeout of one command, also on a slow network. With
- * the header that Redis adds, a chunk still fits an allocation of 1 MiB.
+ * All chunks in flight must transfer within one command timeout, even on a slow network. With the
+ * header that Redis adds, a chunk still fits an allocation of 1 MiB.
  */
 const CHUNK_BYTES = 2 ** 20 - 64;
 const CHUNKS_AT_ONCE = 4;
-/** Chunks of an upload whose process died go away by themselves. */
+/** Expiry of uncommitted chunks, which cleans up after a process that died while uploading. */
 const UPLOAD_S = 6 * 3_600;
 const CONNECT_MS = 5_000;
 const COMMAND_MS = 20_000;
@@ -34,9 +34,10 @@ const SCANNED_AT_ONCE = 10_000;
 const DENIED = /NOAUTH|WRONGPASS|NOPERM|ACL failure|can't run this|invalid (password|username)/i;
 
 /**
- * In one step: the chunks stay, the object's own key names them, those of an object that was there
- * go. 0 when it is to be new and is there; -1 when a chunk went away meanwhile. The client sends it
- * again when the answer is lost, so a second run finds its own manifest and succeeds.
+ * Commits an upload atomically: persists the chunks, writes the manifest and deletes the previous
+ * object's chunks. Returns 0 if 'create' finds an object, and -1 if a chunk has vanished. The
+ * client resends the script when the reply is lost, so a second run finds its own manifest and
+ * succeeds.
  */
 const COMMIT = `
 local old = redis.call('GET', KEYS[1])
@@ -60,24 +61,24 @@ return 1`;
 
 type Options = Omit<RedisOptions, 'replyMapping'>;
 
-/** What an object's own key holds. */
+/** The value under an object's key, which describes its chunks. */
 interface Manifest {
   v: 1;
   id: string;
   bytes: number;
   chunks: number;
-  /** of all but the last one */
+  /** Size of every chunk but the last. */
   chunkBytes: number;
   modifiedAt: number;
 }
 
-/** A Redis server with persistence. An object is a manifest and chunks, each under a key. */
+/** An ObjectStore in a Redis server with persistence. An object is a manifest plus chunks. */
 export class RedisStore implements ObjectStore {
   readonly name: string;
   readonly #place: RedisPlace;
   readonly #options: Options;
   #opened: Promise<Redis> | undefined;
-  /** of the connection, which commands that gave up on it do not tell */
+  /** The last connection error, which commands that run out of retries do not report. */
   #lastError: unknown;
 
   constructor(place: RedisPlace, options: Options = {}) {
@@ -120,8 +121,8 @@ export class RedisStore implements ObjectStore {
         if (done === 0) return false;
         throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
       } catch (error) {
-        // Redis takes the commands of a connection in order, so this follows the last chunk.
-        // A commit without an answer may have succeeded; if it has not, its chunks expire.
+        // Redis runs a connection's commands in order, so this follows the last chunk. An
+        // unanswered commit may have succeeded; if it has not, its chunks expire.
         if (chunks.length > 0 && !isCommitSent) await redis.unlink(chunks).catch(() => undefined);
         throw error;
       }
@@ -146,7 +147,7 @@ export class RedisStore implements ObjectStore {
   async *list(prefix: string, signal: AbortSignal): AsyncGenerator<ObjectInfo> {
     const start = this.#key(prefix);
     let cursor = '0';
-    // A scan may tell of a key twice.
+    // SCAN may return a key twice.
     const seen = new Set<string>();
     do {
       signal.throwIfAborted();
@@ -263,7 +264,7 @@ export class RedisStore implements ObjectStore {
       }
       signal.throwIfAborted();
       const chunk = await this.#told(() => ahead.shift()!);
-      // Another object of this key has taken its place, or it was evicted.
+      // The object was replaced during the read, or the chunk was evicted.
       if (chunk === null) throw unreachable(this.name, `part ${at} of ${key} is not there`);
       yield at === first ? chunk.subarray(from - first * chunkBytes) : chunk;
     }

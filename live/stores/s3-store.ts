@@ -10,24 +10,24 @@ export interface S3Place {
   bucket: string;
   /** '' or a key followed by '/' */
   prefix: string;
-  /** '' for Amazon's, or the one of the profile */
+  /** '' for Amazon's endpoint, or that of the AWS profile. */
   endpoint: string;
-  /** '' for the one of the profile */
+  /** '' for the region of the AWS profile. */
   region: string;
 }
 
 const PART_BYTES = 8 * 2 ** 20;
 const PARTS_AT_ONCE = 4;
-/** S3 takes 10,000 parts. */
+/** S3 allows at most 10,000 parts per upload. */
 const MOST_PARTS = 9_000;
 const MOST_REMOVED = 1_000;
 const CONNECT_MS = 5_000;
-/** Parts of an upload that nobody finishes cost money: its process died. */
+/** Age at which an unfinished multipart upload is aborted: its process died, and it costs money. */
 const OLD_UPLOAD_MS = 24 * 3_600_000;
 
 type Sdk = typeof import('@aws-sdk/client-s3');
 
-/** Amazon S3 or a server that speaks like it. Credentials come by the SDK's usual chain. */
+/** An ObjectStore in Amazon S3 or a compatible server. Uses the SDK's default credentials. */
 export class S3Store implements ObjectStore {
   readonly name: string;
   readonly #place: S3Place;
@@ -79,7 +79,7 @@ export class S3Store implements ObjectStore {
         const command = new sdk.GetObjectCommand({ ...this.#at(key), ...range });
         const found = await client.send(command, { abortSignal: signal });
         const total = /\/(\d+)$/.exec(found.ContentRange ?? '')?.[1];
-        // A server that ignores ranges sends all of it.
+        // A server that ignores ranges sends the whole object.
         if (from > 0 && total === undefined)
           throw unreachable(this.name, 'it does not serve ranges of objects');
         const stream = this.#pieces(found.Body as Readable);
@@ -159,10 +159,10 @@ export class S3Store implements ObjectStore {
     return { Bucket: this.#place.bucket, Key: this.#place.prefix + key };
   }
 
-  /** The SDK takes a while to load: only who has such a store waits for it. */
+  /** Imports the SDK lazily, because it is slow to load. */
   #open(): Promise<{ sdk: Sdk; client: S3Client }> {
     this.#opened ??= (async () => {
-      // Which Node its next versions need is nothing to our users.
+      // Users need no warning about the Node version that future SDKs will require.
       process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
       const sdk = await import('@aws-sdk/client-s3');
       const { endpoint, region } = this.#place;
@@ -195,7 +195,7 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  /** Once a process, in the background: a store without it works as well. */
+  /** Aborts abandoned uploads, once per store and in the background. Failures are harmless. */
   #sweep(): void {
     if (this.#swept) return;
     this.#swept = true;
@@ -252,7 +252,7 @@ export class S3Store implements ObjectStore {
   }
 }
 
-/** Its errors come to us and are told of by who asked. */
+/** Silences the SDK's logger. Its errors are thrown, and the caller reports them. */
 const SILENT = {
   trace: () => undefined,
   debug: () => undefined,
@@ -264,7 +264,7 @@ const SILENT = {
 const DENIED =
   /Credentials|ExpiredToken|InvalidToken|TokenRefresh|AccessDenied|InvalidAccessKey|NoSuchBucket/;
 
-/** The client for one Upload, which by itself cannot end a request that hangs. */
+/** Wraps the client for one Upload, which by itself cannot abort a hanging request. */
 function uploadingClient(
   sdk: Sdk,
   client: S3Client,
@@ -282,7 +282,7 @@ function uploadingClient(
     if (command instanceof sdk.AbortMultipartUploadCommand)
       return client.send(command).catch(() => undefined);
     const { Body } = command.input;
-    // The SDK hashes a buffer in one turn of the loop to sign it, but not a stream.
+    // To sign a buffer the SDK hashes it, blocking the event loop. It does not hash a stream.
     if (Body instanceof Uint8Array)
       Object.assign(command.input, {
         Body: Readable.from(sending(Body), { objectMode: false }),
@@ -304,7 +304,7 @@ function regionOf(error: unknown): string | undefined {
   return $response?.headers?.['x-amz-bucket-region'];
 }
 
-/** An object, not the bucket. */
+/** Whether the error means a missing object, as opposed to a missing bucket. */
 function isAbsent(error: unknown): boolean {
   const { name } = error as Error;
   return name === 'NoSuchKey' || name === 'NotFound';

@@ -12,8 +12,8 @@ const TAG_BYTES = 16;
 const KEY = /^[0-9a-f]{64}$/;
 
 /**
- * Keeps what a store must neither read nor make up: tables of state hold the key that blobs are
- * verified by before they are loaded, which is as good as running them. AES-256-GCM.
+ * Authenticated encryption (AES-256-GCM) for data that a store must neither read nor forge. State
+ * tables hold the key that authenticates blobs, and loading a blob amounts to running code.
  */
 export class Seal {
   readonly #key: Buffer;
@@ -22,7 +22,7 @@ export class Seal {
     this.#key = key;
   }
 
-  /** Sealed pieces of what `pieces` makes; `name` must be the same when it is opened. */
+  /** Encrypts a stream of pieces. `open` must be given the same `name`. */
   *close(name: string, pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
     const iv = randomBytes(IV_BYTES);
     const cipher = createCipheriv('aes-256-gcm', this.#key, iv);
@@ -32,7 +32,7 @@ export class Seal {
     yield Buffer.concat([cipher.final(), cipher.getAuthTag()]);
   }
 
-  /** Undefined when it was not sealed with this key under this name, or was changed since. */
+  /** Decrypts. Undefined if the key or name is wrong, or the data was modified. */
   open(name: string, sealed: Buffer): Buffer | undefined {
     const start = MAGIC.length + IV_BYTES;
     if (sealed.length < start + TAG_BYTES) return undefined;
@@ -49,14 +49,14 @@ export class Seal {
   }
 }
 
-/** The seal of a system; see sealKeyOf. */
 export async function sealOf(folder: string): Promise<Seal> {
   return new Seal(Buffer.from(await sealKeyOf(folder), 'hex'));
 }
 
 /**
- * The key of a system's seal, hex, in FOLDER/store.json, made when it is not there. Whoever is to
- * read the system's tables elsewhere needs it. @throws NbosError key-invalid
+ * Reads the system's seal key (hex) from FOLDER/store.json, or creates it. Every machine that reads
+ * the system's tables needs this key.
+ * @throws NbosError key-invalid
  */
 export async function sealKeyOf(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true, mode: 0o700 });
@@ -67,7 +67,7 @@ export async function sealKeyOf(folder: string): Promise<string> {
   return keyIn(path, await readFile(path, 'utf8'));
 }
 
-/** Stores a key of a seal, unless there is one. */
+/** Stores the seal key unless one exists. */
 export async function storeSealKey(folder: string, key: string): Promise<void> {
   await writeFirst(join(folder, 'store.json'), `${JSON.stringify({ v: FORMAT, key })}\n`);
 }

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 
-/** A store that does not answer, or not as it should, at the moment. */
+/** The error for a temporary outage or malfunction of the store. */
 export function unreachable(store: string, reason: string): NbosError {
   return new NbosError(
     'store-unreachable',
@@ -29,11 +29,11 @@ export function corrupt(store: string, key: string, reason: string): NbosError {
   );
 }
 
-/** The innermost reason of an error, in one line. */
+/** The message of an error's innermost cause, as one line. */
 export function reasonIn(error: unknown): string {
   let inner = error as { message?: string; cause?: unknown; errors?: unknown[]; code?: string };
   while (inner?.cause instanceof Error) inner = inner.cause as typeof inner;
-  // Of tries at several addresses the first one tells enough.
+  // When several addresses were tried, the first error is enough.
   if (inner?.errors?.[0] instanceof Error) inner = inner.errors[0] as typeof inner;
   const text = inner?.message || inner?.code || String(error);
   return text.split('\n')[0]!.slice(0, 300);

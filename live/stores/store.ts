@@ -1,18 +1,18 @@
 /**
- * A place for objects, whole or not there: never seen half-written. Adapters only carry bytes;
- * checksums, retries and time limits are CheckedStore's.
+ * An object store with atomic writes: readers never see a partial object. Adapters only move bytes;
+ * CheckedStore adds checksums, retries and timeouts.
  *
- * All reject with NbosErrors: `store-unreachable` (an outage, for now), `store-denied`
- * (credentials, permissions), `disk-full` (no room there), `store-corrupt` (what is stored is no
- * object of ours). A signal that is aborted makes them reject soon.
+ * All methods reject with an NbosError: `store-unreachable` (temporary outage), `store-denied`
+ * (credentials, permissions), `disk-full` (the store is full) or `store-corrupt` (unrecognized
+ * data). They reject promptly when `signal` is aborted.
  */
 export interface ObjectStore {
-  /** its URL without secrets, for messages */
+  /** The store's URL without secrets, for messages. */
   readonly name: string;
   /**
-   * Durable when it resolves. False when `create` was asked for and the object is there already;
-   * otherwise one that is there is replaced, in one step for readers. A store that reads `content`
-   * far ahead calls `onSent` as bytes leave, so that a slow upload does not count as stalled.
+   * Writes an object durably. If it exists, 'create' returns false and 'replace' replaces it
+   * atomically. A store that reads `content` far ahead calls `onSent` as bytes leave, so that a
+   * slow upload does not count as stalled.
    */
   put(
     key: string,
@@ -24,17 +24,17 @@ export interface ObjectStore {
   /** From byte `from` on; undefined when there is no such object. */
   get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined>;
   head(key: string, signal: AbortSignal): Promise<ObjectInfo | undefined>;
-  /** All whose key starts with `prefix`, which ends with '/' or is ''. In no certain order. */
+  /** Lists the objects under `prefix`, which ends in '/' or is '', in any order. */
   list(prefix: string, signal: AbortSignal): AsyncIterable<ObjectInfo>;
-  /** What is not there is no error. */
+  /** Ignores keys that do not exist. */
   remove(keys: readonly string[], signal: AbortSignal): Promise<void>;
-  /** Settings of the server with which it loses objects; only some kinds can tell. */
+  /** Server settings that can lose objects. Only some stores can report them. */
   risks?(): Promise<Risk[]>;
   close(): Promise<void>;
 }
 
 export interface Risk {
-  /** it loses objects in normal operation, not only after a failure */
+  /** The store loses objects in normal operation, not only after a failure. */
   readonly isCertain: boolean;
   readonly found: string;
   readonly todo: string;
@@ -42,19 +42,18 @@ export interface Risk {
 
 export type PutMode = 'replace' | 'create';
 
-/** Bytes that can be read again, for another try. */
+/** Data to store. It can be opened repeatedly, for retries. */
 export interface Content {
-  /** exactly so many */
   readonly bytes: number;
-  /** of all of it; what is stored has this one, or nothing is stored */
+  /** Checksum of the whole content. Content that does not match is not stored. */
   readonly sha256: string;
-  /** file with exactly this content that nobody writes to any more, for stores of the same disk */
+  /** An immutable file with this content, which a store on the same disk can hard-link. */
   readonly path?: string;
   open(): AsyncIterable<Uint8Array>;
 }
 
 export interface Reading {
-  /** of the whole object, wherever the reading begins */
+  /** Size of the whole object, regardless of the starting offset. */
   readonly bytes: number;
   readonly stream: AsyncIterable<Uint8Array>;
 }
@@ -66,7 +65,7 @@ export interface ObjectInfo {
   readonly modifiedAt: number;
 }
 
-/** Keys are paths of these words, so that every store takes them as they are. */
+/** Keys are restricted so that every store accepts them without escaping. */
 const KEY = /^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}(\/[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}){0,7}$/;
 
 export function isKey(key: string): boolean {

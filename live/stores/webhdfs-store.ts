@@ -22,16 +22,16 @@ interface FileStatus {
   modificationTime: number;
 }
 
-/** Folder of objects that are being written; no key begins with a dot. */
+/** Directory of temporary files. It cannot clash with a key: no key begins with a dot. */
 const PARTS = '.parts';
-/** A part that was not written to for so long was left by a process that died, ms. */
+/** A temporary file unmodified for this long was left by a dead process. */
 const OLD_PART_MS = 24 * 3_600_000;
 
 type Query = Record<string, string>;
 
 let parts = 0;
 
-/** HDFS by its REST interface. */
+/** An ObjectStore in HDFS, through its REST API. */
 export class WebHdfsStore implements ObjectStore {
   readonly name: string;
   readonly #place: WebHdfsPlace;
@@ -61,7 +61,7 @@ export class WebHdfsStore implements ObjectStore {
           await this.#remove(part, signal);
           return false;
         }
-        // HttpFS ignores OVERWRITE. Without the part, an earlier try has renamed it already.
+        // HttpFS ignores OVERWRITE. If the part is gone, an earlier attempt has already renamed it.
         if ((await this.#status(part, signal)) !== undefined) await this.#remove(key, signal);
         if (await this.#rename(part, key, mode, signal)) return true;
         throw unreachable(this.name, `${key} could not be replaced`);
@@ -80,7 +80,7 @@ export class WebHdfsStore implements ObjectStore {
       if (from >= bytes) return { bytes, stream: nothing() };
       const found = await this.#ask('GET', key, { op: 'OPEN', offset: String(from) }, signal);
       if (found.status === 404) return undefined;
-      // HttpFS sends the bytes itself, where a name node redirects.
+      // HttpFS sends the bytes itself, whereas a name node redirects.
       const answer = found.ok
         ? found
         : await this.#good(await fetch(await this.#placed(found), { signal }));
@@ -118,7 +118,7 @@ export class WebHdfsStore implements ObjectStore {
         await this.#remove(key, signal);
         for (let at = parentOf(key); at !== ''; at = parentOf(at)) folders.add(at);
       }
-      // Only those that are empty go; deeper ones first.
+      // Delete the parent directories, deepest first. This fails for those that are not empty.
       const deepest = [...folders].sort((a, b) => b.length - a.length);
       for (const folder of deepest) await this.#remove(folder, signal).catch(() => undefined);
     });
@@ -126,7 +126,7 @@ export class WebHdfsStore implements ObjectStore {
 
   async close(): Promise<void> {}
 
-  /** False when the server has left the part where it is. */
+  /** False if the server did not rename the file. */
   async #rename(part: string, key: string, mode: PutMode, signal: AbortSignal): Promise<boolean> {
     const query = { op: 'RENAME', destination: `${this.#place.folder}/${key}` };
     const how = mode === 'replace' ? { renameoptions: 'OVERWRITE' } : {};
@@ -134,7 +134,7 @@ export class WebHdfsStore implements ObjectStore {
     return text === '' || JSON.parse(text).boolean === true;
   }
 
-  /** The name node says where, the data node takes the bytes. */
+  /** Asks the name node for a data node, and uploads to that. */
   async #write(path: string, content: Content, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', overwrite: 'true', permission: '600' };
     const where = await this.#placed(await this.#ask('PUT', path, query, signal));
@@ -146,7 +146,7 @@ export class WebHdfsStore implements ObjectStore {
       this.#refused(statusCode, Buffer.concat(pieces).toString());
   }
 
-  /** URL on a data node. */
+  /** The data node URL to which the name node redirects. */
   async #placed(answer: Response): Promise<string> {
     const location = answer.headers.get('location');
     if (answer.status !== 307 || location === null) {
@@ -175,7 +175,7 @@ export class WebHdfsStore implements ObjectStore {
     return this.#good(await this.#ask(method, path, query, signal));
   }
 
-  /** Asks the active name node. One that stands by, fails or hangs is left for the next. */
+  /** Sends a request to the active name node. Tries the next after a standby, failure or hang. */
   async #ask(method: string, path: string, query: Query, signal: AbortSignal): Promise<Response> {
     const { nodes, tls, folder, user } = this.#place;
     const words = new URLSearchParams({ ...query, 'user.name': user });
@@ -200,7 +200,7 @@ export class WebHdfsStore implements ObjectStore {
     }
   }
 
-  /** Throws what the server says is wrong. */
+  /** Returns a successful response, and throws the server's error otherwise. */
   async #good(answer: Response): Promise<Response> {
     if (answer.ok) return answer;
     return this.#refused(answer.status, await answer.text());
@@ -211,7 +211,7 @@ export class WebHdfsStore implements ObjectStore {
     try {
       said = JSON.parse(text).RemoteException ?? said;
     } catch {
-      // A page for people: its beginning has to do.
+      // Not JSON, probably an HTML error page: report its beginning.
     }
     const reason = `${status} ${said.exception} ${said.message.split('\n')[0]}`;
     if (/QuotaExceeded|OutOfSpace|could only be written to 0/.test(reason))
@@ -221,7 +221,7 @@ export class WebHdfsStore implements ObjectStore {
     throw unreachable(this.name, reason);
   }
 
-  /** Once a process: what others left half-written. */
+  /** Deletes old temporary files, once per store. */
   async #sweep(signal: AbortSignal): Promise<void> {
     if (this.#swept) return;
     this.#swept = true;
@@ -254,8 +254,8 @@ export class WebHdfsStore implements ObjectStore {
 }
 
 /**
- * By the older client: data nodes say 100 (Continue) without being asked to, which fetch takes for
- * a broken answer.
+ * Uploads with node:http, because data nodes send an unrequested 100 (Continue), which fetch treats
+ * as a broken response.
  */
 async function upload(
   where: string,
@@ -269,7 +269,7 @@ async function upload(
     out.once('response', resolve);
     out.once('error', reject);
   });
-  // An answer may come before all is sent, and says why then.
+  // The request may fail before the upload ends, while nothing awaits this promise yet.
   answered.catch(() => undefined);
   await pipeline(Readable.from(content.open(), { objectMode: false }), out);
   return answered;
@@ -283,7 +283,7 @@ function infoOf(key: string, { length, modificationTime }: FileStatus): ObjectIn
   return { key, bytes: length, modifiedAt: modificationTime };
 }
 
-/** '' above all. */
+/** '' for a top-level key. */
 function parentOf(key: string): string {
   return key.slice(0, Math.max(0, key.lastIndexOf('/')));
 }

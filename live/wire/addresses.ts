@@ -1,13 +1,13 @@
 import { lookup } from 'node:dns/promises';
 import { isIP, isIPv6 } from 'node:net';
 
-/** An IPv6 address has no brackets here. */
+/** A network address. An IPv6 `host` is written without brackets. */
 export interface HostPort {
   host: string;
   port: number;
 }
 
-/** A host as URLs and endpoints write it: an IPv6 address in brackets. */
+/** Puts an IPv6 address in brackets, as URLs and endpoints need. Other hosts are unchanged. */
 export function bracketed(host: string): string {
   return isIPv6(host) ? `[${host}]` : host;
 }
@@ -16,12 +16,12 @@ export function unbracketed(host: string): string {
   return host.replace(/^\[(.*)\]$/, '$1');
 }
 
-/** ZeroMQ's form of an address. */
+/** Formats an address as a ZeroMQ endpoint. */
 export function endpointOf({ host, port }: HostPort): string {
   return `tcp://${bracketed(host)}:${port}`;
 }
 
-/** Whether listening there means listening on all addresses of the machine. */
+/** Whether binding to `host` listens on all addresses of the machine. */
 export function isWildcard(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }

@@ -21,18 +21,18 @@ export interface AgentLinksOptions {
   keys: KeyPair;
   allowed: Gatekeeper;
   log: Logger;
-  /** for the answer to a request that names no time of its own */
+  /** Default timeout of a request. */
   answerMs?: number;
   nearby?: Nearby | undefined;
-  /** Why an agent may not be the host that it says it is; '' when it may. */
+  /** Returns why the agent's claimed identity is rejected, or '' to accept it. */
   refusal?: (hello: AgentHello) => string;
-  /** An agent came, or came back: its reports are the truth from here on. */
+  /** An agent has connected or reconnected. The reports in its hello replace earlier ones. */
   onHello(host: string, hello: AgentHello): void;
-  /** Anything else an agent says, in its order. */
+  /** Receives the agent's other notices, in the order sent. */
   onNotice(host: string, notice: AgentNotice, frames: readonly Buffer[]): void;
   /** Any message came from the host, answers included. */
   onHeard?(host: string): void;
-  /** The link of a host ended. Often this is seen only by its beats staying away. */
+  /** The link to a host has ended. Often a loss shows only as missing heartbeats instead. */
   onLost(host: string): void;
 }
 
@@ -40,13 +40,12 @@ export interface AgentLinksOptions {
 export class AgentLinks {
   readonly #options: AgentLinksOptions;
   readonly #requests = new Requests();
-  /** by host */
+  /** Connection id by host. */
   readonly #connections = new Map<string, string>();
-  /** by connection */
+  /** Host by connection id. */
   readonly #hosts = new Map<string, string>();
   #server: LinkServer | undefined;
 
-  /** No host is linked before `open`. */
   constructor(options: AgentLinksOptions) {
     this.#options = options;
   }
@@ -95,7 +94,7 @@ export class AgentLinks {
       try {
         onNotice(host, notice, frames);
       } catch (error) {
-        // The notices behind this one may be about other kernels.
+        // Keep going: the remaining notices may be about other kernels.
         log.error({ err: error, host, notice: notice.t }, 'a notice could not be handled');
       }
     if (head.t === 'answer') this.#requests.settle(host, head as Answer);
@@ -128,8 +127,8 @@ export class AgentLinks {
   }
 
   /**
-   * Resolves with the answer's value: KernelReport[] of `report`, nothing of the others. Rejects
-   * with what the agent refused it for, `link-timeout` or `link-lost`.
+   * Sends a request and resolves with the answer's value (see GatewayRequest). Rejects with the
+   * agent's error, `link-timeout` or `link-lost`.
    */
   request(
     host: string,
@@ -140,12 +139,12 @@ export class AgentLinks {
     return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
   }
 
-  /** False when there is no link to the host; it is not kept for later. */
+  /** Sends a notice. Without a link to the host, drops the notice and returns false. */
   tell(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
     return this.#send(host, notice, frames);
   }
 
-  /** Forgets a host whose beats stayed away: its requests fail now, its messages count no more. */
+  /** Forgets a host that missed its heartbeats: fails its requests and ignores its messages. */
   drop(host: string): void {
     const connection = this.#connections.get(host);
     if (connection === undefined) return;
@@ -168,7 +167,7 @@ export class AgentLinks {
   }
 }
 
-/** What is no notice, or says hello out of turn, is passed over. */
+/** Unpacks the notices of a message. Skips batched items that are malformed or not notices. */
 function noticesOf(head: Head): AgentNotice[] {
   if (head.t !== 'many' && head.t !== 'answer') return [head as unknown as AgentNotice];
   const { notices } = head as unknown as ManyNotices;

@@ -11,8 +11,8 @@ export interface Head {
 }
 
 /**
- * Fields that must be there for a message of a kind to be taken, as `name:type` with type s(tring),
- * n(umber), b(oolean), a(rray), o(bject).
+ * Required fields by message kind, each as `name:type`. The types are s(tring), n(umber),
+ * b(oolean), a(rray) and o(bject).
  */
 export type Shapes = Readonly<Record<string, string>>;
 
@@ -24,7 +24,7 @@ const TYPES: Readonly<Record<string, (value: unknown) => boolean>> = {
   o: (value) => typeof value === 'object' && value !== null && !Array.isArray(value),
 };
 
-/** Compiled shapes of one direction of a link. */
+/** Validates the message heads of one direction of a link against their Shapes. */
 export class Vocabulary {
   readonly #kinds = new Map<string, readonly (readonly [string, (value: unknown) => boolean])[]>();
 
@@ -42,7 +42,7 @@ export class Vocabulary {
       );
   }
 
-  /** The head in a message's first frame; undefined for anything that is not of this direction. */
+  /** Parses the head in a message's first frame. Undefined if it is invalid for this direction. */
   read(frame: Uint8Array | undefined): Head | undefined {
     if (frame === undefined) return undefined;
     let value: unknown;
@@ -54,7 +54,7 @@ export class Vocabulary {
     return this.check(value);
   }
 
-  /** The value, if it is a head of this direction. */
+  /** Returns the value if it is a valid head for this direction. */
   check(value: unknown): Head | undefined {
     if (typeof value !== 'object' || value === null) return undefined;
     const fields = value as Record<string, unknown>;
@@ -68,13 +68,13 @@ export class Vocabulary {
   }
 }
 
-/** Frames of a Jupyter message behind a head: header, parent, metadata, content, buffers… */
+/** The frames that carry a Jupyter message after the head. */
 export function framesOf(message: JupyterMessage): readonly Uint8Array[] {
   const { header, parent, metadata, content, buffers } = message;
   return [header, parent, metadata, content, ...buffers];
 }
 
-/** The Jupyter message in frames; undefined when some are missing. */
+/** Inverse of `framesOf`. Undefined if frames are missing. */
 export function jupyterOf(frames: readonly Uint8Array[]): JupyterMessage | undefined {
   const [header, parent, metadata, content] = frames;
   if (header === undefined || parent === undefined) return undefined;

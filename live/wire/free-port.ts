@@ -2,12 +2,12 @@ import { randomInt } from 'node:crypto';
 import { createServer } from 'node:net';
 import { NbosError } from '../../core/errors.ts';
 
-/** Below those that systems give out by themselves, so that nobody gets one before it is used. */
+/** Below the ephemeral port range, so that the OS does not assign the port before we bind it. */
 const FIRST = 20_000;
 const COUNT = 10_000;
 const MOST_TRIES = 100;
 
-/** A TCP port of the loopback that nobody listens on now. Rejects `port-taken` when none is found. */
+/** Finds a loopback TCP port that is free right now. Rejects `port-taken` if there is none. */
 export async function freePort(): Promise<number> {
   for (let tried = 0; tried < MOST_TRIES; tried++) {
     const port = FIRST + randomInt(COUNT);

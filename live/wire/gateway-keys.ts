@@ -7,18 +7,18 @@ import { succeeds } from '../succeeds.ts';
 import { HOST_KEYS_FORMAT, KEY, readKeysFile, SEAL_KEY } from './host-keys.ts';
 import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
 
-/** What a gateway has in DATA/keys of all hosts together, as one file that can be a secret. */
+/** The gateway's keys from DATA/keys, bundled in one file that can be deployed as a secret. */
 const GATEWAY_KEYS = z.object({
   v: z.literal(HOST_KEYS_FORMAT),
   pair: z.object({ publicKey: KEY, secretKey: KEY }),
-  /** keys that may connect, by the names of their holders */
+  /** Public keys that may connect, by name. */
   allowed: z.record(z.string().regex(/^[A-Za-z0-9_-]{1,64}$/), KEY),
   seal: SEAL_KEY,
 });
 
 export type GatewayKeys = z.infer<typeof GATEWAY_KEYS>;
 
-/** All that the gateway of this folder of keys has; made where it is not there. */
+/** Reads the gateway's keys from `folder`, creating any that are missing. */
 export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
   return {
     v: HOST_KEYS_FORMAT,
@@ -29,8 +29,8 @@ export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
 }
 
 /**
- * Puts the keys of a file into a gateway's folder of keys. Keys that are let in already stay so,
- * and revoked keys stay out.
+ * Installs the keys from a file in a gateway's key directory. Keys that are already allowed stay
+ * allowed, and revoked keys stay revoked.
  * @throws NbosError file-not-found, key-invalid, format-version
  */
 export async function installGatewayKeys(folder: string, path: string): Promise<void> {

@@ -5,20 +5,20 @@ import { parseStored } from '../format-version.ts';
 import type { KeyPair } from './keys.ts';
 
 export const HOST_KEYS_FORMAT = 1;
-/** Name of the pair that any number of hosts may use, where each cannot have one of its own. */
+/** Name of the key pair that hosts share when they cannot each have their own. */
 export const SHARED_KEYS = 'agents';
 
 /** What a host needs to join a system: the file ID.keys that `nbos keys` writes for it. */
 export interface HostKeys {
   v: typeof HOST_KEYS_FORMAT;
-  /** id of the host; '' when the pair is shared and each host says its own */
+  /** Id of the host, or '' for the shared pair, with which each host states its own id. */
   host: string;
   pair: KeyPair;
   /** public key of the gateway */
   gateway: string;
-  /** public keys of the other hosts, by id, as far as they were known */
+  /** Public keys of the other hosts known when the file was written, by host id. */
   hosts: Record<string, string>;
-  /** hex; what state in a common store is sealed with */
+  /** Key that encrypts kernel state in a shared store, in hex. */
   seal: string;
 }
 
@@ -39,7 +39,8 @@ export function readHostKeys(path: string): Promise<HostKeys> {
 }
 
 /**
- * Reads what `nbos keys` wrote for `whom`. Others must not be able to read it.
+ * Reads a key file written by `nbos keys`, and refuses one that other users can access. `whom`
+ * names the intended holder in error messages.
  * @throws NbosError file-not-found, key-invalid, format-version
  */
 export async function readKeysFile<T>(path: string, shape: z.ZodType<T>, whom: string): Promise<T> {
@@ -48,7 +49,7 @@ export async function readKeysFile<T>(path: string, shape: z.ZodType<T>, whom: s
     throw new NbosError('file-not-found', `--keys: ${path} cannot be read: ${error.message}`, made);
   });
   const { mode } = await stat(path);
-  // A secret of Docker's lies in a file system of its container: nobody else is in there.
+  // Docker secrets are exempt: they are mounted in a container that has no other users.
   if ((mode & 0o077) !== 0 && !path.startsWith('/run/secrets/'))
     throw new NbosError('key-invalid', `--keys: others can read ${path}`, `chmod 600 ${path}`);
   const value = parseStored(`--keys: ${path}`, text, HOST_KEYS_FORMAT);

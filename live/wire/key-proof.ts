@@ -13,9 +13,10 @@ import type { Gatekeeper } from './zap.ts';
 type Purpose = 'agent' | 'peer';
 
 /**
- * What only the holders of two keys can say: the one who has `own` and the one of `other`. CURVE
- * lets any allowed key in and does not tell the server which one a connection has; with this a
- * hello proves it. It is only ever said to the other of the two, inside an encrypted link.
+ * Proves in a hello that the sender holds its key. Only the holders of `own` and `other` can
+ * compute the proof. It is needed because CURVE admits any allowed key without telling the server
+ * which one a connection used. The proof is sent only to the holder of `other`, over an encrypted
+ * link.
  */
 export function keyProof(own: KeyPair, other: string, purpose: Purpose): string {
   const x = decodeZ85(own.publicKey).toString('base64url');
@@ -29,7 +30,7 @@ export function keyProof(own: KeyPair, other: string, purpose: Purpose): string 
   return createHmac('sha256', shared).update(`nbos ${purpose} 1`).digest('base64url');
 }
 
-/** Who a hello says that it is from. */
+/** The identity that a hello claims. */
 export interface Claim {
   host: string;
   /** public key */
@@ -38,8 +39,8 @@ export interface Claim {
 }
 
 /**
- * Why the sender of a hello may not be the host that it names, '' when it is: an id belongs to the
- * key under which it was let in. Hosts of the shared pair may have any id that has no key of its
+ * Returns why the claimed identity is rejected, or '' to accept it. A host id belongs to the key
+ * that is allowed under that name. Hosts with the shared pair may use any id that has no key of its
  * own.
  */
 export function refusalOf(
@@ -64,7 +65,7 @@ function isProofOf(own: KeyPair, other: string, purpose: Purpose, proof: unknown
   try {
     expected = keyProof(own, other, purpose);
   } catch {
-    // No point of the curve: nobody holds such a key.
+    // The key is not a point on the curve, so nobody can hold it.
     return false;
   }
   const [a, b] = [Buffer.from(expected), Buffer.from(proof)];

@@ -3,8 +3,8 @@ import type { HostAddress } from './messages.ts';
 import type { Gatekeeper } from './zap.ts';
 
 /**
- * Which other hosts a host lets in: those that its keys' file names, and those of which the gateway
- * says that they belong to the system. The gateway's key is known, so nobody else can say it.
+ * The peers that a host accepts: those in its key file, and those that the gateway announces. The
+ * gateway is authenticated by its key, so nobody else can announce hosts.
  */
 export class KnownHosts implements Gatekeeper {
   readonly #names = new Map<string, string>();
@@ -16,11 +16,11 @@ export class KnownHosts implements Gatekeeper {
     this.learn([]);
   }
 
-  /** All hosts that there are now, and keys that were shut out. */
+  /** Replaces the announced hosts, and removes the revoked keys. */
   learn(hosts: readonly HostAddress[], revoked: readonly string[] = []): void {
     this.#names.clear();
     const shared = this.#first[SHARED_KEYS];
-    // Of the shared pair each host says its own name.
+    // The shared key maps to no single host: each of its holders states its own name.
     for (const { host, key } of hosts) if (key !== shared) this.#names.set(key, host);
     for (const [name, key] of Object.entries(this.#first)) this.#names.set(key, name);
     for (const key of revoked) this.#names.delete(key);

@@ -1,43 +1,42 @@
 /**
- * What one of two gateways asks of hosts, so that never more than one leads; see
- * live/gateway/leadership.
+ * Requests by which a pair of gateways uses the hosts as voters, so that at most one gateway leads.
+ * See live/gateway/leadership.
  */
 export type LeadershipRequest =
   /**
-   * The gateway `by` asks a host to follow it for `forMs` from now on, and no other. Answered by
-   * FollowAnswer.
+   * Asks the host to follow only the gateway `by` for the next `forMs`. Answered by FollowAnswer.
    */
   | { t: 'follow'; by: string; forMs: number }
-  /** Nobody else will lead in this term. Answered once that is on disk, or refused. */
+  /** Reserves a term for the sender. Answered once the claim is on disk; refused if it is taken. */
   | { t: 'claim-term'; term: number }
   /** Answered once the host has this state on its disk, or a newer one. */
   | ({ t: 'keep-state' } & KeptState)
   /** Answered by KeptState, or nothing when the host keeps none. */
   | { t: 'kept-state' };
 
-/** Order of states: by the leader that made them, then by their number. */
+/** Orders gateway states: by the term of the leader that wrote them, then by change number. */
 export interface StateVersion {
-  /** grows with each gateway that takes over; no two have the same */
+  /** Increases with each takeover. No two leaders have the same term. */
   term: number;
   change: number;
 }
 
-/** What a gateway would lose with its machine. Only gateways can read it. */
+/** Gateway state that hosts keep in case the gateway's machine is lost. Hosts cannot decrypt it. */
 export interface KeptState extends StateVersion {
   /** base64 */
   sealed: string;
 }
 
 export interface FollowAnswer {
-  /** false: the host has promised another gateway not to */
+  /** False if the host has promised to follow another gateway. */
   follows: boolean;
-  /** of the state that the host keeps */
+  /** Version of the state that the host keeps. */
   kept: StateVersion;
-  /** highest term that was claimed there */
+  /** Highest term claimed on this host. */
   claimed: number;
 }
 
-/** Header of the answers of a gateway that does not lead, and has done nothing. */
+/** HTTP response header by which a standby gateway says that it has not handled the request. */
 export const STANDBY = 'nbos-standby';
 
 export const NO_STATE: StateVersion = { term: 0, change: 0 };

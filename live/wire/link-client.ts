@@ -23,34 +23,34 @@ export interface LinkClientOptions {
   keys: KeyPair;
   words: Vocabulary;
   log: Logger;
-  /** servers of this process: one of them is reached without a socket */
+  /** Servers in this process, which are reached without a socket. */
   nearby?: Nearby | undefined;
   /** First message of each connection. */
   hello(): object;
-  /** Connected, and `hello` is on its way. */
+  /** Called once the link is connected and `hello` has been sent. */
   onUp(): void;
-  /** The connection ended; what was under way may be lost. Another is being tried. */
+  /** The connection has ended, and messages in flight may be lost. The client reconnects. */
   onDown(): void;
   onMessage(head: Head, frames: Buffer[]): void;
-  /** A part of a large message came: the other side lives. */
+  /** A piece of a large message has arrived, which shows that the server is alive. */
   onPiece?(): void;
-  /** The other side does not want this link; it is tried again all the same. */
+  /** The server has refused the link. The client keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
 }
 
 const RETRY_MS = 20;
 const REFUSED_RETRY_MS = 1000;
 /**
- * How long an address may be silent. The operating system itself would try it again after ever
- * longer pauses, up to a minute; but by then its name may lead elsewhere, as to a new pod.
+ * Connect timeout. The OS alone would retry with a backoff of up to a minute, but by then the name
+ * may resolve to another address, such as that of a new pod.
  */
 const CONNECT_MS = 2000;
-/** How long a large hello waits for `takes-pieces`, which a server of version 0.1 never says. */
+/** How long a large hello waits for `takes-pieces`, which a server of version 0.1 never sends. */
 const OLDER_SERVER_MS = 2000;
 
 /**
- * The connecting side of a link. Each connection has its own socket, so that nothing that was meant
- * for a lost one arrives in the next before its hello.
+ * The connecting side of a link; reconnects automatically. Each connection gets a new socket, so
+ * that messages queued for a lost connection cannot arrive before the next one's hello.
  */
 export class LinkClient {
   readonly #options: LinkClientOptions;
@@ -61,7 +61,7 @@ export class LinkClient {
   #takesPieces = false;
   #arriving: Arriving | undefined;
   #up = false;
-  /** the name in the endpoint had only IPv6 addresses when it was looked up last */
+  /** Whether the endpoint's name had only IPv6 addresses at the last lookup. */
   #isNameIpv6 = false;
   #lookUpAt = 0;
   #closed = false;
@@ -77,7 +77,7 @@ export class LinkClient {
     return this.#up;
   }
 
-  /** False when there is no connection: then nothing is sent. */
+  /** Without a connection, drops the message and returns false. */
   send(head: object, frames: readonly Uint8Array[] = []): boolean {
     if (this.#up) this.#send([JSON.stringify(head), ...frames]);
     return this.#up;
@@ -88,7 +88,7 @@ export class LinkClient {
     for (const each of this.#takesPieces ? inPieces(message) : [message]) way?.send(each);
   }
 
-  /** Ends this connection and begins another, with the same server at this endpoint. */
+  /** Closes the connection and connects to `endpoint`, expecting the same server key. */
   reconnect(endpoint: string): void {
     this.#endpoint = endpoint;
     this.#drop(RETRY_MS);
@@ -105,7 +105,7 @@ export class LinkClient {
     const { serverKey, keys, log } = this.#options;
     const socket = new Dealer({
       ipv6: this.#isNameIpv6 || this.#endpoint.includes('['),
-      // What was said last may still leave when the link is closed on purpose.
+      // Gives the last messages time to leave when the link is closed on purpose.
       linger: 100,
       sendHighWaterMark: 0,
       receiveHighWaterMark: 0,
@@ -147,7 +147,7 @@ export class LinkClient {
     );
   }
 
-  /** Connects anew when the server's name needs the other family of addresses. */
+  /** Reconnects if the server's name needs the other address family (IPv4 or IPv6). */
   async #checkFamily(current: () => boolean): Promise<void> {
     if (performance.now() < this.#lookUpAt || this.#endpoint.includes('[')) return;
     this.#lookUpAt = Number.POSITIVE_INFINITY;
@@ -158,7 +158,7 @@ export class LinkClient {
     this.#drop(0);
   }
 
-  /** Whether the server is in this process: then there is a line to it, or soon another try. */
+  /** Connects in-process, or schedules a retry if refused. False if the server is elsewhere. */
   #connectNearby(): boolean {
     const { nearby, serverKey, keys } = this.#options;
     let line: NearLine | 'refused' | undefined;

@@ -16,37 +16,37 @@ export interface LinkServerOptions {
   /** 'tcp://127.0.0.1:0' takes a free port */
   endpoint: string;
   keys: KeyPair;
-  /** who may connect; see AllowList */
+  /** Decides which keys may connect; see AllowList. */
   allowed: Gatekeeper;
-  /** kinds of messages that are taken; others are dropped and counted */
+  /** Accepted message kinds. Other messages are dropped and counted. */
   words: Vocabulary;
   log: Logger;
-  /** where clients of this process find this server */
+  /** Registry through which clients in this process find this server. */
   nearby?: Nearby | undefined;
   /**
-   * First message of a connection, of a format this build reads. `connection` names it until it is
-   * gone; the same client that connects anew gets another one. Return false to refuse.
+   * Receives a connection's first message, after the format version has been checked. Return false
+   * to refuse the link. A client that reconnects gets a new `connection` id.
    */
   onHello(connection: string, hello: Head): boolean;
   onMessage(connection: string, head: Head, frames: Buffer[]): void;
-  /** A part of a large message came: the other side lives. */
+  /** A piece of a large message has arrived, which shows that the client is alive. */
   onPiece?(connection: string): void;
-  /** Something could not be sent because the connection is no more. */
+  /** The connection has ended. For a socket, only a failed send reveals this. */
   onGone(connection: string): void;
 }
 
 export interface LinkCounts {
-  /** handshakes with keys that are not allowed, hellos under names that are not theirs */
+  /** Handshakes with keys that are not allowed, and hellos with a false identity. */
   refused: number;
-  /** messages that were no messages, or came before hello */
+  /** Messages that were malformed or came before the hello. */
   dropped: number;
 }
 
 const MAX_HEARTBEATS_MS = 3000;
-/** The socket does not tell when a connection ends, so a large message may stay unfinished. */
+/** Timeout of a partly received message. The socket does not report when a connection ends. */
 const ABANDONED_MS = 60_000;
 
-/** The listening side of links: a ROUTER under CURVE that lets in keys of a list only. */
+/** The listening side of links: a ROUTER socket with CURVE that accepts only allowed keys. */
 export class LinkServer {
   readonly #socket: Router;
   readonly #options: LinkServerOptions;
@@ -55,7 +55,7 @@ export class LinkServer {
   readonly #greeted = new Set<string>();
   readonly #takePieces = new Set<string>();
   readonly #arriving = new Map<string, Arriving>();
-  /** connections without a socket */
+  /** In-process connections. */
   readonly #near = new Map<string, NearLine>();
   readonly #unlist: () => void;
   #refusedNear = 0;
@@ -120,7 +120,7 @@ export class LinkServer {
     return server;
   }
 
-  /** With the port that was taken. */
+  /** The bound endpoint, with its actual port. */
   get endpoint(): string {
     return this.#socket.lastEndpoint ?? this.#options.endpoint;
   }
@@ -130,7 +130,7 @@ export class LinkServer {
     return { refused, dropped: this.#dropped };
   }
 
-  /** Never waits. What is sent to a connection that is gone is lost, and `onGone` tells. */
+  /** Never blocks. A message to a closed connection is lost, and `onGone` is called. */
   send(connection: string, head: object, frames: readonly Uint8Array[] = []): void {
     const line = this.#near.get(connection);
     const message = [JSON.stringify(head), ...frames];
@@ -140,7 +140,7 @@ export class LinkServer {
         this.#outbox.send([Buffer.from(connection, 'latin1'), ...each]);
   }
 
-  /** Tells a connection that it is not wanted, and counts it. */
+  /** Sends a refusal to the client, and counts it. */
   refuse(connection: string, code: ErrorCode, message: string): void {
     this.#options.log.warn({ code }, `refused a link: ${message}`);
     this.send(connection, { t: 'refused', code, message });
@@ -148,7 +148,7 @@ export class LinkServer {
     this.#takePieces.delete(connection);
   }
 
-  /** Takes nothing from this connection any more, until it says hello again. */
+  /** Ignores this connection's messages until its next hello. */
   forget(connection: string): void {
     this.#greeted.delete(connection);
     this.#takePieces.delete(connection);
@@ -200,7 +200,7 @@ export class LinkServer {
       else if (!this.#greeted.has(connection)) this.#dropped++;
       else this.#options.onMessage(connection, head, frames.slice(1));
     } catch (error) {
-      // A field of a wrong shape must not end the link for everyone.
+      // One malformed message must not stop the server for all clients.
       this.#dropped++;
       this.#options.log.warn({ err: error, kind: head.t }, 'a message could not be handled');
     }

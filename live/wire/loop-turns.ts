@@ -1,14 +1,14 @@
 import { createHistogram, performance } from 'node:perf_hooks';
 
 /**
- * Synchronous time, ns, of those turns of this process's event loop in which a message came in or a
- * tick was due: from the first of them until the loop has come to its end. Idle turns do not count.
+ * Histogram of busy event loop turns, in ns: from the first message or tick of a turn until the
+ * turn ends. Idle turns are not recorded.
  */
 export const loopTurns = createHistogram();
 
 let since = 0;
 
-/** To be called first thing by whatever the loop calls; costs nothing but at a turn's first call. */
+/** Call at the start of each message or tick handler. Only the first call in a turn does work. */
 export function turnBegins(): void {
   if (since !== 0) return;
   since = performance.now();

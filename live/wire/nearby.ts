@@ -1,24 +1,24 @@
 import type { Gatekeeper } from './zap.ts';
 
-/** One end of a connection: what it does with what comes from the other. */
+/** The receiving end of an in-process connection. */
 export interface NearEnd {
   take(frames: Buffer[]): void;
-  /** the other end is gone */
+  /** Called when the other end has closed. */
   gone(): void;
 }
 
-/** A server that processes of the same process may reach without a socket. */
+/** A server that clients in the same process can reach without a socket. */
 export interface NearServer {
   readonly allowed: Gatekeeper;
-  /** A client came; what it says goes to the end that is returned. */
+  /** Accepts a client. The returned end receives the client's messages. */
   accept(connection: string, line: NearLine): NearEnd;
 }
 
 type Frame = Uint8Array | string;
 
 /**
- * One direction of a connection. What is sent arrives in order and in a later turn of the loop, as
- * with a socket: nobody is called back while it still speaks.
+ * One direction of an in-process connection. As with a socket, messages arrive in order and in a
+ * later event loop turn, so a sender is never re-entered.
  */
 export class NearLine {
   readonly #to: () => NearEnd;
@@ -34,7 +34,7 @@ export class NearLine {
     if (this.#queue.push(frames) === 1) setImmediate(() => this.#deliver());
   }
 
-  /** What was sent before still arrives; then the other end is told. */
+  /** Delivers the queued messages, then notifies the other end. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -52,14 +52,14 @@ export class NearLine {
 }
 
 /**
- * Servers of this process by their public key: gateway and hosts of `nbos up` are one process, and
- * need neither sockets nor encryption between them. Keys are checked all the same.
+ * Registry of the servers in this process, by public key. Under `nbos up` the gateway and hosts
+ * share a process and need neither sockets nor encryption. Keys are still checked.
  */
 export class Nearby {
   readonly #servers = new Map<string, NearServer>();
   #connections = 0;
 
-  /** Returns the end of it. */
+  /** Registers a server, and returns a function that unregisters it. */
   add(publicKey: string, server: NearServer): () => void {
     this.#servers.set(publicKey, server);
     return () => {
@@ -68,8 +68,8 @@ export class Nearby {
   }
 
   /**
-   * Connects to the server with this key: the line to speak over, 'refused' when it does not let
-   * `publicKey` in, undefined when there is none in this process.
+   * Connects to the server with `serverKey` and returns the line for sending to it. Returns
+   * 'refused' if it does not allow `publicKey`, and undefined if it is not in this process.
    */
   connect(serverKey: string, publicKey: string, end: NearEnd): NearLine | 'refused' | undefined {
     const server = this.#servers.get(serverKey);

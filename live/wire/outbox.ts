@@ -7,8 +7,8 @@ export interface Sender {
 }
 
 /**
- * Sends in order, one message after the other: a socket throws at a second send while one is under
- * way. Never waits; what cannot be sent is given to `onLost` and dropped.
+ * Queues messages and sends them one at a time, because a ZeroMQ socket throws on concurrent sends.
+ * Never blocks. A message that cannot be sent is passed to `onLost` and dropped.
  */
 export class Outbox {
   readonly #socket: Sender;
@@ -30,7 +30,7 @@ export class Outbox {
     if (!this.#pumping) void this.#pump();
   }
 
-  /** Drops what waits. */
+  /** Discards the queued messages. */
   close(): void {
     this.#closed = true;
     this.#queue = [];

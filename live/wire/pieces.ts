@@ -1,15 +1,15 @@
 import type { Head } from './codec.ts';
 
 /**
- * Heartbeats wait behind a message, so a link on which one message takes seconds would be cut. A
- * large message therefore travels as `pieces`, which has the sizes of its frames, and then one
- * `piece` after another. Version 0.1 knows neither, so each side first says `takes-pieces`.
+ * Announces support for split messages, which version 0.1 lacks. Heartbeats queue behind a message,
+ * so one that takes seconds to send would time the link out. A large message therefore travels as
+ * `pieces`, with the sizes of its frames, followed by a series of `piece` messages.
  */
 export const TAKES_PIECES = JSON.stringify({ t: 'takes-pieces' });
 export const MAX_MESSAGE_BYTES = 2 ** 29;
 
 const PIECE_BYTES = 2 ** 18;
-/** A chunk of a blob with its head still goes whole. */
+/** Largest message that is not split. Fits one blob chunk with its head. */
 const WHOLE_BYTES = 2 ** 20 + 2 ** 16;
 const PIECE = JSON.stringify({ t: 'piece' });
 
@@ -19,7 +19,7 @@ export function isLarge(message: Frames): boolean {
   return message.reduce((sum, { length }) => sum + length, 0) > WHOLE_BYTES;
 }
 
-/** The messages to send in its place, with no other between them. */
+/** Splits a large message. The results must be sent with no other message between them. */
 export function inPieces(message: Frames): Frames[] {
   if (!isLarge(message)) return [message];
   const frames = message.map((frame) => (typeof frame === 'string' ? Buffer.from(frame) : frame));
@@ -31,7 +31,7 @@ export function inPieces(message: Frames): Frames[] {
   return messages;
 }
 
-/** A large message that is arriving. */
+/** Reassembles a large message from its pieces. */
 export class Arriving {
   /** performance.now() of the last piece */
   heardAt = performance.now();
@@ -44,7 +44,7 @@ export class Arriving {
     this.#all = Buffer.allocUnsafe(bytes);
   }
 
-  /** Undefined when the head of `pieces` announces no message that a link takes. */
+  /** Starts from a `pieces` head. Undefined if the sizes are invalid or too large. */
   static announced(head: Head): Arriving | undefined {
     const { sizes } = head as Head & { sizes: number[] };
     if (!sizes.every((size) => Number.isSafeInteger(size) && size >= 0)) return undefined;

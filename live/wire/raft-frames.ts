@@ -1,12 +1,12 @@
 import { type Entry, isMessage, type Message, type Snapshot } from '../../core/raft/index.ts';
 
-/** Messages of some groups on their way: the JSON part, and the payloads as frames behind it. */
+/** Encoded Raft messages of several groups: a JSON part, and the payloads as frames. */
 export interface RaftFrames {
   groups: readonly { kernel: string; messages: readonly unknown[] }[];
   frames: readonly Uint8Array[];
 }
 
-/** In JSON, a payload is the number of its frame (text), that number below zero − 1 (bytes), or ''. */
+/** Stands for a payload in JSON: its frame's index for text, -1 - index for bytes, '' if empty. */
 type Reference = number | '';
 
 const NOTHING = new Uint8Array(0);
@@ -27,7 +27,7 @@ export function packGroups(
   return { groups: packed, frames };
 }
 
-/** What of it are messages of a Raft member; anything else is left out. */
+/** Inverse of `packGroups`. Drops anything that is not a valid Raft message. */
 export function unpackGroups(
   groups: readonly unknown[],
   frames: readonly Uint8Array[],

@@ -1,21 +1,21 @@
-/** Where it is said what went wrong; pino fits. */
+/** The subset of pino's logger that is needed here. */
 interface Log {
   warn(fields: object, message: string): void;
 }
 
-/** ms of handling messages without a break; then others on the loop get their turn. */
+/** How long to handle messages before yielding to the event loop. */
 const SLICE_MS = 2;
 /**
- * A link carries the messages of all kernels, so it may read for as long as the rest of the loop
- * took, up to this limit. With less, a busy agent sends more than it reads and never catches up.
+ * A link carries the messages of all kernels, so it may read for as long as the rest of the event
+ * loop took, up to this limit. With less, a busy agent sends more than it reads and never catches
+ * up.
  */
 export const LINK_SLICE_MS = 50;
 const AGAIN_MS = 100;
 
 /**
- * Hands each message of a socket to `take` until the socket is closed. A message that `take` throws
- * on is logged and passed over, and a socket that fails is read again: whoever else speaks over it
- * must be heard.
+ * Passes each message of a socket to `take` until the socket is closed. Errors from `take` are
+ * logged and a failed read is retried, so one bad message cannot cut off other senders.
  */
 export async function receiveAll(
   socket: AsyncIterable<Buffer[]>,
@@ -40,7 +40,7 @@ export async function receiveAll(
         since = performance.now();
         sliceMs = Math.min(mostSliceMs, Math.max(SLICE_MS, since - pausedAt));
       }
-      // Ends by itself only when the socket is closed.
+      // The iteration ends only when the socket is closed.
       return;
     } catch (error) {
       if (closed()) return;

@@ -2,7 +2,7 @@ import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
 import { OpenQuestions } from '../open-questions.ts';
 import type { Head } from './codec.ts';
 
-/** What a request is answered by; `value` is what the kind promises beside ok. */
+/** The answer to request `rq`. The type of `value` depends on the kind of request. */
 export interface Answer extends Head {
   t: 'answer';
   rq: number;
@@ -13,14 +13,14 @@ export interface Answer extends Head {
   value?: unknown;
 }
 
-/** Requests under way over any number of links: numbered, limited in time, failed with their link. */
+/** Tracks pending requests on any number of links. Each fails on timeout or with its link. */
 export class Requests {
   readonly #waiting = new OpenQuestions<string, unknown>();
   #next = 0;
 
   /**
-   * Sends `head` with a number through `send` (false: there is no link) and waits for the answer.
-   * Rejects with the error that was answered, `link-timeout` or `link-lost`.
+   * Numbers `head`, sends it and waits for the answer. `send` returns false if there is no link.
+   * Rejects with the answered error, `link-timeout` or `link-lost`.
    */
   ask(
     link: string,
@@ -40,14 +40,14 @@ export class Requests {
     });
   }
 
-  /** Takes an answer that came over `link`. Late, doubled and strangers' answers are ignored. */
+  /** Settles a request. Ignores answers that are late, duplicated or from the wrong link. */
   settle(link: string, answer: Answer): void {
     const waiting = this.#waiting.take(link, answer.rq);
     if (answer.ok) waiting?.resolve(answer.value);
     else waiting?.reject(errorIn(answer));
   }
 
-  /** Fails everything asked over a link that is no more. */
+  /** Rejects all pending requests of a lost link. */
   failAll(link: string): void {
     for (const { reject } of this.#waiting.takeAll(link)) reject(lost(link, 'request'));
   }

@@ -1,7 +1,7 @@
 const DIGITS =
   '0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#';
 
-/** Bytes, a multiple of 4 of them, as ZeroMQ writes keys (RFC 32). */
+/** Encodes bytes in Z85, ZeroMQ's key format (RFC 32). The length must be a multiple of 4. */
 export function encodeZ85(bytes: Uint8Array): string {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let text = '';
@@ -17,7 +17,7 @@ export function encodeZ85(bytes: Uint8Array): string {
   return text;
 }
 
-/** The bytes of a key that `encodeZ85` wrote; text of 5 characters for each 4 bytes. */
+/** Inverse of `encodeZ85`: every 5 characters become 4 bytes. */
 export function decodeZ85(text: string): Buffer {
   const bytes = Buffer.alloc(Math.floor(text.length / 5) * 4);
   for (let group = 0; group * 4 < bytes.length; group++) {

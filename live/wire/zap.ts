@@ -2,11 +2,11 @@ import type { Logger } from 'pino';
 import { Reply } from 'zeromq';
 import { encodeZ85 } from './z85.ts';
 
-/** Who may connect to the servers of one domain. */
+/** Decides which public keys may connect to a server. */
 export interface Gatekeeper {
-  /** Name of the key's holder, undefined for a stranger. */
+  /** Name of the key's holder, or undefined for an unknown key. */
   nameOf(publicKey: string): string | undefined;
-  /** The key that has a name, undefined for none; left out where nobody asks. */
+  /** The key registered under a name, if any. Optional. */
   keyOf?(name: string): string | undefined;
 }
 
@@ -23,15 +23,15 @@ interface Registered {
 }
 
 /**
- * ZeroMQ asks one handler a process about every handshake (RFC 27). It exists while any server
- * does; each server has a domain of its own, so that several share it.
+ * ZeroMQ authenticates all handshakes of a process through one ZAP handler (RFC 27), which exists
+ * while any server does. Servers share the handler by each having its own domain.
  */
 const domains = new Map<string, Registered>();
 let handler: Reply | undefined;
 let opening: Promise<void> | undefined;
 let made = 0;
 
-/** Puts a gatekeeper before a server. The returned name is the socket's `zapDomain`. */
+/** Registers a server's gatekeeper. Use the returned name as the socket's `zapDomain`. */
 export async function guard(
   gatekeeper: Gatekeeper,
   log: Logger,
@@ -64,7 +64,7 @@ async function open(): Promise<void> {
       await socket.bind('inproc://zeromq.zap.01');
       break;
     } catch (error) {
-      // The name of a handler closed just now is free a moment later.
+      // The address of a handler that has just closed takes a moment to become free.
       if (tries === 100) throw error;
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
@@ -86,7 +86,7 @@ async function answerAll(socket: Reply): Promise<void> {
       await socket.send([version ?? '1.0', id ?? '', code, text, name ?? '', '']);
     }
   } catch (error) {
-    // Closing the socket ends the wait for a request. After anything else nobody could connect.
+    // Closing the socket ends up here. After any other error, reopen it, or nobody could connect.
     if (handler !== socket) return;
     for (const { log } of domains.values()) log.error({ err: error }, 'key checks begin anew');
     socket.close();

@@ -3,8 +3,8 @@ import { hash4 } from '../../core/hash.ts';
 import { normal } from './normal.ts';
 
 /**
- * What a draw is for. Two streams are independent of each other; the numbers are part of every
- * result, so a new stream takes a new number and none is ever reused.
+ * Independent random streams, one for each purpose. Results depend on these numbers, so give a new
+ * stream a new number and never reuse one.
  */
 export const STREAMS = {
   gatewayHop: 1,

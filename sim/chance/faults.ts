@@ -7,7 +7,7 @@ const DAY_MS = 86_400_000;
 /** How long a device stays excluded after a random fault, ms. */
 export const DEVICE_EXCLUDED_MS = 3_600_000;
 
-/** Faults that hold for a while; the others strike at one moment. */
+/** Faults that last for a period. All others happen at a single moment. */
 const LASTING = ['slow-start', 'store-failure', 'scale-out-failure'] as const;
 
 /** A fault that strikes at one moment. */
@@ -16,11 +16,11 @@ export type PointFault = ScheduledFault & {
 };
 
 /**
- * Everything that goes wrong in a run, as pure functions of the configuration. Scheduled faults
- * that strike at one moment are a list; those that last are asked for by time. Random faults of a
- * host or a session are Poisson processes whose k-th gap is a draw for (its ordinal, k), so that
- * hosts can come and go at any time: ask for the next moment after the last one. Shares are a draw
- * for each thing that may fail.
+ * All faults of a run, as pure functions of the configuration. Scheduled point faults are a list;
+ * lasting faults are queried by time. Random faults of a host or session are Poisson processes
+ * whose k-th gap is drawn with the key (ordinal, k), so hosts can come and go at any time: the
+ * caller asks for each next fault after the previous one. Faults given as a share use one draw for
+ * each operation that may fail.
  */
 export class FaultPlan {
   /** Scheduled faults of one moment, by time, equal ones in the order given. */
@@ -88,7 +88,7 @@ export class FaultPlan {
     return pick(uniform(this.#seed, STREAMS.crashedReplica, session, k, 0), replicas);
   }
 
-  /** At least 1 ms after the moment before, so that a process always moves on. */
+  /** Time of the next fault: at least 1 ms after `afterMs`, so that time always advances. */
   #next(stream: Stream, perDay: number, ordinal: number, k: number, afterMs: number): number {
     if (perDay === 0) return Infinity;
     const gapMs = exponential(uniform(this.#seed, stream, ordinal, k, 0), DAY_MS / perDay);
@@ -132,7 +132,7 @@ export class FaultPlan {
 
 interface Window {
   readonly fromMs: number;
-  /** not part of it */
+  /** exclusive */
   readonly untilMs: number;
   readonly level: number;
 }

@@ -5,7 +5,9 @@ import { normal } from './normal.ts';
 
 const BYTES_PER_MB = 1e6;
 const MS_PER_S = 1000;
-/** Most commits of one migration: room for the commit's number beside the attempt in one key. */
+/**
+ * Upper bound on a migration's commits, so that attempt and commit number fit into one draw key.
+ */
 const COMMITS_PER_ATTEMPT = 128;
 
 interface Category {
@@ -13,7 +15,7 @@ interface Category {
   readonly datasets: readonly string[];
 }
 
-/** What the reference's sessions draw from: vision, language, speech. */
+/** The reference implementation's workload categories: vision, language and speech. */
 const CATEGORIES: readonly Category[] = [
   {
     models: ['ResNet-18', 'VGG-16', 'Inception v3'],
@@ -24,19 +26,18 @@ const CATEGORIES: readonly Category[] = [
 ];
 
 /**
- * How long everything takes, compiled from the options of the group `latency` and the shares of
- * slow starts and store failures of the group `faults`. Each method is one draw, a pure function of
- * the seed and its key; times are whole ms, rounded to the nearest.
+ * The simulator's latency model, built from the `latency` options and from the shares of slow
+ * starts and store failures in the `faults` options. Each method is one random draw, a pure
+ * function of the seed and a key. Times are rounded to whole ms.
  *
- * Keys: what belongs to an execution is drawn for (session, cell, attempt). The start of a
- * container is drawn for any three numbers that tell it apart from the other starts of its session,
- * and that of a pool container for (POOL, its ordinal, 0). Hosts and sessions are drawn for their
- * ordinal.
+ * The key for an execution is (session, cell, attempt). For a container start it is any three
+ * numbers that distinguish the start within its session, and for a pool container it is (POOL,
+ * ordinal, 0). For a host or session it is the ordinal.
  */
 export class Latencies {
-  /** Names of the models; `modelOf` and `deviceLoadMs` speak of their positions. */
+  /** Model names. `modelOf` returns an index into this list, and `deviceLoadMs` takes one. */
   readonly models: readonly string[];
-  /** Names of the data sets, likewise. */
+  /** Data set names, indexed like `models`. */
   readonly datasets: readonly string[];
 
   readonly #options: ReturnType<typeof numbersOf>;
@@ -97,9 +98,9 @@ export class Latencies {
   }
 
   /**
-   * The commit that makes a replica the executor; for one replica 0 unless it was measured.
-   * @param changes whether another replica, or none, was it before; without replicas, whether the
-   *   cell returns to a pool container that its session had left
+   * Time to commit the choice of executor. With one replica it is 0 unless measurements are given.
+   * @param changes true if this replica was not the last executor; without replicas, true if the
+   * cell returns to a pool container that its session had left
    */
   electionMs(
     replicas: number,
@@ -154,14 +155,18 @@ export class Latencies {
     return Math.round(ms * this.#startFactor(session, item, attempt));
   }
 
-  /** Until a pool container that a session has left is as a new one; 0 unless it was measured. */
+  /**
+   * Time to reset a pool container after a session has left it; 0 unless measurements are given.
+   */
   renewalMs(session: number, item: number, attempt: number): number {
     const table = this.#measured.renewalMs;
     if (table === undefined) return 0;
     return Math.round(table.at(uniform(this.#seed, STREAMS.renewal, session, item, attempt)));
   }
 
-  /** Start of a container that no cell waits for, as any other unless it was measured. */
+  /**
+   * Time to start a container that no cell waits for. Without measurements, like any other start.
+   */
   openingStartMs(start: 'cold' | 'prewarmed', session: number, item: number, attempt: number) {
     const table = this.#measured.openingStartMs;
     if (table === undefined)
@@ -300,7 +305,7 @@ export class Latencies {
   }
 }
 
-/** In place of the session in the key of a pool container. */
+/** Stands in for the session in the draw key of a pool container. */
 export const POOL = -1;
 
 /** Positions in the lists of names. */
@@ -310,8 +315,8 @@ interface CompiledCategory {
 }
 
 /**
- * The categories that the configured names leave. Names that the reference does not know make one
- * more category, so that a list of one's own works without naming categories.
+ * Restricts the categories to the configured models and data sets. Unknown names form one extra
+ * category, so that users can list their own without defining categories.
  */
 function compileCategories(
   models: readonly string[],

@@ -1,7 +1,9 @@
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Latencies } from './latency.ts';
 
-/** What a session's cells carry with them: state, model and data set, from the trace or drawn. */
+/**
+ * The state size, model and data set of each cell: from the trace if given, else drawn at random.
+ */
 export class SessionTraits {
   private readonly trace: Trace;
   /** model and data set of each name in the trace, as numbers of the latency model */

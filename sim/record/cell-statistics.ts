@@ -3,7 +3,7 @@ import { type FinishedExecution, tctOf } from '../../core/record/cell-row.ts';
 import { floats } from '../../traces/files/growable.ts';
 import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 
-/** GPU sizes that delays are told by: at most 1, at most 4, more; milli-GPUs. */
+/** Upper bounds, in GPU-millis, of the size classes by which delays are reported. */
 const SIZE_BOUNDS = [1000, 4000] as const;
 const NOTICED_DELAY_MS = 5_000;
 
@@ -11,7 +11,7 @@ const NOTICED_DELAY_MS = 5_000;
 export class CellStatistics {
   completed = 0;
   immediate = 0;
-  /** completed cells after the first of their session, and those of them that reused */
+  /** completed cells after the first of their session, and how many of those reused the executor */
   repeated = 0;
   reused = 0;
   readonly stepSums = new Float64Array(STEPS.length);

@@ -1,13 +1,13 @@
 /**
- * How often users come back to a kernel that was stopped without its variables, and what it would
- * cost to make them again. The cost is counted, not simulated.
+ * Counts how often users return to a kernel that was stopped without saving its variables, and the
+ * cost of recomputing them. The recomputation is not simulated.
  */
 export class LostState {
   losses = 0;
   /** thousandths of a GPU times ms */
   rerunGpuMs = 0;
   readonly #longestMs: number;
-  /** by session: the work that made the variables of its present kernel */
+  /** by session: the GPU time that produced the current kernel's variables */
   readonly #work = new Map<number, number>();
   readonly #stopped = new Set<number>();
 

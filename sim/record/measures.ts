@@ -3,16 +3,18 @@ import { type Unit, unitOf } from '../../core/record/columns.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 import type { Summary } from './summary.ts';
 
-/** A number that tells about a run, alone or beside a baseline's run of the same trace and draws. */
+/**
+ * A metric of a run, either on its own or relative to a baseline run with the same trace and seed.
+ */
 export interface Measure {
   /** a column of summary.csv, or a name of its own; the name tells the unit, as for columns */
   readonly name: string;
   readonly label: string;
   /** NaN where it cannot be told */
   readonly of: (run: Summary, baseline?: Summary) => number;
-  /** it compares with the baseline, which is fair only when both have done the same work */
+  /** a comparison with the baseline, valid only if both runs did the same work */
   readonly needsSameWork?: true;
-  /** 0 under many policies; tables for people show it only where it is not */
+  /** 0 under many policies, so tables show it only when it is not 0 */
   readonly isRare?: true;
 }
 
@@ -25,7 +27,9 @@ function column(name: string, label: string): Measure {
   return { name, label, of: (run) => summaryValue(run, name) };
 }
 
-/** Runs of earlier versions did not count the time in which hosts boot. */
+/**
+ * GPU-hours paid. Falls back to provisioned hours for older runs, which did not count boot time.
+ */
 export function paidGpuHours(summary: Summary | undefined): number {
   const paid = summaryValue(summary, 'paid_gpu_hours');
   return Number.isNaN(paid) ? summaryValue(summary, 'provisioned_gpu_hours') : paid;

@@ -64,7 +64,7 @@ export class Output {
     return { cells, events, timeline };
   }
 
-  /** Closes those and writes the others. */
+  /** Closes the streamed reports and writes the remaining ones. */
   close(run: EndedRun, summary: Summary): void {
     for (const writer of this.streams) writer.close();
     writeSessions(this.csv('sessions.csv'), run);

@@ -18,7 +18,7 @@ export interface RecorderTargets {
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
   readonly timeline?: Timeline | undefined;
-  /** cells of which sessions the measures of cells count; default: all */
+  /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
 }
 
@@ -28,8 +28,8 @@ export interface Explained extends Fact {
 }
 
 /**
- * Watches a run and keeps what the reports need: rows of cells and events stream out, sums per
- * session and one column per measure stay.
+ * Observes a run and collects the data for its reports. Rows for cells and events are streamed out;
+ * only per-session sums and one array for each measure stay in memory.
  */
 export class Recorder implements Observer {
   readonly statistics = new CellStatistics();
@@ -38,7 +38,7 @@ export class Recorder implements Observer {
   rejected = 0;
   unfinished = 0;
   busyGpuMs = 0;
-  /** the part of it before the trace ends */
+  /** the part of `busyGpuMs` before the trace ends */
   busyGpuMsAtTraceEnd = 0;
   /** totals when the trace ends; undefined until then */
   atTraceEnd: Totals | undefined;
@@ -67,7 +67,7 @@ export class Recorder implements Observer {
   private readonly traceEndMs: number;
   private readonly targets: RecorderTargets;
   private readonly row: Field[] = [];
-  /** the trace's own names of the jobs that its cells are */
+  /** the trace's job name for each cell */
   private readonly jobs: readonly string[] | undefined;
   private readonly facts: { -readonly [K in keyof CellFacts]: CellFacts[K] };
   private state: State | undefined;
@@ -105,7 +105,7 @@ export class Recorder implements Observer {
     this.jobs = targets.cells === undefined ? undefined : jobNames(trace);
   }
 
-  /** Tells it whose state it watches; called once, before the first event. */
+  /** Sets the scheduler state to observe. Call once, before the first event. */
   watch(state: State): void {
     this.state = state;
   }

@@ -99,7 +99,10 @@ function share(part: number, whole: number): number | null {
   return whole === 0 ? null : part / whole;
 }
 
-/** Percentiles hide a user who waits for hours once. A session without a user is its own. */
+/**
+ * Total and worst-user waiting hours, because percentiles hide a user who waits for hours once. A
+ * session without a user counts as its own user.
+ */
 function waits({ sessions, users }: Trace, recorder: Recorder): Record<string, number> {
   const byUser = new Float64Array(users.length);
   let [all, worst] = [0, 0];

@@ -17,8 +17,8 @@ export class Timeline {
   private step = -1;
 
   /**
-   * `endMs`: the last moment that a row is written for, even when nothing happens until then. The
-   * interval is the smallest multiple of `askedMs` with which that takes `mostRows` or fewer.
+   * Rows are written up to `endMs`, even if the run ends earlier. The interval is the smallest
+   * multiple of `askedMs` that needs at most `mostRows` rows.
    */
   constructor(
     writer: CsvWriter,
@@ -39,7 +39,8 @@ export class Timeline {
   before(at: number, state: State | undefined): void {
     while (this.next <= at) {
       if (state !== undefined) this.sample(this.next, state);
-      // Queues can outlast the trace by any time: the interval doubles with each further tenth.
+      // The run may outlast the trace indefinitely. Beyond `mostRows`, double the interval after
+      // each further tenth of that many rows.
       const beyond = this.writer.rows - this.mostRows;
       if (beyond > 0 && beyond % Math.ceil(this.mostRows / 10) === 0) this.intervalMs *= 2;
       this.next += this.intervalMs;

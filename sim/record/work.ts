@@ -5,13 +5,14 @@ import type { Summary } from './summary.ts';
 /** Two runs whose completed work differs by more than this share have not done the same work. */
 const SAME_WORK = 0.01;
 /**
- * A policy that starts containers for each cell ends a little after the trace. It did not keep up
- * when it ends later by more than the share LATE of the trace, with more than LEFT of the work.
+ * A policy with a container for each cell always ends slightly after the trace. A run counts as
+ * late only if it overran by more than the fraction LATE of the trace's length, and more than the
+ * fraction LEFT of the work remained when the trace ended.
  */
 const LATE = 0.1;
 const LEFT = 0.01;
 
-/** Whether what one run needed can be set against what the other needed. */
+/** Whether two runs completed nearly the same work, so that their costs can be compared. */
 export function isSameWork(run: Summary, baseline: Summary): boolean {
   return ['busy_gpu_hours', 'completed'].every((column) => {
     const base = summaryValue(baseline, column);
@@ -27,7 +28,7 @@ export interface WorkRemark {
   readonly text: string;
 }
 
-/** What there is to say about work that came late or never; mostly nothing. */
+/** Remarks on work that finished late or not at all. Usually there are none. */
 export function workRemarks(run: Summary): WorkRemark[] {
   const of = (column: string): number => summaryValue(run, column);
   const remarks: WorkRemark[] = [];

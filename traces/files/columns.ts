@@ -9,10 +9,10 @@ export const COLUMNS_VERSION = 1;
 /** magic, version, length of the header text */
 const PREFIX_BYTES = 16;
 const READ_BYTES = 16 << 20;
-/** names of a trace; far above any real one, far below what a damaged length could claim */
+/** Sanity limit: far above any real header, but below what a corrupt length could claim. */
 const MAX_HEADER_BYTES = 1 << 30;
 
-/** All of a trace that is not a typed array; its JSON opens the hashed part. */
+/** The trace's fields other than typed arrays. Their JSON is the start of the hashed data. */
 interface Header {
   readonly endMs: number;
   readonly sessions: number;
@@ -46,7 +46,7 @@ function headerBytes(trace: Hashed): Buffer {
     dueInMs: trace.cells.dueInMs,
   };
   const text = Buffer.from(JSON.stringify(header));
-  // Columns of doubles start at a multiple of 8, so that they can be used where they lie.
+  // Pad to a multiple of 8, so that Float64Array views can use the buffer without copying.
   return Buffer.concat([text, Buffer.alloc((8 - (text.length % 8)) % 8, ' ')]);
 }
 

@@ -7,7 +7,7 @@ const GPUS_OF_DEFAULT_HOST = 8;
 const PRICE_OF_DEFAULT_HOST = 24.48;
 const MANY = 1_000_000_000;
 
-/** Members of an entry of the options that are lists. */
+/** The keys of an entry, for each type of option that is a list of objects. */
 export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
   'host-types': [
     'name',
@@ -97,7 +97,7 @@ function bounded(min: number, max: number, whole = false) {
   return whole ? number.int(fault) : number;
 }
 
-/** `atMs` and its like: ms, or a duration. */
+/** Schema of a time such as `atMs`: a number of ms, or a duration string. */
 function moment() {
   return z.preprocess(
     (value) => (typeof value === 'string' ? parseDuration(value) : value),
@@ -106,7 +106,7 @@ function moment() {
 }
 
 const QUANTILE_FORM = 'expected a list of [percent, ms] from 0 to 100 %, both rising';
-/** Empty where another option's points stand in. */
+/** May be empty for options that fall back to another option's quantiles. */
 const QUANTILES_OR_NONE = quantiles(true);
 const QUANTILES = quantiles(false);
 

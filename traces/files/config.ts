@@ -51,7 +51,9 @@ function jsonFault(text: string): string {
   return offset >= text.trimEnd().length ? 'it ends too early' : `unexpected text at ${place}`;
 }
 
-/** Length of the longest start of `text` that JSON could begin with; engines do not always say. */
+/**
+ * Length of the longest valid JSON prefix of `text`. Parse errors do not always give a position.
+ */
 function viableLength(text: string): number {
   let viable = 0;
   let broken = text.length + 1;

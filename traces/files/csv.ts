@@ -16,8 +16,8 @@ const MAX_INT32 = 0x7fffffff;
 const BILLION = 1_000_000_000;
 
 /**
- * A spreadsheet takes these for formulas; a dash and a negative number are harmless. Apostrophes in
- * front count too, so that the one that is added can be told from those of the text.
+ * Text that a spreadsheet would evaluate as a formula; a dash and a negative number are harmless.
+ * Leading apostrophes match too, so that the escape can be distinguished from the text's own.
  */
 const FORMULA = /^'*(?!-\d*\.?\d*$)[=+\-@\t\r]/;
 /** The highest character that FORMULA begins with. */
@@ -26,10 +26,10 @@ const AT_SIGN = 64;
 /** The member of trace.json and run.json that is true where a CSV file has escaped a formula. */
 export const ESCAPES_FORMULAS = 'escapes_formulas';
 
-/** Gives a field's text back as it was before it was written. */
+/** Removes the formula escape from a CSV field. */
 export type Unescape = (field: string) => string;
 
-/** For the CSV files that this trace.json or run.json describes. Older files escape nothing. */
+/** The unescape function for CSV files with this trace.json or run.json. Older files need none. */
 export function unescapeFor(
   header: { readonly [ESCAPES_FORMULAS]?: unknown } | undefined,
 ): Unescape {
@@ -103,13 +103,16 @@ export class CsvWriter {
     this.rows++;
   }
 
-  /** Completes the file under its name. @throws NbosError file-unwritable */
+  /**
+   * Flushes, and renames the file to its final name.
+   * @throws NbosError file-unwritable
+   */
   close(): void {
     this.#flush();
     this.#file.close();
   }
 
-  /** Gives up; the temporary is removed. */
+  /** Discards the temporary file. */
   abort(): void {
     this.#file.abort();
   }

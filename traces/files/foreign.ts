@@ -4,11 +4,11 @@ const TO_CSV = (read: string): string =>
   `Save it as CSV: python -c "import pandas; pandas.${read}('FILE').to_csv('jobs.csv')"`;
 const SAVE_SHEET = 'Save its sheet as CSV there.';
 
-/** A kind of file that is no trace. */
+/** A file type that is not a trace, recognized so that the error can give advice. */
 interface Kind {
-  /** the file begins with one of these, as latin1 text, whatever its capitals */
+  /** magic prefixes as latin1 text, compared case-insensitively */
   readonly starts: readonly string[];
-  /** how far from the start they stand */
+  /** byte offset of the prefix; default 0 */
   readonly at?: number;
   readonly name: string;
   readonly advice: string;
@@ -59,7 +59,7 @@ const KINDS: readonly Kind[] = [
 const START_BYTES = 512;
 
 /**
- * Refuses a file that its first unpacked bytes tell to be no trace.
+ * Rejects a file whose first decompressed bytes identify a known non-trace type.
  * @throws NbosError file-corrupt
  */
 export function refuseForeign(path: string, bytes: Uint8Array): void {

@@ -37,7 +37,7 @@ export class Growable<A extends NumberArray> {
     this.data = grown;
   }
 
-  /** The values in the order of `order` (all of them, as they are, without one); empties itself. */
+  /** Returns the values, permuted by `order` if given, and empties this array. */
   take(order?: Uint32Array): A {
     let out: A;
     if (order === undefined) {
@@ -75,14 +75,14 @@ export class RareColumn<V extends string | number> {
     this.#none = none;
   }
 
-  /** Positions must grow from call to call. */
+  /** `at` must increase from call to call. */
   set(at: number, value: V | undefined): void {
     if (value === undefined || value === this.#none) return;
     this.#fill(at);
     this.#values.push(value);
   }
 
-  /** The values in the order given; undefined where none was set. */
+  /** The column, permuted by `order` if given; undefined if no value was ever set. */
   take(count: number, order: Uint32Array | undefined): readonly V[] | undefined {
     const values = this.#values;
     if (values.length === 0) return undefined;

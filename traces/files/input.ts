@@ -6,7 +6,7 @@ import { MAGIC_BYTES, PACKINGS, type Packing, packingOf } from './unpack.ts';
 
 const CHUNK_BYTES = 1 << 20;
 
-/** Bytes read so far and to read, of the file as it lies on disk. */
+/** Reports bytes read and total bytes, measured on disk (before decompression). */
 export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 
 export type PathKind = 'file' | 'folder';
@@ -28,10 +28,10 @@ function notFound(path: string, error: unknown): NbosError {
 }
 
 /**
- * The content of a file in chunks, unpacked when it is packed (told by its first bytes, whatever
- * its name). `onBytes` sees each chunk before it is handed out.
- * @throws NbosError file-not-found; file-corrupt when packed data is damaged, cut off or of a kind
- * that is not read, when a file is not packed as its name says, or is a known kind of no trace
+ * Reads a file in chunks, decompressing it if its first bytes show a compressed format. `onBytes`
+ * sees each chunk before it is yielded.
+ * @throws NbosError file-not-found; file-corrupt if compressed data is damaged, truncated or
+ * unsupported, if the extension wrongly claims compression, or for a known non-trace file type
  */
 export async function* readBytes(
   path: string,
@@ -90,7 +90,7 @@ async function packingAt(path: string, size: number): Promise<Packing | undefine
   return packing;
 }
 
-/** Sizes on disk of `paths`, those that exist. */
+/** Total size on disk of those `paths` that exist. */
 function sizeOf(paths: readonly string[]): number {
   return paths.reduce(
     (sum, path) => sum + (statSync(path, { throwIfNoEntry: false })?.size ?? 0),
@@ -98,7 +98,7 @@ function sizeOf(paths: readonly string[]): number {
   );
 }
 
-/** Joins the progress of files read one after the other into one. */
+/** Combines the progress of files that are read in sequence into one overall progress. */
 export function joinProgress(
   paths: readonly string[],
   onProgress: OnProgress | undefined,

@@ -1,9 +1,9 @@
-/** Objects and lists inside each other. Real files have about ten levels. */
+/** Maximum nesting depth. Real files have about ten levels. */
 export const MAX_JSON_DEPTH = 200;
 export const TOO_DEEP = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
 
 /**
- * `JSON.parse` for files of users: walking the value by recursion cannot overflow the stack.
+ * `JSON.parse` with a depth limit, so that recursing over a user's file cannot overflow the stack.
  * @throws SyntaxError
  */
 export function parseJson(text: string): unknown {

@@ -13,7 +13,7 @@ import { NbosError } from '../../core/errors.ts';
 
 let temporaries = 0;
 
-/** A name beside `path` for what is not whole yet; unique among processes and inside this one. */
+/** A temporary name next to `path`, unique across processes and calls. */
 export function temporaryName(path: string): string {
   return `${path}.tmp-${process.pid}-${temporaries++}`;
 }
@@ -49,7 +49,10 @@ export function unwritable(path: string, error: unknown): NbosError {
   );
 }
 
-/** Creates a folder and its parents, of that mode. @throws NbosError file-unwritable */
+/**
+ * Creates a folder and its parents with the given mode.
+ * @throws NbosError file-unwritable
+ */
 export function makeFolder(path: string, mode = 0o777): void {
   try {
     makeEach(resolve(path), mode);
@@ -58,7 +61,7 @@ export function makeFolder(path: string, mode = 0o777): void {
   }
 }
 
-/** Not mkdir's own recursion: that never returns where a file system answers ENOENT, as /proc does. */
+/** Avoids recursive `mkdirSync`, which hangs if a file system returns ENOENT, as /proc does. */
 function makeEach(path: string, mode: number): void {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat?.isDirectory()) return;
@@ -73,9 +76,9 @@ function makeEach(path: string, mode: number): void {
 }
 
 /**
- * A file that appears under its name only when it is whole: bytes go to a temporary beside it,
- * which `close` renames into place and `abort` removes. Its folder is created. Writing is
- * synchronous, so memory stays bounded and a full disk is reported by the call that met it.
+ * A file that is written atomically: bytes go to a temporary file, which `close` renames into place
+ * and `abort` removes. Creates the parent folder. Writes are synchronous, so memory stays bounded
+ * and a full disk is reported by the call that hits it.
  */
 export class OutputFile {
   readonly path: string;
@@ -94,7 +97,7 @@ export class OutputFile {
     }
   }
 
-  /** @throws NbosError file-unwritable; the temporary is gone then */
+  /** @throws NbosError file-unwritable, after removing the temporary file */
   write(bytes: Uint8Array): void {
     try {
       for (let at = 0; at < bytes.length; ) at += writeSync(this.#fd, bytes, at);
@@ -109,7 +112,7 @@ export class OutputFile {
     return fstatSync(this.#fd).size;
   }
 
-  /** @throws NbosError file-unwritable; the temporary is gone then */
+  /** @throws NbosError file-unwritable, after removing the temporary file */
   close(): void {
     try {
       const fd = this.#fd;
@@ -122,7 +125,7 @@ export class OutputFile {
     }
   }
 
-  /** Gives up: nothing appears under the name. May be called at any time, more than once. */
+  /** Discards the temporary file. Safe to call at any time, and more than once. */
   abort(): void {
     if (this.#fd >= 0) closeSync(this.#fd);
     this.#fd = -1;
@@ -130,7 +133,10 @@ export class OutputFile {
   }
 }
 
-/** Writes a small file whole. @throws NbosError file-unwritable */
+/**
+ * Writes a small file atomically.
+ * @throws NbosError file-unwritable
+ */
 export function writeWholeFile(path: string, content: string | Uint8Array): void {
   const file = new OutputFile(path);
   file.write(typeof content === 'string' ? Buffer.from(content) : content);

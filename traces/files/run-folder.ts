@@ -16,10 +16,10 @@ import { readVersioned } from './versioned.ts';
 /** Written last: a folder without it is a run that did not finish. */
 export const RUN_FILE = 'run.json';
 export const RUN_FORMAT = 'nbos-run';
-/** 2: GPU-hours and money count until all work is done, not until the trace ends. */
+/** Since version 2, GPU-hours and money count until all work is done, not until the trace ends. */
 export const RUN_VERSION = 2;
 
-/** What run.json holds: the format's own members and whatever the run told. */
+/** The content of run.json: the format's own fields, plus whatever the run recorded. */
 export interface RunRecord {
   readonly format: typeof RUN_FORMAT;
   readonly version: number;
@@ -28,7 +28,7 @@ export interface RunRecord {
 }
 
 export interface CreateOptions {
-  /** take the place of a finished run of that name */
+  /** overwrite a finished run in the folder */
   readonly replace?: boolean;
 }
 
@@ -84,7 +84,10 @@ export class RunFolder {
     return writer;
   }
 
-  /** Writes another file of the run, whole. @throws NbosError file-unwritable */
+  /**
+   * Writes another file of the run atomically.
+   * @throws NbosError file-unwritable
+   */
   write(name: string, content: string | Uint8Array): void {
     writeWholeFile(join(this.path, name), content);
   }
@@ -108,14 +111,14 @@ export class RunFolder {
     writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
   }
 
-  /** Removes the temporaries of writers that were not closed, and the folder where it was new. */
+  /** Discards unclosed writers' temporary files, and the folder if it is new and empty. */
   abort(): void {
     for (const writer of this.#open) writer.abort();
     if (!this.#isNew) return;
     try {
       rmdirSync(this.path);
     } catch {
-      // Whole reports are in it: they stay, and without run.json they are no run.
+      // The folder has completed reports. Keep them: without run.json they do not count as a run.
     }
   }
 }
@@ -140,7 +143,7 @@ export function removeRunFigures(path: string): void {
 }
 
 function removeFilesOfRun(path: string): void {
-  // run.json first: from here on the folder is no finished run.
+  // Remove run.json first, so that a partly deleted folder never looks like a finished run.
   rmSync(join(path, RUN_FILE), { force: true });
   removeRunFigures(path);
   for (const name of readdirSync(path))
@@ -209,8 +212,8 @@ export class ReportTable {
 }
 
 /**
- * Reads a report (packed or not) of a run folder of any version as columns; only those named, when
- * any are. All present columns can be read, and the deprecated ones that the file has.
+ * Reads a report of any version, compressed or not, as columns. `only` limits the columns. All
+ * current columns can be read, and the deprecated ones that the file has.
  * @throws NbosError file-not-found, file-corrupt, format-version, trace-bad-header, trace-bad-value
  */
 export async function readReport(

@@ -7,8 +7,8 @@ import type { ReportName } from '../../core/record/columns.ts';
  */
 
 /**
- * The stored columns that give a column which version 1 lacks: its value is the largest of theirs.
- * Without any, version 1 did not record the column, and it reads as empty.
+ * For each column that version 1 lacks, the stored columns whose maximum gives its value. An empty
+ * list means that version 1 did not record the column, which then reads as empty.
  *
  * A policy either reserved all GPUs that it allocated, or reserved none and allocated only what it
  * committed. So the larger of the two is exactly what was allocated.
@@ -67,7 +67,9 @@ interface TraceFile {
 
 const HOUR_MS = 3_600_000;
 
-/** The present description of the trace that a source of version 1 names, if it names a file. */
+/**
+ * Converts a version 1 source into the current trace description; undefined if it names no file.
+ */
 export function traceOfVersion1(source: Version1Source): TraceFile | undefined {
   if (typeof source.path !== 'string') return undefined;
   const { format, ...options } = source.import ?? {};

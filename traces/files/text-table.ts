@@ -1,10 +1,10 @@
-/** A cell of a table for people; numbers are aligned right and shortened. */
+/** A cell of a text table. Numbers are shortened and right-aligned. */
 export type TableCell = string | number | undefined;
 
 export interface TableOptions {
   /** columns, from 0, whose text is aligned right although it is not a number */
   readonly right?: readonly number[];
-  /** width at which the last column is wrapped; 0 leaves it */
+  /** total width at which the last column wraps; 0 disables wrapping */
   readonly width?: number;
 }
 
@@ -43,7 +43,7 @@ export function textTable(
 
 function cellText(cell: TableCell): string {
   if (cell === undefined) return '';
-  // Names that others chose could hold what moves a terminal's cursor, and forge rows.
+  // Replace control characters: user-chosen names could move the cursor and forge rows.
   return typeof cell === 'string' ? cell.replace(/\p{Cc}/gu, '\uFFFD') : shortNumber(cell);
 }
 

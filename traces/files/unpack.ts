@@ -8,15 +8,15 @@ const CHUNK_BYTES = 1 << 20;
 
 type Bytes = AsyncIterable<Uint8Array>;
 
-/** A kind of packed file: how to tell it, and either how to read it or what unpacks it. */
+/** A compression or archive format: how to detect it, and how to read or unpack it. */
 export interface Packing {
   readonly name: string;
-  /** end of the names of such files */
+  /** file name extension */
   readonly ending: string;
   /** first bytes of such a file, as latin1 text */
   readonly magic: string;
   readonly unpack?: (packed: Readable, path: string) => Bytes;
-  /** command that unpacks FILE, for kinds that no well-kept library reads */
+  /** shell command to suggest, for formats that no well-maintained library reads */
   readonly command?: string;
 }
 
@@ -31,7 +31,7 @@ export const PACKINGS: readonly Packing[] = [
   { name: 'rar', ending: '.rar', magic: 'Rar!', command: 'unrar x FILE' },
 ];
 
-/** As many first bytes as the longest magic has. */
+/** Number of leading bytes to read: enough for the longest magic. */
 export const MAGIC_BYTES = 8;
 
 export function packingOf(start: Buffer): Packing | undefined {

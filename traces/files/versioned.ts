@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 
-/** A kind of JSON file that this program stores. Its two members open every such file. */
+/** A kind of JSON file that this program stores. Every such file starts with these two fields. */
 export interface StoredFormat {
   readonly format: string;
   /** The version that this program writes. It reads this one and all earlier ones. */

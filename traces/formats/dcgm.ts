@@ -6,7 +6,9 @@ import { streamJsonLists } from '../tables/json-stream.ts';
 import { badMember, MS_PER_S } from './fields.ts';
 import { Samples } from './samples.ts';
 
-/** GPU utilisation as Prometheus answers a range query for DCGM_FI_DEV_GPU_UTIL. */
+/**
+ * The importer reads GPU utilisation from the result of a Prometheus range query for this metric.
+ */
 
 const METRIC = 'DCGM_FI_DEV_GPU_UTIL';
 const MOST_NAMES = 0xffff;
@@ -16,12 +18,12 @@ const OWNER_LABELS = ['username', 'user', 'exported_pod', 'pod'];
 
 export interface Utilisation {
   readonly samples: Samples;
-  /** the pods or users that `samples.pod` counts; 0 is a GPU that nobody had */
+  /** the pod or user names that `samples.pod` indexes; 0 is an unassigned GPU */
   readonly owners: readonly string[];
 }
 
 /**
- * Reads one answer, or several that stand one after the other.
+ * Reads one Prometheus response, or several concatenated ones.
  * @throws NbosError file-corrupt, trace-bad-header, trace-bad-value, trace-empty
  */
 export async function readUtilisation(path: string): Promise<Utilisation> {
@@ -59,12 +61,12 @@ export async function readUtilisation(path: string): Promise<Utilisation> {
   return { samples, owners: owners.names };
 }
 
-/** Of a hashed name of a pod: how it ends. */
+/** The suffix of a hashed pod name. */
 const HASHED = /---[0-9a-f]{8}$/;
 
 /**
- * Finds the owner under which the GPUs of a user's server stand: its pod, or the user's own name.
- * KubeSpawner escapes what a pod's name may not hold; from version 7 on it adds a hash instead.
+ * Returns a function that finds the owner index of a user's server, by pod name or user name.
+ * KubeSpawner escapes characters that are illegal in pod names; from version 7 on it adds a hash.
  */
 export function ownerFinder(
   owners: readonly string[],

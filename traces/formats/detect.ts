@@ -10,7 +10,7 @@ import { headOf, widest } from './jobs/headers.ts';
 const LONGEST_SHOWN = 160;
 
 /**
- * Tells the format of a file or folder by its content, never by its name.
+ * Detects the format of a file or folder from its content, never from its name.
  * @throws NbosError format-unknown with the columns that the file has; file-not-found, file-corrupt
  */
 export async function detectFormat(path: string, jsonList = ''): Promise<TraceFormat> {

@@ -11,8 +11,8 @@ const EPSILON = 1e-6;
 export const MOST_GPUS = 1_000_000;
 
 /**
- * GPUs as thousandths. Finer shares round up to a thousandth, shares above one device to whole
- * devices; both are counted in `notes`.
+ * Converts a GPU count to thousandths. Finer fractions round up to a thousandth, and fractions
+ * above one GPU to whole devices; `notes` counts both.
  */
 export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string): number {
   const exact = gpus * MILLIS;
@@ -35,8 +35,8 @@ export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number 
 }
 
 /**
- * The vector of a row with columns `cpu_millis,memory_mb,gpus,vram_mb` from `first` on; empty fields
- * take the share of the GPUs.
+ * Reads the resource vector from the columns `cpu_millis,memory_mb,gpus,vram_mb`, starting at
+ * `first`. Empty fields get the default share for the row's GPUs.
  */
 export function rowShape(row: TableRow, first: number, notes: NoteList): ResourceVector {
   const gpuMillis = rowGpuMillis(row, first + 2, notes);
@@ -72,7 +72,7 @@ export function noteTable(table: Table, notes: NoteList, path: string): void {
     );
 }
 
-/** A bad member of a JSON file. */
+/** Throws a RowFault for an invalid field of a JSON file. */
 export function badMember(where: string, found: unknown, expected: string): never {
   const text = JSON.stringify(found) ?? 'nothing';
   const shown = text.length > 60 ? `${text.slice(0, 60)}…` : text;

@@ -20,7 +20,7 @@ interface Described {
   /** name on the command line, without dashes */
   readonly flag: string;
   readonly unit?: string;
-  /** what it matters to, where that is not every trace */
+  /** the formats that the option applies to, if not all */
   readonly of?: string;
   readonly meaning: string;
 }

@@ -6,16 +6,17 @@ import type { FaultList } from '../tables/faults.ts';
 import type { ImportOptions, TraceFormat } from './import-options.ts';
 import type { Head } from './jobs/headers.ts';
 
+/** Everything that an importer is given to read one source. */
 export interface ImportContext {
   /** file or folder, as the user named it */
   readonly path: string;
-  /** for a trace that does not name itself */
+  /** default for a trace that has no name of its own */
   readonly name: string;
   readonly source: string;
   readonly licence: string;
   readonly options: ImportOptions;
   readonly notes: NoteList;
-  /** what becomes of rows that cannot be read */
+  /** handles rows that cannot be read */
   readonly faults: FaultList;
   readonly onProgress?: OnProgress | undefined;
 }
@@ -28,14 +29,14 @@ export interface Imported {
   readonly hostTypes?: readonly HostType[] | undefined;
 }
 
-/** One format: how to tell it and how to read it. */
+/** An importer for one trace format: detects the format and reads it. */
 export interface Importer<F extends TraceFormat = TraceFormat> {
   readonly format: F;
-  /** one line for people */
+  /** one-line description, for help and error messages */
   readonly title: string;
-  /** a file of this name inside a folder tells the format */
+  /** a folder that contains a file of this name has this format */
   readonly tellingFile?: string;
-  /** whether the first lines of a table are of this format */
+  /** whether a file that starts with these lines has this format */
   readonly tells?: (head: Head) => boolean;
   /**
    * Streams the source into a trace.

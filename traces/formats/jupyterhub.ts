@@ -16,7 +16,7 @@ const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const MINUTE_MS = 60_000;
 /** keeps these draws apart from others with the same seed */
 const CELL_STREAM = 0x68756273;
-/** Beyond so many hours of servers, estimated cells would not fit into memory. */
+/** Above this many server-hours, the estimated cells would not fit into memory. */
 const MOST_ESTIMATED_HOURS = 1e7;
 
 interface ServerEvent {
@@ -27,7 +27,7 @@ interface ServerEvent {
   readonly where: string;
 }
 
-/** One life of a user's server. */
+/** One run of a user's server, from start to stop. */
 interface Visit {
   readonly id: string;
   readonly user: string;
@@ -39,8 +39,8 @@ interface Visit {
 }
 
 /**
- * JupyterHub's event log: each server, from its start to its stop, is a session. Its cells are the
- * times in which its GPUs were busy by --gpu-metrics; without these they are estimated.
+ * Imports JupyterHub's event log: each run of a server is a session. Its cells are the periods in
+ * which --gpu-metrics shows busy GPUs, or are estimated if there are no metrics.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const visits = visitsOf(await readEvents(context), context);
@@ -86,7 +86,7 @@ function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Vis
     const known = servers.get(name) ?? { count: 0, open: undefined };
     servers.set(name, known);
     if (known.open !== undefined) {
-      // A start where a stop was due: the hub has missed the end of a server.
+      // Two starts in a row mean that the hub missed the server's stop.
       known.open.endMs = atMs;
       known.open.isCut = isStart;
       known.open = undefined;
@@ -106,7 +106,9 @@ function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Vis
   return visits;
 }
 
-/** Cells as long as those of a published notebook trace, which fill --busy-share of each session. */
+/**
+ * Generates cells with the durations of a published trace, to fill --busy-share of each session.
+ */
 function addEstimated(
   context: ImportContext,
   builder: TraceBuilder,

@@ -7,7 +7,7 @@ import type { JobFormat } from './jobs/known.ts';
 import { quantityOf } from './jobs/values.ts';
 
 const BYTES_PER_MB = 1e6;
-/** NVIDIA's cards with MIG have seven slices of compute. */
+/** An NVIDIA GPU with MIG has seven compute slices. */
 const MIG_SLICES = 7;
 const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu(\.shared)?|gpu\.intel\.com\/(i915|xe))$/;
 
@@ -20,16 +20,16 @@ function listAt(value: unknown, path: string): readonly unknown[] {
   return Array.isArray(list) ? list : [];
 }
 
-/** Kubernetes writes all times in one form, in which text order is time order. */
+/** Kubernetes timestamps have a fixed format, so they sort correctly as strings. */
 function sorted(times: readonly unknown[]): string[] {
   return times.filter((time) => typeof time === 'string').sort();
 }
 
-/** What a pod's containers ask for together; undefined where none names such a resource. */
+/** The weighted sum of a pod's resource requests; undefined if no container has such a resource. */
 function sumOf(pod: Json, weightOf: (resource: string) => number): number | undefined {
   let sum: number | undefined;
   for (const container of listAt(pod, 'spec.containers')) {
-    // A request that is not given is the limit.
+    // A missing request defaults to the limit.
     const [limits, requests] = ['limits', 'requests'].map((of) => at(container, `resources.${of}`));
     for (const [name, amount] of Object.entries({ ...(limits as Json), ...(requests as Json) }))
       if (weightOf(name) > 0) sum = (sum ?? 0) + weightOf(name) * quantityOf(String(amount));
@@ -49,7 +49,7 @@ function startOf(pod: Json): unknown {
       at(status, `${state}.startedAt`),
     ),
   );
-  // A container that was lost with its node has no start, or that of 1970.
+  // A container that was lost with its node has no start time, or one in 1970.
   const created = String(at(pod, 'metadata.creationTimestamp'));
   const [first] = sorted(starts).filter((time) => time >= created);
   return first ?? (phase === 'Pending' ? undefined : at(pod, 'status.startTime'));
@@ -59,7 +59,7 @@ function endOf(pod: Json): unknown {
   if (!['Succeeded', 'Failed'].includes(String(at(pod, 'status.phase')))) return undefined;
   const statuses = listAt(pod, 'status.containerStatuses');
   const ends = sorted(statuses.map((status) => at(status, 'state.terminated.finishedAt')));
-  // An evicted pod has no containers any more, only the time at which its conditions changed.
+  // An evicted pod has no container statuses, so use the last change of its conditions.
   const changes = listAt(pod, 'status.conditions').map((each) => at(each, 'lastTransitionTime'));
   return sorted([startOf(pod), ...(ends.length > 0 ? ends : changes)]).at(-1);
 }

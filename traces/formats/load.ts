@@ -20,16 +20,16 @@ import { IMPORTERS } from './index.ts';
 const MS_PER_HOUR = 3_600_000;
 
 export interface LoadOptions extends Partial<ImportOptions> {
-  /** default 'auto': told by the content */
+  /** default 'auto': detected from the content */
   readonly format?: TraceFormat | 'auto';
   /** hosts that cells must fit (`oversize` says what happens to those that do not); default: any */
   readonly hostTypes?: readonly HostType[] | undefined;
-  /** labels for a trace that does not bring its own */
+  /** defaults for a trace that has no such metadata of its own */
   readonly name?: string;
   readonly source?: string;
   readonly licence?: string;
   readonly onProgress?: OnProgress | undefined;
-  /** gets the rows that cannot be read, instead of what --bad-rows says */
+  /** collects unreadable rows, overriding --bad-rows */
   readonly faults?: FaultList;
 }
 
@@ -45,8 +45,8 @@ export interface LoadedTrace {
 }
 
 /**
- * Reads a trace of any format; packed files are unpacked. Sessions are cut and oversized cells
- * treated as the options say.
+ * Reads a trace of any format, compressed or not. Splits sessions and handles oversized cells
+ * according to the options.
  * @throws NbosError that names file, row and column or option
  */
 export async function loadTrace(path: string, options: LoadOptions = {}): Promise<LoadedTrace> {
@@ -96,7 +96,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   };
 }
 
-/** Where every row was left out, the first fault says more than that nothing is there. */
+/** If every row was rejected, reports the first row's error instead of just "empty". */
 function emptied(error: unknown, { path, faults }: ImportContext): unknown {
   const [fault] = faults.list();
   if (!(error instanceof NbosError && error.code === 'trace-empty') || !fault) return error;

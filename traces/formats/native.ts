@@ -31,7 +31,9 @@ import type { ImportContext, Imported, Importer } from './importer.ts';
 const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
 const MOST_INDEX = 0xfffffffe;
 
-/** A native folder, from its binary columns when they are those of the CSV files, else from these. */
+/**
+ * Reads a native folder: from its binary columns if they match the CSV files, else from the CSV.
+ */
 async function read(context: ImportContext): Promise<Imported> {
   const header = readNativeHeader(context.path);
   const seed = header.seed ?? undefined;
@@ -69,8 +71,8 @@ async function readBinary(
 }
 
 /**
- * Whether the CSV files are those that trace.json describes. Their content is read only when they
- * are younger than the binary columns, which a copy of the folder can cause as well as an edit.
+ * Whether the CSV files match trace.json. They are hashed only if they are newer than the binary
+ * columns, which can result from an edit or from copying the folder.
  */
 async function tablesUnchanged(
   folder: string,

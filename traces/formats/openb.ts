@@ -6,7 +6,7 @@ import { JOB_FORMATS } from './jobs/known.ts';
 
 const NODE_COLUMNS = ['sn', 'cpu_milli', 'memory_mib', 'gpu', 'model'] as const;
 const MB_PER_MIB = 1.048576;
-/** neither list tells GPU memory: pods and nodes get the same share per GPU */
+/** neither list gives GPU memory, so pods and nodes get the same amount per GPU */
 const VRAM_MB_PER_GPU = 16_000;
 const MOST_MIB = 1e9;
 const MOST_GPUS = 100_000;

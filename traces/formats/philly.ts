@@ -14,8 +14,8 @@ type Json = Record<string, unknown>;
 const table = jobImporter('philly', JOB_FORMATS.philly);
 
 /**
- * Microsoft's Philly trace: batch jobs, each a session. The CSV has one run a job and its virtual
- * cluster, kept as the user; the original JSON job log has users and every attempt, each a cell.
+ * Imports Microsoft's Philly trace, one session per batch job. The CSV has one run per job, and its
+ * virtual cluster becomes the user. The original JSON log has users, and each attempt is a cell.
  */
 async function read(context: ImportContext): Promise<Imported> {
   if (!isJobLog(await headOf(context.path))) return table.read(context);
@@ -70,7 +70,7 @@ function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where:
     return;
   }
   const user = typeof job['user'] === 'string' ? job['user'] : '';
-  // Waiting before the first attempt was the old cluster's doing: replay decides its own.
+  // Remove the original cluster's queueing delay: a replay produces its own.
   const moved = first.startMs - submitted;
   if (moved < 0)
     badMember(`${where}.attempts[0].start_time`, listed[0], 'a time not before submitted_time');

@@ -15,14 +15,14 @@ const GPU_FILE = 'gpu.csv';
 const CPU_FILE = 'cpu.csv';
 const MEMORY_FILE = 'memory.csv';
 const MOST_NAMES = 0xffff;
-/** beyond it numbers are surely ms, not s */
+/** larger timestamps must be in ms, not in seconds */
 const MOST_SECONDS = 1e11;
 const MOST_VALUE = 1e18;
 
 /**
- * Utilisation samples of pods as a monitoring system exports them. A session ends
- * when GPU and CPU samples are both missing for long. CPU and memory values have no unit, so they
- * are not used: sessions claim the usual share for their GPUs, as many as they were seen with.
+ * Imports pods' utilisation samples, as exported by a monitoring system. A session ends after a
+ * long gap in both GPU and CPU samples. CPU and memory values have no unit and are ignored: a
+ * session claims the default share for the GPUs seen in its samples.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const { options, notes, path, faults } = context;

@@ -21,9 +21,9 @@ const CELL_OPTIONAL = [...NATIVE_CELL_COLUMNS.slice(8), JOB_COLUMN];
 const SESSION_COLUMNS = ['session_id', 'start_ms', 'end_ms', 'user_id'] as const;
 
 /**
- * A finished run as a trace: its cells.csv with the submissions as they fell in that run, and the
- * session times of the sessions.csv beside it. A cells.csv alone does too: its sessions open and
- * close with their cells, padded by --start-pad and --end-pad.
+ * Imports a finished run as a trace: the submit times from its cells.csv, and the session times
+ * from its sessions.csv. Given only a cells.csv, sessions open and close with their cells, padded
+ * by --start-pad and --end-pad.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const folder = kindOf(context.path) === 'folder';

@@ -6,7 +6,7 @@ import { MS_PER_S } from './fields.ts';
 import type { ImportOptions } from './import-options.ts';
 import type { ImportContext } from './importer.ts';
 
-/** Samples of GPU utilisation, and the cells that they show. */
+/** GPU utilisation samples, and their conversion into cells. */
 
 /** Samples of one kind, as columns, in file order. */
 export class Samples {
@@ -32,7 +32,7 @@ export class Samples {
     });
   }
 
-  /** Of positions in order of time and GPU: without those that repeat the one before. */
+  /** Removes consecutive duplicates from sample positions that are sorted by time and GPU. */
   distinct(order: Uint32Array): Uint32Array {
     const [time, gpu] = [this.timeMs.data, this.gpu.data];
     return order.filter(
@@ -40,7 +40,7 @@ export class Samples {
     );
   }
 
-  /** Of positions in order of time: those from `fromMs` to before `toMs`. */
+  /** The positions in `order`, which is sorted by time, whose samples lie in [fromMs, toMs). */
   between(order: Uint32Array, fromMs: number, toMs: number): Uint32Array {
     const firstAt = (ms: number): number => {
       let [low, high] = [0, order.length];
@@ -55,7 +55,9 @@ export class Samples {
   }
 }
 
-/** The time between samples, ms: as told, else the most common step of one GPU's samples. */
+/**
+ * The sampling interval in ms: --raw-interval, else the most common step between a GPU's samples.
+ */
 export function intervalOf(
   context: ImportContext,
   samples: Samples,
@@ -129,7 +131,7 @@ export function addSampledSession(
     busy = new Set();
     sum = count = 0;
   };
-  /** first sample after the last active one; the end, should the gap prove long */
+  /** time of the first sample after the last active one; the cell ends there if the gap is long */
   let firstIdle = -1;
   const endOf = (): number => {
     const due = lastActive + Math.round(intervalMs);

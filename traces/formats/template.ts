@@ -23,7 +23,7 @@ async function read(context: ImportContext): Promise<Imported> {
   const { options, notes, path } = context;
   let fraction = 1;
   if (options.sample) {
-    // The fraction may stand after the sessions.
+    // Needs an extra pass, because the fraction may follow the sessions in the file.
     fraction = fractionOf(await streamJsonArray(path, 'sessions', () => {}), path);
   }
   const builder = new TraceBuilder();
@@ -125,7 +125,7 @@ function addSession(
     previous = submitMs;
     return cellOf(context, { session, training, place, submitMs });
   });
-  // Only a session that was read whole is added.
+  // Add the session only after all of it has been validated.
   const handle = builder.addSession({
     id,
     startMs,
@@ -188,7 +188,7 @@ function ticks(holder: Json, name: string, where: string): number {
   return Math.round(quantity(holder, name, where, undefined, MOST_TICKS) * TICK_MS);
 }
 
-/** A member that is a number in 0 … `most`; `missing` stands in when it is not there. */
+/** Reads a numeric field in 0 … `most`. `missing` is its default. */
 function quantity(
   holder: Json,
   name: string,

@@ -12,8 +12,8 @@ import { FaultList } from '../tables/faults.ts';
 import { type ClusterSize, oversizeWarnings, warningsOf } from './suspicions.ts';
 
 /**
- * 'error': the trace cannot be used; 'warning': it can, but may not be what it seems; 'note': what
- * was assumed to read it.
+ * One result of checking a trace. 'error': the trace is unusable; 'warning': it is usable but
+ * suspicious; 'note': an assumption made while reading it.
  */
 export interface Finding extends ImportNote {
   readonly severity: 'error' | 'warning' | 'note';
@@ -22,7 +22,7 @@ export interface Finding extends ImportNote {
 }
 
 export interface CheckResult {
-  /** without errors */
+  /** true if there are no errors */
   readonly usable: boolean;
   readonly findings: readonly Finding[];
   /** undefined when it could not be read */
@@ -37,11 +37,12 @@ export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
 };
 
 /**
- * Reads a trace of any format and says what is wrong or odd about it: every sort of bad row, order,
- * cells outside their session (errors, with the first place); what the importer dropped or changed,
- * cells that overlap the one before, sessions repeated or without cells, cron-like sources, wrong
- * checksums, binary columns that differ from their CSV files; and what the cluster cannot run.
- * @throws nothing that is about the trace: that comes back as a finding
+ * Reads a trace of any format and reports what is wrong or odd about it.
+ * - Errors, with their first location: bad rows, wrong order, cells outside their session.
+ * - What the importer dropped or changed, overlapping cells, duplicate or empty sessions, cron-like
+ *   sources, wrong checksums, and binary columns that differ from their CSV files.
+ * - What the cluster cannot run.
+ * @throws nothing about the trace itself: such errors are returned as findings
  */
 export async function checkTrace(
   path: string,
@@ -62,7 +63,7 @@ export async function checkTrace(
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     const { code, message, hint } = error;
-    // Where no row is left, the faults of the rows say why.
+    // If no row is left, the row errors below already explain why.
     if (code !== 'trace-empty' || faults.list().length === 0)
       findings.push({ severity: 'error', code, message, hint, count: 1, first: path });
   }
@@ -88,7 +89,7 @@ async function checkNative(folder: string): Promise<Finding[]> {
   const findings: Finding[] = [];
   const header = readNativeHeader(folder);
   const notes = new NoteList();
-  // They were counted when the trace was loaded.
+  // Ignore bad rows here: they were counted when the trace was loaded.
   const faults = new FaultList(true);
   const tables = await readNativeTables(
     {
@@ -155,10 +156,10 @@ function oddities(trace: Trace): Finding[] {
   return notes.list().map((note) => ({ severity: 'warning', ...note }));
 }
 
-/** `oddities` counts these with their places. */
+/** Warnings that `oddities` already reports, with locations. */
 const COUNTED = ['time-backwards', 'overlap', 'duplicate-cells'];
 
-/** What concerns the trace as a whole. */
+/** Warnings about the trace as a whole. */
 function suspicions(trace: Trace, cluster: CheckedCluster | undefined): Finding[] {
   const { hosts, gpusPerHost = 0 } = cluster ?? {};
   const warnings =

@@ -23,7 +23,7 @@ export const DESCRIBED_QUANTILES = [0.05, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99] as c
 export interface Distribution {
   readonly measure: string;
   readonly unit: string;
-  /** how many values there are; for measures over time, 0: each moment weighs the same */
+  /** number of values; 0 for time-weighted measures */
   readonly count: number;
   readonly mean: number;
   /** at DESCRIBED_QUANTILES; NaN without values */
@@ -32,14 +32,15 @@ export interface Distribution {
 }
 
 export interface OfferedLoad extends ClusterSize {
-  /** busy GPUs of the trace, on average over its length, as a share of the cluster's */
+  /** the trace's time-averaged busy GPUs, as a share of the cluster's GPUs */
   readonly busyShare: number;
   readonly peakBusyShare: number;
-  /** the same of the GPUs that open sessions reserve */
+  /** like `busyShare`, for the GPUs that open sessions reserve */
   readonly reservedShare: number;
   readonly peakReservedShare: number;
 }
 
+/** The statistics of a trace that `nbos trace describe` prints. */
 export interface Description {
   readonly name: string;
   readonly source: string;
@@ -56,11 +57,11 @@ export interface Description {
   readonly topPercentShare: number;
   /** variance over mean of submissions by minute, hour and day; 1 is Poisson */
   readonly dispersion: { readonly minute: number; readonly hour: number; readonly day: number };
-  /** minutes, by sessions' size: three quarters, up to p90, top tenth */
+  /** mean gap in minutes for each of the SIZE_CLASSES of sessions */
   readonly meanGapBySize: readonly number[];
   readonly busyGpuHours: number;
   readonly reservedGpuHours: number;
-  /** the oracle, when only whole hosts of the cluster's size (else 8 GPUs) can be had */
+  /** the oracle's GPU-hours, rounded up to whole hosts of the cluster's size (default 8 GPUs) */
   readonly wholeHostGpuHours: number;
   readonly load?: OfferedLoad;
   readonly warnings: readonly TraceWarning[];

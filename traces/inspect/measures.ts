@@ -28,8 +28,8 @@ export function gapsOf(trace: Trace): GapColumns {
 }
 
 /**
- * The share of each session's time in which a cell runs, of the sessions with cells: durations over
- * the time from opening to closing or to the last reply, whichever is later; at most 1.
+ * For each session with cells, the share of its lifetime in which a cell runs, capped at 1. The
+ * lifetime ends at the close or the last reply, whichever is later.
  */
 export function busyShares(trace: Trace): Float64Array {
   const { sessions, cells } = trace;
@@ -97,7 +97,7 @@ export function openSteps(
     const opening = o < n ? sessions.startMs[opens[o]!]! : Number.POSITIVE_INFINITY;
     const closing = sessions.endMs[closes[c]!]!;
     const time = Math.min(opening, closing);
-    // A session that opens and closes at one moment is counted in before it is counted out.
+    // Process openings first, in case a session opens and closes at the same time.
     while (o < n && sessions.startMs[opens[o]!]! === time) {
       open++;
       gpus += shapes[sessions.shape[opens[o++]!]!]!.gpuMillis;
@@ -184,7 +184,7 @@ export function gpuChangeShare(trace: Trace): number {
   return changing / counted;
 }
 
-/** Bounds of the classes of sessions by cell count: three quarters, up to p90, top tenth. */
+/** Quantiles that divide sessions into classes by cell count. */
 export const SIZE_CLASSES = [0, 0.25, 0.5, 0.75, 0.9, 1] as const;
 
 /** Mean gap in minutes inside each class of sessions by cell count, smallest first. */

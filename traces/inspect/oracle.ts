@@ -32,10 +32,10 @@ export function oracleOf(trace: Trace): Oracle {
   return merge(starts.subarray(0, used).sort(), ends.subarray(0, used).sort(), counts);
 }
 
-/** Room for the number of a GPU count beside a time in one exact double, so that both sort as one. */
+/** A key `time * CODES + index of the GPU count` fits exactly in one double, which sorts fast. */
 const CODES = 2 ** 12;
 
-/** The distinct GPU counts of a trace, and the number of that of each shape. */
+/** The distinct GPU counts of a trace, and each shape's index into them. */
 function gpuCounts(trace: Trace): { counts: readonly number[]; codeOfShape: Uint16Array } {
   const counts = [...new Set(trace.shapes.map((shape) => shape.gpuMillis))];
   assert(counts.length <= CODES, `a trace with ${counts.length} different GPU counts`);

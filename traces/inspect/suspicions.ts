@@ -23,17 +23,17 @@ export interface TraceWarning {
 }
 
 const SECOND_MS = 1_000;
-/** A source is cron-like from this many submissions on … */
+/** Minimum number of submissions for a source to be judged cron-like. */
 const LEAST_SUBMISSIONS = 100;
-/** … when this share of them is followed by another exactly one period later … */
+/** Minimum share of submissions that are followed by another exactly one period later. */
 const PERIODIC_SHARE = 0.5;
-/** … and that is so many times what chance would give at the source's own rate. */
+/** That share must also be this multiple of what chance would give at the source's rate. */
 const OVER_CHANCE = 5;
 const LEAST_PERIOD_MS = 60 * SECOND_MS;
 const TOLERANCE_MS = 1.5 * SECOND_MS;
 const MOST_NAMED = 3;
 
-/** What makes a trace doubtful as a workload of people, or impossible on a cluster. */
+/** Warnings that a trace does not look like human work, or cannot run on the cluster. */
 export function warningsOf(trace: Trace, cluster?: ClusterSize): TraceWarning[] {
   return [
     ...orderWarnings(trace),
@@ -115,7 +115,7 @@ function cronWarnings(trace: Trace): TraceWarning[] {
 
 function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
   const { sessions, cells, users } = trace;
-  // Jobs that nobody owns have one source: the trace.
+  // If jobs have no owners, treat the whole trace as one source.
   if (users.length === 1 && cells.jobs === undefined && jobNames(trace) !== undefined) {
     if (cells.count >= LEAST_SUBMISSIONS) yield ['the trace', cells.submitMs.slice().sort()];
     return;
@@ -161,13 +161,13 @@ function periodOf(submits: Float64Array): number {
   }
   const share = hits / submits.length;
   const span = submits.at(-1)! - submits[0]!;
-  // Times in whole minutes meet by chance far more often than times in seconds.
+  // Times in whole minutes coincide by chance far more often than times in seconds.
   const grain = submits.every((t) => (t - submits[0]!) % 60_000 === 0) ? 60_000 : 2 * TOLERANCE_MS;
   const chance = (submits.length * grain) / span;
   return share >= PERIODIC_SHARE && share >= OVER_CHANCE * chance ? period : 0;
 }
 
-/** The mean of the gaps around `near`, which is in whole seconds: clocks do not tick in whole seconds. */
+/** Refines a period that was rounded to seconds, by averaging the gaps close to `near`. */
 function meanGapNear(submits: Float64Array, near: number): number {
   let [sum, count] = [0, 0];
   for (let i = 1; i < submits.length; i++) {
@@ -179,7 +179,7 @@ function meanGapNear(submits: Float64Array, near: number): number {
   return sum / count;
 }
 
-/** So many GPUs for half of the cells are more likely percent or thousandths of one. */
+/** A median GPU count this high suggests that the column holds percent or thousandths. */
 const ODD_GPUS = 50;
 
 function gpuWarnings({ cells, shapes }: Trace): TraceWarning[] {
@@ -196,7 +196,7 @@ function gpuWarnings({ cells, shapes }: Trace): TraceWarning[] {
   return [{ code: 'odd-gpus', message }];
 }
 
-/** What no host of this size can run. */
+/** Warns of cells and sessions that need more GPUs than one host has. */
 export function oversizeWarnings(trace: Trace, gpusPerHost: number): TraceWarning[] {
   const { sessions, cells, shapes } = trace;
   const isLarge = (shape: number): boolean => shapes[shape]!.gpuMillis > gpusPerHost * 1000;

@@ -10,7 +10,7 @@ export interface SessionInput {
   readonly id: string;
   readonly startMs: number;
   readonly endMs: number;
-  /** at least this much; without it the maximum over the session's cells */
+  /** minimum resources; the session claims at least the maximum over its cells */
   readonly shape?: Readonly<ResourceVector>;
   readonly gpuType?: string;
   readonly user?: string;
@@ -28,8 +28,8 @@ export interface CellInput {
   readonly dataset?: string;
   readonly stateBytes?: number;
   /**
-   * Position inside the session. Give it for all cells or for none: with it, order follows it and
-   * time may not run backwards; without it, cells are ordered by submission.
+   * Position within the session; give it for all cells or for none. With indexes, cells are ordered
+   * by index and their times must not decrease. Without, they are ordered by submission.
    */
   readonly index?: number;
   /** the source's own name of the job, where it is not that of the session */
@@ -42,7 +42,7 @@ export interface CellInput {
 /** Many sessions of one cell each, as columns; names and shapes are given by their numbers in a list. */
 export interface JobColumns {
   readonly count: number;
-  /** distinct */
+  /** must be unique */
   readonly ids: readonly string[];
   readonly submitMs: Float64Array;
   readonly durationMs: Float64Array;
@@ -57,7 +57,7 @@ export interface JobColumns {
 
 export interface NumberedColumn<V> {
   readonly values: readonly V[];
-  /** shorter than the column where the rest is 0 */
+  /** indexes into `values`; missing entries at the end count as 0 */
   readonly numbers: Uint32Array;
 }
 
@@ -67,7 +67,7 @@ export interface TraceMeta {
   readonly licence?: string;
   /** end of the trace; default the last session's end */
   readonly endMs?: number;
-  /** what was taken off the source's times before; default 0 */
+  /** offset already subtracted from the source's times; default 0 */
   readonly originMs?: number;
   /** shift all times so that the first session opens at 0 */
   readonly rebase?: boolean;
@@ -86,7 +86,7 @@ const MOST_WORD = 0xffffffff;
  */
 export class TraceBuilder {
   readonly #ids: string[] = [];
-  /** by id; made when the first one is asked for */
+  /** handles by session id, built on first use */
   #handles: Map<string, number> | undefined;
   readonly #seen = new SeenOnce();
   readonly #start = floats();
@@ -102,7 +102,7 @@ export class TraceBuilder {
   readonly #utilization = bytes();
   readonly #model = shorts();
   readonly #dataset = shorts();
-  /** filled only from the first cell that gives one */
+  /** stays empty until some cell has `stateBytes` */
   readonly #state = floats();
   readonly #index = words();
   readonly #jobs = new RareColumn<string>('');
@@ -144,7 +144,7 @@ export class TraceBuilder {
     return this.#handles.get(id);
   }
 
-  /** Corrects when a session closes, for sources that tell it late. */
+  /** Updates a session's end, for sources that reveal it only later. */
   setSessionEnd(session: number, endMs: number): void {
     this.#end.data[session] = endMs;
   }
@@ -276,7 +276,7 @@ export class TraceBuilder {
     while (this.#state.length < length) this.#state.push(NO_STATE);
   }
 
-  /** The order of the sessions, or undefined when they lie so already. */
+  /** The permutation that sorts the sessions, or undefined if they are already sorted. */
   #sessionOrder(): Uint32Array | undefined {
     const start = this.#start.data;
     const ids = this.#ids;
@@ -287,7 +287,7 @@ export class TraceBuilder {
     return sorted >= ids.length ? undefined : Uint32Array.from(ids.keys()).sort(compare);
   }
 
-  /** Fills `firstCell` and returns the order of the cells, or undefined when they lie so already. */
+  /** Fills `firstCell`. Returns the permutation that sorts the cells, or undefined if sorted. */
   #cellOrder(ofSessions: Uint32Array | undefined, firstCell: Uint32Array): Uint32Array | undefined {
     const count = this.#submit.length;
     const session = this.#session.data;
@@ -356,7 +356,7 @@ export class TraceBuilder {
   }
 }
 
-/** A column's numbers in another list, which `numberOf` fills. */
+/** Translates a column's indexes into those of another list, which `numberOf` fills. */
 function renumbered<V>(
   { values, numbers }: NumberedColumn<V>,
   count: number,
@@ -392,7 +392,7 @@ function lastOf(times: Float64Array): number {
   return last;
 }
 
-/** Makes the first session open at 0; returns what was taken off all times. */
+/** Shifts all times so that the first session opens at 0, and returns the offset subtracted. */
 function rebase(sessions: Trace['sessions'], cells: Trace['cells']): number {
   const first = sessions.startMs[0]!;
   for (const times of [sessions.startMs, sessions.endMs, cells.submitMs]) {

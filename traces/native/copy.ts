@@ -20,11 +20,11 @@ export interface SessionChange extends SessionTimes {
   readonly submitMs?: (cell: number) => number;
   /** new run time of a cell of the trace */
   readonly durationMs?: (cell: number) => number;
-  /** claim what the session claimed, though the cells kept need less; default when all are kept */
+  /** keep the session's resource claim even if the kept cells need less; default if all are kept */
   readonly keepShape?: boolean;
 }
 
-/** Cell `c` of a trace, as a builder takes it for its `session`. */
+/** Converts cell `c` of a trace into a builder's input for `session`. */
 export function cellOf(trace: Trace, c: number, session: number): CellInput {
   const { cells, shapes, models, datasets } = trace;
   return {
@@ -42,7 +42,7 @@ export function cellOf(trace: Trace, c: number, session: number): CellInput {
   };
 }
 
-/** Makes a new trace of sessions of another, changed on the way. */
+/** Builds a new trace from modified copies of another trace's sessions. */
 export class TraceCopy {
   readonly #trace: Trace;
   readonly #builder: TraceBuilder;

@@ -38,9 +38,9 @@ export const NATIVE_CELL_COLUMNS = [
   'state_bytes',
 ] as const;
 
-/** Stands in cells.csv only where jobs have names of their own. */
+/** An optional column of cells.csv, present only if jobs have their own names. */
 export const JOB_COLUMN = 'job_id';
-/** As `JOB_COLUMN`, where jobs have priorities or deadlines. */
+/** Optional columns, present only if jobs have priorities or deadlines. */
 export const PRIORITY_COLUMN = 'priority';
 export const DUE_COLUMN = 'due_in_ms';
 
@@ -49,7 +49,7 @@ export interface FileSum {
   readonly sha256: string;
 }
 
-/** trace.json. What a hand-written one may leave out is optional. */
+/** The content of trace.json. Optional fields may be missing from a hand-written file. */
 export interface NativeHeader {
   readonly format: typeof NATIVE_FORMAT;
   readonly version: number;
@@ -59,7 +59,7 @@ export interface NativeHeader {
   readonly time_unit?: 'ms';
   readonly seed?: number | null;
   readonly end_ms?: number;
-  /** what was taken off the source's times */
+  /** offset subtracted from the source's times */
   readonly origin_ms?: number;
   readonly escapes_formulas?: boolean;
   readonly counts?: { readonly sessions: number; readonly cells: number };
@@ -70,7 +70,7 @@ export interface NativeHeader {
   readonly notes?: readonly ImportNote[];
 }
 
-/** A table of the folder, packed or not. */
+/** The path of a table in the folder, or of its .gz variant if only that exists. */
 export function tablePath(folder: string, name: string): string {
   const plain = join(folder, name);
   const packed = `${plain}.gz`;

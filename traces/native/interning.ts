@@ -9,12 +9,15 @@ const RECENT_NAMES = 1 << 14;
 export class NameList {
   readonly names: string[] = [''];
   readonly #numbers = new Map<string, number>([['', 0]]);
-  /** numbers of names seen lately, by a hash of their bytes */
+  /** cache of recently seen names' numbers, indexed by a hash of their bytes */
   readonly #recent = new Uint32Array(RECENT_NAMES);
   readonly #what: string;
   readonly #most: number;
 
-  /** @param what is counted, for the message; @param most names that the column can number */
+  /**
+   * @param what the kind of names, for the error message
+   * @param most the column's capacity
+   */
   constructor(what: string, most: number) {
     this.#what = what;
     this.#most = most;
@@ -35,7 +38,7 @@ export class NameList {
     return this.names.length - 1;
   }
 
-  /** As `numberOf` for UTF-8 text, without making a string of a name that was seen lately. */
+  /** Like `numberOf` for UTF-8 bytes. Avoids creating a string for a recently seen name. */
   numberOfBytes(buffer: Buffer, start: number, end: number): number {
     if (start === end) return 0;
     let hash = end - start;
@@ -49,7 +52,7 @@ export class NameList {
   }
 }
 
-/** Whether bytes spell `name`; letters beyond ASCII never do. */
+/** Whether the bytes equal `name`. Always false for non-ASCII text. */
 function isWritten(name: string, buffer: Buffer, start: number, end: number): boolean {
   if (name.length !== end - start) return false;
   for (let i = 0; i < name.length; i++)
@@ -64,7 +67,7 @@ export class ShapeList {
   #last = -1;
 
   numberOf(v: Readonly<ResourceVector>): number {
-    // Neighbouring rows mostly ask for the same.
+    // Fast path: consecutive rows usually have the same shape.
     if (this.#last >= 0 && sameShape(this.shapes[this.#last]!, v)) return this.#last;
     const hash = hash4(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
     let numbers = this.#byHash.get(hash);
@@ -89,7 +92,7 @@ function sameShape(a: Readonly<ResourceVector>, b: Readonly<ResourceVector>): bo
   );
 }
 
-/** Renumbers used numbers in order of first use; `fixed` numbers from 0 keep theirs. */
+/** Renumbers indexes in order of first use. The first `fixed` indexes keep their values. */
 export class Renumbering {
   readonly used: number[] = [];
   readonly #to: Int32Array;
@@ -118,11 +121,11 @@ const MOST_DIGITS = 7;
 const DIGIT_0 = 48;
 
 /**
- * Tells whether a name was seen before. Most names are a number, or one behind a word such as
- * `job-`: these cost one bit each.
+ * A compact set of names. Most names are a number with an optional prefix such as `job-`, and these
+ * take one bit each.
  */
 export class SeenOnce {
-  /** a bit for each number, by the text ahead of it and how many digits it has */
+  /** one bit set of numbers for each combination of prefix and digit count */
   readonly #numbers: { readonly prefix: string; readonly digits: number; bits: Uint32Array }[] = [];
   readonly #others = new Set<string>();
 
@@ -146,7 +149,9 @@ export class SeenOnce {
     return isKnown;
   }
 
-  /** The bits of the numbers that follow the first `length` characters of `text`. */
+  /**
+   * The bit set for names with this prefix and digit count; undefined if there are too many sets.
+   */
   #bitsFor(text: string, length: number): Uint32Array | undefined {
     const digits = text.length - length;
     for (const known of this.#numbers) {

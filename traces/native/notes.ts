@@ -3,7 +3,7 @@ import type { ImportNote, Trace } from './trace.ts';
 
 const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
 
-/** What can happen to work on its way from the source into a run, and whether it is then gone. */
+/** The ways in which import can change work, and whether each removes it from the trace. */
 const CHANGES = {
   dropped: { words: 'are left out', isLost: true },
   clipped: { words: 'are clipped off', isLost: true },
@@ -17,12 +17,12 @@ export interface ChangedWork {
   readonly change: keyof typeof CHANGES;
   /** which work, and why */
   readonly what: string;
-  /** thousandths of a GPU times ms; 'unknown': as much as average cells */
+  /** in thousandths of a GPU × ms; 'unknown' is estimated from the average cell */
   readonly amount: number | 'all' | 'unknown';
 }
 
 export function noteText({ code, message, count, first }: ImportNote): string {
-  // What holds for the whole file has no first place.
+  // A note about the whole file has no location.
   const places = first === '' ? '' : ` (${shortNumber(count)}, first: ${first})`;
   return `${code}: ${message}${places}`;
 }
@@ -40,7 +40,7 @@ export function workOf({ cells, shapes }: Trace): number {
   return sum;
 }
 
-/** A share that is neither none nor all is never rounded to look so. */
+/** Formats a share as a percentage, without ever rounding it to 0 or 100 %. */
 export function percentText(share: number): string {
   if (share > 0 && share < 0.001) return 'less than 0.1 %';
   if (share < 1 && share > 0.999) return 'more than 99.9 %';
@@ -62,30 +62,32 @@ export class NoteList {
     else note.count += count;
   }
 
-  /** Says what was taken for granted about the whole file. */
+  /** Records an assumption about the whole file. */
   assume(code: string, message: string): void {
     this.add(code, message, '');
   }
 
-  /** As `add`, without making the place when it is not the first. */
+  /** Like `add`, but builds the location string only for the first occurrence. */
   at(code: string, message: string, row: { where(c: number): string }, c: number): void {
     const note = this.#notes.get(code);
     if (note === undefined) this.#notes.set(code, { message, count: 1, first: row.where(c) });
     else note.count++;
   }
 
-  /** Takes over a note of an earlier import. */
+  /** Restores a note that an earlier import saved. */
   restore({ code, ...note }: ImportNote): void {
     this.#notes.set(code, note);
   }
 
-  /** Says how much work the note of this code concerns, if there is such a note. */
+  /** Records how much work the note with this code affects, if there is such a note. */
   concerns(code: string, change: ChangedWork['change'], amount: ChangedWork['amount']): void {
     const note = this.#notes.get(code);
     if (note !== undefined) this.#changes.set(code, { change, what: note.message, amount });
   }
 
-  /** Gives each changed work its share of the source's GPU-hours, of which `kept` is what is left. */
+  /**
+   * Adds each change's share of the source's GPU-hours to its note. `kept` is the resulting trace.
+   */
   weigh(kept: Trace): void {
     if (this.#changes.size === 0) return;
     const all = workOf(kept);

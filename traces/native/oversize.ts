@@ -13,10 +13,11 @@ const MILLIS = 1_000;
 type Shape = Readonly<ResourceVector>;
 
 /**
- * Makes every cell and session fit the largest host: refuses, drops or clips what does not, and
- * notes how many cells and GPU-hours that concerns. The trace itself when all fits. A session goes
- * with the last of its cells; one that claims more than its remaining cells need is clipped.
- * Under 'error' and 'spread', what `spreads` over several hosts stays; 'spread' drops the rest.
+ * Makes every cell and session fit the largest host by rejecting, dropping or clipping it, and
+ * notes the cells and GPU-hours affected. Returns the same trace if everything fits. A session is
+ * dropped if all its cells are; an oversized session claim is reduced to what its remaining cells
+ * need. Under 'error' and 'spread', shapes that `spreads` accepts are kept; 'spread' drops the
+ * rest.
  * @throws NbosError trace-oversize under 'error'
  */
 export function fitToHosts(
@@ -119,7 +120,7 @@ function rebuild(
       goneSessions++;
       continue;
     }
-    // A claim that fits stays; one that does not follows from the cells that are left.
+    // Keep a session's claim if it fits; otherwise derive it from the remaining cells.
     const shape = fits[own] || kept.length === 0 ? clipped[own] : undefined;
     copySession(trace, builder, { s, kept, clipped, shape });
   }

@@ -5,7 +5,7 @@ import type { Trace } from './trace.ts';
 
 const DAY_MS = 86_400_000;
 
-/** The sessions of each user. A session without a user counts as one. */
+/** Groups sessions by user. A session without a user counts as a user of its own. */
 export function sessionsByUser({ sessions }: Trace): number[][] {
   const byUser = new Map<number, number[]>();
   for (let s = 0; s < sessions.count; s++) {

@@ -8,7 +8,7 @@ import type { Trace } from './trace.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
-/** A session that a cut opens begins this long before its first cell, as in the importer. */
+/** After a split, a session opens this long before its first cell, as in the importer. */
 const START_PAD_MS = 2 * MINUTE_MS;
 
 /**
@@ -118,7 +118,7 @@ export function scaleGaps(trace: Trace, factor: number): Trace {
 }
 
 export interface SplitRequest {
-  /** cut where nothing ran for longer than this; default never */
+  /** split where the session was idle for longer than this; default never */
   readonly gapMs?: number | undefined;
   /** cut where the next cell uses another number of GPUs */
   readonly onGpuChange?: boolean | undefined;
@@ -129,10 +129,10 @@ export interface SplitRequest {
 }
 
 /**
- * Cuts sessions in two or more. Each part after the first opens `startPadMs` before its first cell,
- * or at the last reply before it if that is later; each but the last closes `endPadMs` after its
- * last reply. Parts have the ids `id.1`, `id.2` … and claim the maximum over their own cells, but
- * for sessions that claim more than their cells need, whose parts all do.
+ * Splits sessions into parts with the ids `id.1`, `id.2` … Each part after the first opens
+ * `startPadMs` before its first cell, but not before the previous reply. Each part but the last
+ * closes `endPadMs` after its last reply. A part claims the maximum over its own cells, unless the
+ * session claimed more than its cells need: then every part keeps that claim.
  */
 export function splitSessions(trace: Trace, request: SplitRequest): Trace {
   const { sessions } = trace;

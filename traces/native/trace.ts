@@ -14,11 +14,11 @@ export interface Trace {
   readonly hash: string;
   /** end of the trace, ms: the last session's end, or the end of the window it was cut to */
   readonly endMs: number;
-  /** what was taken off the times of the source, ms: add it to get them back */
+  /** offset in ms subtracted from the source's times; add it to restore them */
   readonly originMs: number;
   /** the distinct resource vectors; `shape` columns index this list */
   readonly shapes: readonly Readonly<ResourceVector>[];
-  /** distinct names; columns of the same stem index these lists, 0 is '' (not given) */
+  /** distinct names, indexed by the columns `gpuType`, `user`, …; index 0 is '' (not given) */
   readonly gpuTypes: readonly string[];
   readonly users: readonly string[];
   readonly models: readonly string[];
@@ -51,7 +51,7 @@ export interface CellColumns {
   readonly dataset: Uint16Array;
   /** bytes of large state that the session holds after this cell; -1 is not given */
   readonly stateBytes: Float64Array;
-  /** the source's own names of the jobs; undefined where it has none besides those of sessions */
+  /** job names from the source; undefined if it has none besides the session ids */
   readonly jobs?: readonly string[] | undefined;
   /** as the source has it, 0 where it is not given; undefined where no cell has one */
   readonly priority?: readonly number[] | undefined;
@@ -59,7 +59,7 @@ export interface CellColumns {
   readonly dueInMs?: readonly number[] | undefined;
 }
 
-/** The source's own name of each cell, where it has any: also that of a session of one cell. */
+/** Each cell's job name: from `cells.jobs`, or the session id if no session has several cells. */
 export function jobNames({ sessions, cells }: Trace): readonly string[] | undefined {
   if (cells.jobs !== undefined) return cells.jobs;
   const names: string[] = [];
@@ -76,9 +76,9 @@ export interface ImportNote {
   readonly code: string;
   readonly message: string;
   readonly count: number;
-  /** place of the first one: file:row:column; '' for what was assumed of the whole source */
+  /** location of the first occurrence as file:row:column; '' for a note on the whole source */
   readonly first: string;
-  /** of a note about work that was left out, clipped or estimated: how much, and its share, 0 … 1 */
+  /** for dropped, clipped or estimated work: its amount, and its share of the total (0 … 1) */
   readonly gpuHours?: number;
   readonly share?: number;
 }

@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Trace } from './trace.ts';
 
-/** A closed range of integers that double precision and the engine hold exactly. */
+/** Whether `ms` is a non-negative integer that a double represents exactly. */
 function isTime(ms: number): boolean {
   return ms >= 0 && ms <= Number.MAX_SAFE_INTEGER && ms === Math.floor(ms);
 }

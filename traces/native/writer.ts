@@ -35,9 +35,9 @@ const NO_UTILIZATION = 255;
 export interface WriteOptions {
   /** seed that the trace was made with */
   readonly seed?: number | undefined;
-  /** take the place of a trace folder of that name */
+  /** overwrite an existing trace in the folder */
   readonly replace?: boolean;
-  /** of the import; those about work stay with the trace */
+  /** the import's notes; those about changed work are saved with the trace */
   readonly notes?: readonly ImportNote[];
 }
 
@@ -115,8 +115,8 @@ const FILES_OF_TRACE = [HEADER_FILE, COLUMNS_FILE].concat(
 );
 
 /**
- * Replaces the trace that is there. The old folder steps aside first, so that there is never half
- * of each trace. Other files in it are the user's, and move to the new folder.
+ * Replaces an existing trace. The old folder is renamed first, so that two traces are never mixed.
+ * The user's other files in it move to the new folder.
  */
 function moveIntoPlace(folder: string, target: string): void {
   const old = temporaryName(target);
@@ -206,7 +206,7 @@ function cellsBySubmission({ sessions, cells }: Trace): Uint32Array {
   const { ids, firstCell, count } = sessions;
   const order = new Uint32Array(cells.count);
   if (count === cells.count) {
-    // One cell a session: they may lie in order already.
+    // With one cell per session, the cells may already be in order.
     let c = 0;
     while (c < count && (c === 0 || isBefore(c - 1, c))) order[c] = c++;
     if (c === count) return order;

@@ -13,8 +13,8 @@ export interface SessionSizes {
 }
 
 /**
- * Cell counts of `sessions` sessions, one from each n-th of the profile's table, in ascending order.
- * With `cells`, counts are scaled until they sum to exactly that many.
+ * Draws the sessions' cell counts in ascending order, by stratified sampling of the profile's
+ * table. With `cells`, the counts are scaled to sum to exactly that number.
  */
 export function drawSizes(
   profile: Profile,
@@ -55,7 +55,7 @@ function scaledTo(drawn: Float64Array, cells: number): Uint32Array {
     else high = middle;
   }
   const counts = Uint32Array.from(drawn, (count) => Math.max(1, Math.floor(count * low)));
-  // What rounding left over goes to the largest sessions, where it changes least.
+  // Give the rounding remainder to the largest sessions, where it matters least.
   let missing = cells - totalAt(low);
   for (let s = counts.length - 1; missing > 0; s = s === 0 ? counts.length - 1 : s - 1) {
     counts[s]!++;

@@ -37,11 +37,11 @@ export function fitLives(
 ): Float64Array {
   const lives = livesOf(times, sizes);
   const n = lives.length;
-  // Swaps keep the total, so no order of swaps helps where that is too much.
+  // Swaps preserve the total length, so they cannot help if that exceeds the total limit.
   const largest = n - 1;
   if (sumOf(lives) > sumOf(limits)) refuse(sizes.cells[largest]!, limits[largest]!);
   for (let s = n - 1; s >= 0; s--) {
-    // Neighbours by size keep the dependence on size; wider circles only when they are full.
+    // Prefer sessions of similar size, to keep the dependence on size. Widen only if they are full.
     for (let reach = Math.max(8, n >> 5); lives[s]! > limits[s]!; reach *= 4) {
       shorten(s, reach, times, sizes, lives, limits, uniform);
       if (reach > n && lives[s]! > limits[s]!) refuse(sizes.cells[s]!, limits[s]!);
@@ -74,7 +74,7 @@ function shorten(
     for (let attempt = 0; attempt < TRIES; attempt++) {
       const other = s + Math.round((2 * uniform() - 1) * reach);
       if (other < 0 || other >= lives.length || other === s) continue;
-      // The last think slot of a session is no think time.
+      // A session's last think slot is unused, because no cell follows it.
       const slots = sizes.cells[other]! - (item < cells ? 0 : 1);
       const theirs = sizes.firstCell[other]! + Math.floor(uniform() * slots);
       const gain = column[at]! - column[theirs]!;

@@ -53,7 +53,7 @@ export function drawGpus(
   return { ...plan, changeAt };
 }
 
-/** The choice at rank `u` among those owed something, in order of size; `not` is left out. */
+/** Picks a GPU choice by inverting `u` over the weights `owed`, excluding the choice `not`. */
 function pick(owed: readonly number[], u: number, not: number): number {
   let total = 0;
   for (let g = 0; g < 3; g++) if (g !== not) total += Math.max(owed[g]!, 1e-9);

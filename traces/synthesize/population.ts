@@ -21,21 +21,23 @@ export interface PopulationRequest {
   readonly gapFactor: number;
 }
 
-/** The files are 30 days long; no session of theirs is longer. */
+/** The published traces are 30 days long, which also limits the length of a session. */
 export const FILE_HOURS = 720;
-/** Sessions of a longer trace begin anywhere in it. */
+/** Edge preference for longer traces, in which sessions start almost uniformly. */
 const EVEN_PLACES = 0.6;
 const MINUTE_MS = 60_000;
 /** A session opens this long before its first cell, as in the importer of the real file. */
 const START_PAD_MIN = 2;
-/** Phases of dense and of sparse work last about 50 cells: correlation of a phase with the next cell's. */
+/**
+ * Autocorrelation from cell to cell, so that phases of dense or sparse work last about 50 cells.
+ */
 const PHASE_MEMORY = 0.98;
 const PHASE_NEWS = Math.sqrt(1 - PHASE_MEMORY ** 2);
 
 /**
- * Sessions over `hours` hours: cell counts first; then for each session its tendency to long runs
- * and long absences, negatively correlated; its cells' durations and think times by inversion of
- * the tables; swaps until all fit; GPUs; and a start where it fits.
+ * Generates sessions over `hours` hours. It draws cell counts, then each session's tendencies to
+ * long runs and long absences (negatively correlated), then durations and think times by inverting
+ * the quantile tables. It swaps those until all sessions fit, and finally draws GPUs and starts.
  */
 export function synthesizePopulation(request: PopulationRequest): Trace {
   const { profile, sessions, hours, seed } = request;
@@ -66,7 +68,7 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
   return assemble(request, sizes, times, gpus, starts, lives);
 }
 
-/** The longest life of each session, minutes: up to 7 % less than what there is. */
+/** Each session's maximum lifetime in minutes: up to 7 % below the available time. */
 function drawLimits({ sessions, hours }: PopulationRequest, uniform: () => number): Float64Array {
   const most = Math.min(hours, FILE_HOURS) * 60 - START_PAD_MIN - 1;
   return Float64Array.from({ length: sessions }, () =>

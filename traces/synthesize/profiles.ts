@@ -1,6 +1,6 @@
 /**
- * What the two published AdobeTrace files look like, as quantile tables: the synthesiser knows
- * nothing else about them. Durations and think times are whole minutes.
+ * The profiles describe the two published AdobeTrace files as quantile tables, which are all that
+ * the synthesiser knows about them. Durations and think times are whole minutes.
  */
 export type ProfileName = 'adobe-15s' | 'adobe-60s';
 
@@ -29,7 +29,7 @@ export interface Profile {
   readonly thinkBySize: SizeEffect;
   /** correlation of a session's mean duration score with its mean think score */
   readonly sessionCorrelation: number;
-  /** the same of a cell's duration with the think time after it, inside a session */
+  /** correlation of a cell's duration with the following think time, within a session */
   readonly cellCorrelation: number;
   /** share of the variance inside a session that lies between its phases of dense and sparse work */
   readonly phaseShare: number;
@@ -40,7 +40,7 @@ export interface Profile {
   readonly gpuCorrelation: number;
   /** strength of the preference for weekdays, as `drawStarts` takes it */
   readonly weekdayPreference: number;
-  /** the same of the first and last days of the trace: 0 is none, 1 the arcsine law */
+  /** strength of the preference for the trace's first and last days; 1 is the arcsine law */
   readonly edgePreference: number;
 }
 
@@ -66,7 +66,7 @@ const GPU_BY_SIZE_15S: GpuTendency = [
   [1.0, 0.12, 0.28, 0.6],
 ];
 
-/** Chosen for the GPU-hours of the file: its long cells use more GPUs than its many short ones. */
+/** Tuned to match the file's GPU-hours: its long cells use more GPUs than its many short ones. */
 const GPU_BY_SIZE_60S: GpuTendency = [
   [0.0, 0.1, 0.15, 0.75],
   [0.5, 0.14, 0.2, 0.66],
@@ -114,7 +114,7 @@ const THINK_BY_SIZE: SizeEffect = [
   [0.99, 0.15, 0.82, 0.3],
 ];
 
-/** The means of middling sessions moved by `shift`: their busy share is what the file's median shows. */
+/** Shifts the means of mid-sized sessions, so that their busy share matches the file's median. */
 function shiftedMiddle(effect: SizeEffect, shift: number): SizeEffect {
   return effect.map(([size, mean, deviation, between]) => [
     size,

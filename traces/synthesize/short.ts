@@ -21,9 +21,9 @@ export interface WindowRequest {
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
 /**
- * In two days of production data sessions live 21 h (median) and 25.7 % of the reserved GPU time is
- * busy, far from the month-long sessions of the files: so notebooks idle for 8 h count as left, and
- * stay open for 20 h after their last reply.
+ * In two days of production data, sessions live 21 h (median) and 25.7 % of the reserved GPU time
+ * is busy, unlike the month-long sessions of the files. To match that, a session is split after 8
+ * idle hours, and stays open for 20 h after its last reply.
  */
 const LEFT_AFTER_MS = 8 * HOUR_MS;
 const OPEN_AFTER_MS = 20 * HOUR_MS;
@@ -31,7 +31,7 @@ const OPEN_AFTER_MS = 20 * HOUR_MS;
 const MARGIN_HOURS = 48;
 const POPULATIONS = 8;
 const DRAWS = 60;
-/** Enough acceptable draws to choose the most typical from; one draw of many sessions is typical. */
+/** Acceptable draws to choose the most typical from. Above LARGE sessions, one draw suffices. */
 const CHOICE = 5;
 const LARGE = 300;
 /** GPU-weighted share of reserved time that is busy in two days of production data. */
@@ -64,10 +64,10 @@ export function synthesizeWindow(request: WindowRequest): Trace {
   return renamed(request, best);
 }
 
-/** Sessions of a month, cut where notebooks were left, enough of them for the window. */
+/** A month of sessions, split at long idle gaps, with enough of them to fill the window. */
 function populationFor(request: WindowRequest, attempt: number): Trace {
   const { profile, hours, seed, gapFactor } = request;
-  // About 3 of 10 are open at a moment, and 0.5 % open in an hour; more where that was too few.
+  // About 30 % are open at any moment, and 0.5 % open per hour. Later attempts add more.
   const needed = request.sessions / (0.29 + 0.005 * hours);
   const whole = synthesizePopulation({
     profile,

@@ -12,7 +12,7 @@ export interface StartRoom {
   readonly earliestMin: number;
   /** minute by which the last reply is due */
   readonly spanMin: number;
-  /** how strongly weekdays are preferred; brings the weekday effect of the files */
+  /** how strongly weekdays are preferred, to reproduce the published traces' weekly pattern */
   readonly weekdayPreference: number;
   /** how strongly either end of the trace is preferred; 1 is the arcsine law, 0.5 nearly even */
   readonly edgePreference: number;
@@ -47,9 +47,9 @@ export function drawStarts(
 }
 
 /**
- * Turns a uniform number into a place, 0 … 1, that is the more often near either end the larger
- * `preference`. Recording cuts the sessions that are open when it begins or ends, so many touch an
- * edge; spread evenly, sessions would leave the first and last days of the trace half empty.
+ * Maps a uniform number to a position in 0 … 1, biased toward both ends as `preference` grows.
+ * Recording cuts the sessions that are open at its start or end, so many touch an edge. Uniform
+ * positions would leave the first and last days of the trace half empty.
  */
 function placeInSlack(u: number, preference: number): number {
   const low = Math.sin((Math.PI / 2) * u) ** (2 * preference);

@@ -11,13 +11,13 @@ export interface SynthesisRequest {
   /** length of the trace, hours */
   readonly hours: number;
   readonly seed: number;
-  /** total number of cells, by scaling the cell counts of all sessions; from 720 hours on */
+  /** total number of cells, reached by scaling all sessions; only for 720 hours or more */
   readonly cells?: number | undefined;
   /** think times are multiplied by this; default 1 */
   readonly gapFactor?: number | undefined;
-  /** most GPUs reserved at one moment; below 720 hours */
+  /** most GPUs reserved at one moment; only below 720 hours */
   readonly peakGpus?: number | undefined;
-  /** bounds of the GPU-weighted busy share of reserved time, 0 … 1; below 720 hours */
+  /** bounds on the GPU-weighted busy share of reserved time, 0 … 1; only below 720 hours */
   readonly busyShare?: readonly [least: number, most: number] | undefined;
 }
 
@@ -66,7 +66,7 @@ export interface DemoRequest {
 
 const DEMO_GPUS = 240;
 const DEMO_PEAK = 0.95;
-/** Inside 24 to 28 %, so that small differences in what counts as busy do not leave that. */
+/** Slightly narrower than 24 to 28 %, to allow for small differences in what counts as busy. */
 const DEMO_BUSY = [0.245, 0.275] as const;
 
 /**

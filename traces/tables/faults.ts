@@ -1,11 +1,11 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 
-/** A fault of one row of a table, or of one element of a JSON list, that the others do not have. */
+/** An error that affects only one row of a table, or one element of a JSON list. */
 export class RowFault extends NbosError {
   /** file:line:column */
   readonly where: string;
   readonly what: string;
-  /** the same for all faults of one sort, whatever the value found */
+  /** groups errors of the same kind, regardless of the value found */
   readonly sort: string;
 
   constructor(code: ErrorCode, where: string, what: string, sort = what) {
@@ -24,7 +24,7 @@ export interface CountedFault {
   readonly first: string;
 }
 
-/** Decides what becomes of rows that cannot be read: the first ends the import, or all are counted. */
+/** Handles unreadable rows: either aborts the import at the first, or skips and counts them. */
 export class FaultList {
   readonly #goesOn: boolean;
   readonly #sorts = new Map<string, CountedFault>();
@@ -33,10 +33,10 @@ export class FaultList {
     this.#goesOn = goesOn;
   }
 
-  /** Throws `error` again unless it is about one row and rows may be left out. */
+  /** Counts a row's error if rows may be skipped. Rethrows in all other cases. */
   take(error: unknown): void {
     if (!this.#goesOn || !(error instanceof RowFault)) throw error;
-    // The member of a JSON list has no column, but a path with positions.
+    // In JSON the location is a path: strip its indexes, so that similar errors are grouped.
     const column = error.where.slice(error.where.lastIndexOf(':') + 1).replaceAll(/\[\d+\]/g, '[]');
     const key = `${error.code}/${column}/${error.sort}`;
     const { count = 0, first = error.where } = this.#sorts.get(key) ?? {};
@@ -44,7 +44,7 @@ export class FaultList {
     this.#sorts.set(key, { code: error.code, message, count: count + 1, first });
   }
 
-  /** Reads one element of a JSON list. */
+  /** Runs `read` for one element of a JSON list, and passes any error to `take`. */
   attempt(read: () => void): void {
     try {
       read();
@@ -53,7 +53,7 @@ export class FaultList {
     }
   }
 
-  /** The faults counted so far, one entry a sort, the most frequent first. */
+  /** The errors counted so far, one entry per kind, most frequent first. */
   list(): CountedFault[] {
     return [...this.#sorts.values()].sort((a, b) => b.count - a.count);
   }

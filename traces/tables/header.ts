@@ -11,27 +11,27 @@ export interface Header {
   readonly line: number;
   readonly separator: Separator;
   readonly names: readonly string[];
-  /** what stands before the decimals of numbers */
+  /** the decimal separator */
   readonly mark: DecimalMark;
-  /** lines that begin with this character are no rows */
+  /** lines that begin with this character are comments */
   readonly comment?: string;
   /** set where the rows are JSON objects */
   readonly json?: 'lines' | 'array';
   /** dotted path of the array, where it lies inside an object */
   readonly list?: string;
-  /** the value of a column in such an object */
+  /** extracts a column's value from a JSON row */
   readonly member?: (object: Record<string, unknown>, column: number) => unknown;
-  /** set where fields are never quoted: joins again what a separator inside a field has split */
+  /** for formats that never quote: rejoins a field that was split at a separator inside it */
   readonly rejoin?: (fields: readonly string[]) => readonly string[];
 }
 
 const SEPARATORS = [',', ';', '\t', '|'] as const;
 const MOST_ROWS_LOOKED_AT = 200;
 const HEAD_CHARACTERS = 65_536;
-/** Titles and blank lines may stand above a header, but not more than this. */
+/** The header must be within this many lines; titles and blank lines may precede it. */
 const MOST_LINES_ABOVE = 20;
 
-/** The first characters of a file: whole lines, unless the first one is longer than that. */
+/** Reads the start of a file, about HEAD_CHARACTERS long. The last line may be cut off. */
 export async function readHead(path: string): Promise<string> {
   let head = '';
   for await (const chunk of readText(path)) {
@@ -55,7 +55,7 @@ export function headersIn(head: string): Header[] {
   return headers;
 }
 
-/** Between commas a point is no thousands' mark, unless another number says so. */
+/** Infers the decimal separator. If the numbers are ambiguous, assumes '.' except in ';' files. */
 export function markIn(lines: readonly string[], separator: Separator): DecimalMark {
   const rows = lines.slice(0, MOST_ROWS_LOOKED_AT);
   const fields = rows.flatMap((line) => splitLine(line.trimEnd(), separator));
@@ -83,7 +83,7 @@ export function splitLine(line: string, separator: Separator): string[] {
   }
 }
 
-/** Position of the column called `wanted`, whatever its capitals, spaces and dashes; -1 for none. */
+/** Finds a column, ignoring case, spaces, dashes and underscores. -1 if it is absent. */
 export function columnIn(names: readonly string[], wanted: string): number {
   const exact = names.indexOf(wanted);
   if (exact >= 0) return exact;

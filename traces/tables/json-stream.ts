@@ -17,7 +17,9 @@ const CLOSE_OBJECT = 125;
 type Json = Record<string, unknown>;
 
 export interface JsonLists {
-  /** dotted path of the list; '' for a file that is one; undefined for all lists outside others */
+  /**
+   * dotted path of the list; '' if the file itself is the list; undefined for all outermost lists
+   */
   readonly list: string | undefined;
   /** the file may hold several documents, one after the other */
   readonly many?: boolean;
@@ -26,8 +28,8 @@ export interface JsonLists {
 }
 
 /**
- * Reads one large array of objects inside a JSON file, element by element: the whole file when
- * `key` is null, else the member at that dotted path of the object that the file is.
+ * Streams one large array of objects from a JSON file. The array is the whole file if `key` is
+ * null, else the member at that dotted path of the top-level object.
  * @returns the other members of the object ({} when `key` is null)
  * @throws NbosError as `streamJsonLists`
  */
@@ -41,9 +43,9 @@ export function streamJsonArray(
 }
 
 /**
- * @returns what stands outside the lists of the last document
- * @throws NbosError file-corrupt for text that is not JSON, ends early or nests too deep;
- * trace-bad-header when a list that was named is not there
+ * @returns the last document, with its streamed lists left empty
+ * @throws NbosError file-corrupt for invalid, truncated or too deeply nested JSON; trace-bad-header
+ * if the named list is missing
  */
 export async function streamJsonLists(path: string, lists: JsonLists): Promise<Json> {
   const splitter = new Splitter(path, lists);
@@ -53,12 +55,13 @@ export async function streamJsonLists(path: string, lists: JsonLists): Promise<J
   return splitter.finish();
 }
 
+/** Scans JSON text incrementally, and parses the elements of the wanted lists one by one. */
 class Splitter {
   readonly #path: string;
   readonly #lists: JsonLists;
   /** text outside the lists, which are left out as [] */
   #outside = '';
-  /** begun element */
+  /** text of the current element so far */
   #element = '';
   /** names of the open objects and arrays outside the lists */
   readonly #keys: string[] = [];
@@ -119,13 +122,13 @@ class Splitter {
     return list === '' ? {} : (this.#document as Json);
   }
 
-  /** At a bracket that opens outside the lists. */
+  /** Handles an opening bracket outside the lists. */
   #open(text: string, from: number, at: number): number {
     const isArray = text.charCodeAt(at) === OPEN_ARRAY;
     this.#keys.push(this.#lastString);
     if (!isArray) return from;
     const name = this.#keys.slice(1).join('.');
-    // No path leads into an array that is passed over.
+    // Mark the key as an array, so that no dotted path matches anything nested in it.
     this.#keys[this.#keys.length - 1] += '[]';
     const isInArray = this.#keys[0]!.endsWith('[]') && this.#depth > 1;
     if (isInArray || name !== (this.#lists.list ?? name)) return from;
@@ -137,7 +140,7 @@ class Splitter {
     return at + 1;
   }
 
-  /** At a bracket that closes outside the lists. */
+  /** Handles a closing bracket outside the lists. */
   #close(text: string, from: number, at: number): number {
     this.#keys.pop();
     if (this.#depth > 0) return from;
@@ -153,7 +156,7 @@ class Splitter {
     this.#outside = '';
   }
 
-  /** At a comma or a closing bracket that may end an element or the list. */
+  /** Handles a comma or closing bracket that may end an element or the list. */
   #boundary(text: string, from: number, at: number, code: number): number {
     if (this.#listDepth === 0) return from;
     if (this.#depth < this.#listDepth) {
@@ -182,7 +185,7 @@ class Splitter {
     this.#lists.onElement(element as Json, this.#position++, this.#list);
   }
 
-  /** What lies between the elements of a list that was named must be blank. */
+  /** In a named list, only whitespace is allowed between the objects. */
   #between(): void {
     if (this.#lists.list !== undefined && this.#element.trim() !== '')
       throw corrupt(

@@ -10,10 +10,10 @@ export type Json = Record<string, unknown>;
 type JsonTable = Pick<Header, 'json' | 'list'>;
 
 const OBJECTS_LOOKED_AT = 100;
-/** Of a list inside a row, so many elements become columns. */
+/** How many elements of a list inside a row become columns. */
 const ELEMENTS_NAMED = 8;
 const MOST_COLUMNS = 10_000;
-/** Lists that are the table wherever they stand. Of others, the longest one is. */
+/** Preferred names of the array of rows. Otherwise the longest array is used. */
 const USUAL_LISTS = ['sessions', 'items', 'jobs'];
 const SURELY_LONGEST = 1_000;
 
@@ -24,7 +24,7 @@ export interface JsonSearch {
   readonly isThorough?: boolean;
 }
 
-/** Ends a reading early. */
+/** Thrown to stop reading early. */
 const ENOUGH = new Error('seen enough');
 
 async function untilEnough(reading: Promise<unknown>): Promise<void> {

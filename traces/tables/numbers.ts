@@ -1,4 +1,4 @@
-/** What stands before the decimals of a file's numbers; 'unclear' where no number tells. */
+/** A file's decimal separator; 'unclear' if its numbers do not reveal it. */
 export type DecimalMark = '.' | ',' | 'unclear';
 
 const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?$/;
@@ -7,10 +7,10 @@ const COMMA_GROUPS = /^[+-]?\d{1,3}((,\d{3})+\.\d+|(,\d{3}){2,})$/;
 /** 1.234,5 and 1.234.567 */
 const POINT_GROUPS = /^[+-]?\d{1,3}((\.\d{3})+,\d+|(\.\d{3}){2,})$/;
 const DECIMAL_COMMA = /^[+-]?\d+,\d+$/;
-/** 1,234 and 1.234: either a thousand times the other */
+/** 1,234 and 1.234: ambiguous, since the mark may separate decimals or thousands */
 const ONE_GROUP = /^[+-]?[1-9]\d{0,2}([.,])\d{3}$/;
 
-/** The mark that the fields of some rows have before decimals, if these agree. */
+/** The decimal separator that these fields use, if they are consistent. */
 export function decimalMarkIn(fields: Iterable<string>): DecimalMark {
   const marks = new Set<DecimalMark>();
   for (const field of fields) {
@@ -23,15 +23,15 @@ export function decimalMarkIn(fields: Iterable<string>): DecimalMark {
   return mark !== undefined && marks.size === 1 ? mark : 'unclear';
 }
 
-/** Whether `text` is one of two numbers, and nothing tells which. */
+/** Whether `text` could be two different numbers, because the decimal separator is unknown. */
 export function isAmbiguous(text: string, mark: DecimalMark): boolean {
   return mark === 'unclear' && ONE_GROUP.test(text.trim());
 }
 
-/** The number that a text stands for; NaN for any other text, and for one that may mean two. */
+/** Parses a number. NaN for other text, and for an ambiguous number. */
 export function parseDecimal(text: string, mark: DecimalMark = '.'): number {
   const value = Number(plain(text.trim(), mark));
-  // + 0 makes -0 a plain 0, which would hash differently.
+  // Adding 0 turns -0 into 0, since the two would hash differently.
   return Number.isFinite(value) ? value + 0 : Number.NaN;
 }
 

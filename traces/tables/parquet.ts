@@ -4,7 +4,10 @@ import { kindOf, type OnProgress } from '../files/input.ts';
 
 const MAGIC = 'PAR1';
 
-/** Whether a file is in Apache's columnar format. @throws NbosError file-not-found */
+/**
+ * Whether a file is in the Apache Parquet format.
+ * @throws NbosError file-not-found
+ */
 export async function isParquet(path: string): Promise<boolean> {
   if (kindOf(path) === 'folder') return false;
   const start: Buffer[] = [];

@@ -9,16 +9,16 @@ const SPACE = 32;
 const MINUS = 45;
 const DOT = 46;
 const DIGIT_0 = 48;
-/** So many digits always fit a double's 53 bits, and 10 to that power is exact. */
-/** Longer strings cut out of a text keep the whole text in memory. */
+/** Longest field to slice from the text: a longer slice would keep all the text in memory. */
 const SHORT = 12;
+/** This many digits always fit a double's 53 bits, and 10 to that power is exact. */
 const EXACT_DIGITS = 15;
 const GROUP_DIGITS = 3;
 const POWERS_OF_10 = Array.from({ length: EXACT_DIGITS + 1 }, (_, i) => 10 ** i);
 
 /**
- * One row of a table. `c` is a column's position in the list that the reader was asked for. Every
- * refusal names file:line:column. Valid only inside the callback that got it.
+ * One row of a table, valid only during the callback that receives it. `c` is a column's index in
+ * the list of requested columns. Every error names file:line:column.
  */
 export class TableRow {
   readonly path: string;
@@ -27,7 +27,7 @@ export class TableRow {
   line = 0;
   #buffer: Buffer = Buffer.alloc(0);
   #isAscii: boolean | undefined;
-  /** the buffer as text, where that is plain: cutting short fields out of it is faster */
+  /** the buffer as a string if it is ASCII; slicing short fields from it is faster than decoding */
   #text: string | undefined;
   #starts = new Uint32Array(64);
   #ends = new Uint32Array(64);
@@ -82,12 +82,12 @@ export class TableRow {
     return value;
   }
 
-  /** The field as a number as it stands there; NaN for anything else. */
+  /** The field as a number, without a range check; NaN if it is not numeric. */
   numberOrNaN(c: number): number {
     return this.#parse(c);
   }
 
-  /** The number of the field's text, without spaces around it, in a list of names. */
+  /** The index of the trimmed field in `list`, which adds it if it is new. */
   numberIn(c: number, list: NameList): number {
     const position = this.#positions[c]!;
     if (position < 0) return 0;
@@ -130,12 +130,12 @@ export class TableRow {
     this.refuse('trace-bad-value', c, `found ${found}; expected ${expected}`, sort);
   }
 
-  /** Refuses the row for another reason; `sort` is the same for all faults of one sort. */
+  /** Rejects the row. `sort` groups errors of the same kind. */
   refuse(code: ErrorCode, c: number, what: string, sort: string): never {
     throw new RowFault(code, this.where(c), what, sort);
   }
 
-  // What follows is for the reader that fills the row.
+  // The remaining methods are for the reader that fills the row.
 
   /** @param positions of the columns asked for among `fileColumns`; -1 where absent */
   open(fileColumns: readonly string[], positions: readonly number[], mark: DecimalMark): void {
@@ -167,7 +167,7 @@ export class TableRow {
     return true;
   }
 
-  /** Empty fields after the last column are left over from a spreadsheet. */
+  /** Checks the number of fields. Trailing empty fields, which spreadsheets leave, are allowed. */
   expectFields(count: number): void {
     const expected = this.#fileColumns.length;
     if (count === expected) return;
@@ -225,7 +225,7 @@ export class TableRow {
         return parseDecimal(this.#raw(position), this.#mark);
       }
     }
-    // Three decimals may be thousands.
+    // Exactly three digits after the dot may be a thousands group.
     const isPlain = decimals !== GROUP_DIGITS || this.#mark === '.';
     if (digits === 0 || digits > EXACT_DIGITS || !isPlain)
       return parseDecimal(this.#raw(position), this.#mark);

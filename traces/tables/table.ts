@@ -10,30 +10,32 @@ import { readText, type TextOptions } from './text.ts';
 
 export { TableRow } from './table-row.ts';
 
-/** Longest line that is read: beyond it a file is no table of ours. */
+/** Longest line accepted. A file with longer lines is probably not a table. */
 export const MAX_LINE_BYTES = 1 << 20;
 
 export interface TableColumns {
   readonly required: readonly string[];
   readonly optional?: readonly string[];
-  /** for a file whose first line is a row already: where its columns are told */
+  /** overrides header detection, as for a file whose first line is already data */
   readonly header?: Header | undefined;
 }
 
 export interface TableOptions extends Omit<TextOptions, 'onEncoding'> {
-  /** what becomes of rows that cannot be read; by default the first one is thrown */
+  /** handles unreadable rows; by default the first one throws */
   readonly faults?: FaultList | undefined;
 }
 
-/** What was read: rows without the header, and the columns of the file that nobody asked for. */
+/**
+ * The result of reading: the number of data rows, and the file's columns that were not requested.
+ */
 export interface Table {
   readonly rows: number;
   readonly ignored: readonly string[];
-  /** set where the text is in no form of Unicode */
+  /** set only if the text is not in a Unicode encoding */
   readonly encoding?: string | undefined;
 }
 
-/** What the splitter does at a byte; all others belong to fields. */
+/** Byte classes for the line splitter. All other bytes are field content. */
 const SEPARATOR = 1;
 const LINE_END = 2;
 const QUOTE = 3;
@@ -44,11 +46,10 @@ const RETURN_BYTE = 13;
 const QUOTE_BYTE = 34;
 
 /**
- * Reads a table, packed or not, row by row: text with any usual separator, JSON or Parquet.
- * `onRow` gets one row object, filled anew for each row; its fields are named by position in
- * `required` followed by `optional`, whatever their order in the file. Rows are split here, because
- * that is several times faster; from the first field on that holds a quote or a line break,
- * csv-parse reads.
+ * Reads a table row by row, compressed or not: delimited text, JSON or Parquet. `onRow` receives
+ * one reused row object, whose fields are indexed by position in `required` followed by `optional`.
+ * Lines are split here, which is several times faster than csv-parse. That library takes over from
+ * the first field that contains a quote or a line break.
  * @throws NbosError file-not-found, file-corrupt, trace-bad-header, trace-bad-value
  */
 export async function readTable(
@@ -81,13 +82,13 @@ export async function readTable(
   const chunks = readText(path, { ...options, onEncoding });
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
-    // Only the line that the end of the last chunk cut is copied.
+    // Copy only the line that spans the chunk boundary.
     const cut = rest.length === 0 ? 0 : chunk.indexOf(NEWLINE_BYTE) + 1 || chunk.length;
     if (cut > 0) rest = reader.plain(Buffer.concat([rest, chunk.subarray(0, cut)]));
     const whole = chunk.subarray(cut);
     if (reader.quoted || rest.length > 0) rest = Buffer.concat([rest, whole]);
     else rest = reader.plain(whole);
-    // Inside the loop, because leaving it would end the chunks.
+    // Must run inside the loop, because leaving it would close the `chunks` iterator.
     if (reader.quoted) await reader.parseQuoted(prepend(rest, chunks));
     if (reader.quoted) return reader.finish(encoding);
   }
@@ -116,10 +117,11 @@ async function* prepend(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenera
   yield* rest;
 }
 
+/** Splits a table's bytes into rows, and passes each to the callback. */
 class TableReader {
-  /** a field was met that only `parseQuoted` can read: the rest goes through it */
+  /** set at the first field that needs `parseQuoted`, which then reads the rest of the file */
   quoted = false;
-  /** places in the file of the columns that were asked for and are there */
+  /** file positions of the requested columns that exist */
   positions: readonly number[] = [];
   readonly #path: string;
   readonly #columns: TableColumns;
@@ -145,7 +147,10 @@ class TableReader {
     this.#row = new TableRow(path, [...columns.required, ...(columns.optional ?? [])]);
   }
 
-  /** Learns what the file's columns are. @throws NbosError trace-bad-header, file-corrupt */
+  /**
+   * Matches the requested columns against the header.
+   * @throws NbosError trace-bad-header, file-corrupt
+   */
   open(header: Header): void {
     const { names, line, separator } = header;
     this.#header = header;
@@ -177,7 +182,7 @@ class TableReader {
     this.#kinds[0] = ZERO;
   }
 
-  /** Splits whole lines up to the first difficult quote; returns what is left. */
+  /** Splits complete lines until a field needs `parseQuoted`. Returns the unconsumed bytes. */
   plain(buffer: Buffer, isLast = false): Buffer {
     const row = this.#row;
     const kinds = this.#kinds;

@@ -13,16 +13,16 @@ type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be' | 'windows-1252';
 
 export interface TextOptions {
   readonly onProgress?: OnProgress | undefined;
-  /** sees the unpacked file as it is, for a checksum */
+  /** receives the decompressed bytes before decoding, for a checksum */
   readonly onBytes?: ((bytes: Uint8Array) => void) | undefined;
-  /** told when the file is not in UTF-8 */
+  /** called if the file is not in UTF-8 */
   readonly onEncoding?: ((encoding: Encoding) => void) | undefined;
 }
 
 /**
- * The text of a file as UTF-8 in chunks, without byte-order mark: UTF-16 is told by its mark or its
- * zero bytes, and what is not UTF-8 is taken as Windows' western code page.
- * @throws NbosError as `readBytes`; file-corrupt for what is no text
+ * Reads a file as UTF-8 chunks without a byte-order mark. UTF-16 is detected by its BOM or its zero
+ * bytes, and other text that is not UTF-8 is decoded as Windows-1252.
+ * @throws NbosError as `readBytes`; file-corrupt for binary data
  */
 export async function* readText(path: string, options: TextOptions = {}): AsyncGenerator<Buffer> {
   let isFirst = true;
@@ -79,10 +79,7 @@ function wideEncodingOf(start: Buffer): Encoding | undefined {
   return undefined;
 }
 
-/**
- * Whether text that is not plain is UTF-8: a few damaged letters among others do not make it an old
- * code page.
- */
+/** Whether non-ASCII text is UTF-8, tolerating a minority of invalid characters. */
 function isMostlyUtf8(chunk: Buffer): boolean {
   const letters = chunk.toString('utf8').replaceAll(PLAIN, '');
   const damaged = letters.split('\ufffd').length - 1;

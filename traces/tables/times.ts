@@ -25,9 +25,9 @@ export function unorderedDate(text: string): [first: number, second: number] | u
 }
 
 /**
- * `2024-01-01 09:30`, `2024-01-01T09:30:00+08:00`, `1.2.2024`, `1 Feb 2024` and the like as ms since
- * 1970, in the text's own clock where it names no time zone; NaN for anything else, and for
- * 01/02/2024 without an order.
+ * Parses dates such as `2024-01-01 09:30`, `2024-01-01T09:30:00+08:00`, `1.2.2024` and `1 Feb 2024`
+ * to ms since 1970, as UTC if no time zone is given. NaN for anything else, including 01/02/2024
+ * without `order`.
  */
 export function parseInstant(text: string, order?: DateOrder): number {
   const date = dateIn(text, order);
@@ -62,7 +62,7 @@ function dateIn(text: string, order: DateOrder | undefined) {
   match = DATE.yearLast.exec(text);
   if (match !== null) {
     const [, first, separator, second, year] = match as unknown as string[];
-    // Dots are written where the day comes first.
+    // Dates with dots conventionally have the day first.
     const by = order ?? (separator === '.' ? 'dmy' : undefined);
     if (by === undefined) return undefined;
     return by === 'dmy'
@@ -147,7 +147,7 @@ export function parseClock(text: string): number {
     return Math.round(days * DAY_MS + hours * HOUR_MS + minutes * MINUTE_MS + seconds * SECOND_MS);
   }
   const [, days, hours, minutes, seconds] = match;
-  // 30:15 may be half an hour or more than a day.
+  // Ambiguous: 30:15 may be minutes and seconds, or hours and minutes.
   if (days === undefined && seconds === undefined) return Number.NaN;
   if (Number(minutes) > 59 || Number(seconds ?? 0) >= 60) return Number.NaN;
   return Math.round(

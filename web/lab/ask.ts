@@ -5,7 +5,10 @@ import {
 } from '../../live/notebook-status.ts';
 import type { Kernel } from './jupyterlab.ts';
 
-/** Undefined when no answer comes in time. Control is the channel that no running cell blocks. */
+/**
+ * Sends a status request on the control channel, which a running cell does not block. Resolves with
+ * undefined on timeout.
+ */
 export function ask(
   kernel: Kernel,
   content: NotebookRequest,
@@ -26,7 +29,7 @@ export function ask(
     const future = kernel.sendControlMessage({ ...message, buffers: [] }, true);
     const end = (reply?: NotebookReply): void => {
       clearTimeout(timer);
-      // It would wait for an `idle`, which the gateway does not send.
+      // Otherwise the future would wait for an `idle` status, which the gateway does not send.
       future.dispose();
       resolve(reply);
     };

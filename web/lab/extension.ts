@@ -8,7 +8,7 @@ import { STYLE } from './style.ts';
  * webpack and JupyterLab's packages.
  */
 
-/** By package and version. The application registers its own before any extension can. */
+/** Shared modules by package and version. JupyterLab registers its own before any extension. */
 type SharedScope = Record<string, Record<string, { get(): Promise<() => object> }>>;
 
 const PACKAGES = [

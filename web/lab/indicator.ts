@@ -6,7 +6,7 @@ import { detailsOf, summaryOf, toneOf } from './wording.ts';
 
 const POLL_MS = 1_000;
 const ANSWER_MS = 5_000;
-/** Hibernation saves the variables first. */
+/** Timeout of a change request. It is long because hibernation saves the variables first. */
 const CHANGE_MS = 600_000;
 
 /** Puts the button into a notebook's toolbar. It is hidden while the kernel is not one of ours. */
@@ -17,6 +17,7 @@ export function addIndicator(lab: Lab, panel: NotebookPanel): Widget {
   return widget;
 }
 
+/** The toolbar button of one notebook. It polls the kernel's status and opens the menu. */
 class Indicator {
   readonly widget: Widget;
   readonly #lab: Lab;
@@ -32,7 +33,7 @@ class Indicator {
     this.#panel = panel;
     this.widget = new lab.Widget();
     this.widget.addClass('nbos-Indicator');
-    // A spacer takes the room that is left, and pushes none of Jupyter's buttons out of sight.
+    // As a spacer it takes only leftover room, and pushes none of Jupyter's buttons out of view.
     this.widget.addClass('jp-Toolbar-spacer');
     this.widget.node.append(this.#button);
     this.#button.type = 'button';
@@ -82,7 +83,7 @@ class Indicator {
     button.title =
       status === undefined ? 'NotebookOS does not answer.' : detailsOf(status).join('\n');
     this.widget.setHidden(false);
-    // Replacing a part between the two halves of a click would swallow the click.
+    // Replacing the children between mousedown and mouseup would swallow the click.
     if (parts.join('') === button.textContent) return;
     button.replaceChildren(
       ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),

@@ -64,7 +64,7 @@ export interface Menu extends Widget {
   open(x: number, y: number): void;
 }
 
-/** What the packages that `extension.ts` names export. */
+/** The combined exports of the packages listed in `extension.ts`. */
 export interface Lab {
   Widget: new () => Widget;
   MenuSvg: new (options: { commands: Commands }) => Menu;

@@ -72,7 +72,7 @@ function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
     {
       label: 'Open the Dashboard',
       execute: () => window.open(page, '_blank', 'noopener'),
-      // Any kernel can claim to be one of ours, and must not get a script run in this page.
+      // Allow only http(s): any kernel can send this URL, and could inject `javascript:`.
       isEnabled: () => /^https?:\/\//.test(page),
     },
   ];

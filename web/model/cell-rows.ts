@@ -5,7 +5,7 @@ import { refusalOf } from '../../core/hosts/admission.ts';
 import { REFUSALS, type Refusal } from '../../core/record/reasons.ts';
 import type { CellView } from './view.ts';
 
-/** What is kept of a cell that was answered. Times are the scheduler's. */
+/** The page's record of one cell. Times are on the scheduler's clock. */
 export interface CellRow {
   readonly session: number;
   readonly cell: number;
@@ -17,18 +17,18 @@ export interface CellRow {
   readonly host: number;
   readonly migrations: number;
   readonly attempt: number;
-  /** ms by step, as `STEPS` */
+  /** duration of each step in ms, indexed like `STEPS` */
   readonly steps: readonly number[];
   readonly refused: Refused;
 }
 
-/** Why each host could not serve a cell, by number of the host; undefined when none was asked. */
+/** Encoded refusal reasons for a cell, indexed by host; undefined if hosts were not checked. */
 export type Refused = Uint8Array | undefined;
 
 const CODES = Object.keys(REFUSALS) as Refusal[];
 const HAS_REPLICA = 128;
 
-/** Asks every host, as `nbos explain` does. To be called when the cell has begun to wait. */
+/** Records why each host refuses a cell, as `nbos explain` does. Call it when the wait begins. */
 export function refusedBy(state: State, execution: Execution): Refused {
   const session = state.sessions[execution.session];
   if (session === undefined) return undefined;
@@ -53,7 +53,7 @@ export function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
     }));
 }
 
-/** The execution as it stands at `at`: `steps` with the time of the step that is under way. */
+/** A row for the execution as of `at`. `steps` includes the time spent in the current step. */
 export function rowOf(
   execution: Readonly<Execution>,
   status: CellView['status'],
@@ -62,12 +62,12 @@ export function rowOf(
 ): CellRow {
   const steps = execution.steps.slice();
   if (status === 'running' || execution.state === 'suspended') {
-    // The parts of its way from `execute` on are told when it ends.
+    // Steps after `execute` are reported only at the end, so count the elapsed time as `run`.
     const stoodMs = stoodStillMs(execution, at);
     if (execution.state !== 'replying') steps[STEP.run]! += at - execution.executedAt - stoodMs;
     steps[STEP.suspended]! += stoodMs;
   } else if (status === 'waiting') enterStep({ ...execution, steps }, STEP.queue, at);
-  // Written out, because this is done for every cell of a journal.
+  // Explicit fields are faster than a spread, and this runs for every cell of a journal.
   return {
     session: execution.session,
     cell: execution.cell,

@@ -1,58 +1,58 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 
-/** Lines over the same moments, for the chart of time. */
+/** The series of the time chart, all sampled at `times`. */
 export interface Chart {
-  /** s since the epoch, ascending; each value holds from the moment before it to its own */
+  /** seconds since the epoch, ascending; each value covers the interval that ends at its time */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
   /** GPUs that would be busy had every cell started at once */
   readonly oracle: readonly number[];
-  /** mean delay of the cells that were answered, as ClusterDelays counts it, s; null for none */
+  /** mean delay in seconds of the cells completed (see ClusterDelays); null if there were none */
   readonly delay: readonly (number | null)[];
   readonly totals: ChartTotals;
-  /** earlier parts of the journal are still on their way */
+  /** earlier parts of the journal are still loading */
   readonly isLoading: boolean;
 }
 
 /** Sums over the whole chart. */
 export interface ChartTotals {
   readonly provisionedGpuHours: number;
-  /** what cells held, and notebooks that reserve their GPUs */
+  /** GPU-hours allocated to cells and to notebooks that reserve their GPUs */
   readonly heldGpuHours: number;
   /** what the open notebooks would have held, had each kept its GPUs */
   readonly reservedGpuHours: number;
-  /** cells that were answered, and their mean delay, s */
+  /** number of completed cells, and their mean delay in seconds */
   readonly cells: number;
   readonly delay: number;
 }
 
-/** A change to try: the same work on another cluster. */
+/** A what-if scenario: a changed cluster on which to simulate the recorded work. */
 export interface WhatIf {
   readonly policy: string;
-  /** at most so many; 0: as many as there could be */
+  /** maximum number of hosts; 0 keeps that of the real cluster */
   readonly hosts: number;
   /** further options by name, as for --set */
   readonly options: PartialConfig;
 }
 
 export interface WhatIfAnswer extends Simulated {
-  /** what was tried */
+  /** the scenario that was simulated */
   readonly wanted: WhatIf;
-  /** why it could not be, in a sentence; '' when it could */
+  /** why the scenario could not be simulated; '' on success */
   readonly trouble: string;
-  /** the cluster as it was, in the same simulator; or a sentence on why that cannot be simulated */
+  /** simulation of the unchanged cluster as a baseline, or the reason why that failed */
   readonly unchanged: Simulated | string;
 }
 
-/** What one simulation of the recorded work gave. */
+/** The result of one simulation of the recorded work. */
 export interface Simulated {
-  /** as in the chart that it was tried beside */
+  /** the chart's `times` when the simulation started */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
   readonly provisionedGpuHours: number;
-  /** cells that were answered, and their mean delay, s */
+  /** number of completed cells, and their mean delay in seconds */
   readonly cells: number;
   readonly delay: number;
 }

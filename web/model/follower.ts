@@ -13,7 +13,7 @@ export interface FollowerOptions extends JournalSource {
   readonly now: () => number;
 }
 
-/** The part of the journal that grows. */
+/** The current part of the journal, which is still being appended to. */
 interface Live {
   readonly name: string;
   readonly part: Part;
@@ -23,21 +23,22 @@ const VIEW_MS = 200;
 const CHART_MS = 2_000;
 
 /**
- * Follows a system by the lines of its journal, and tells the page what to show: the cluster now or
- * at a moment of the past, and the lines of the chart. Knows no browser: the worker gives it all.
+ * The dashboard's model. It follows a system's journal, and sends the page views of the cluster
+ * (now or at a past moment) and chart data. It has no browser dependencies: the worker injects
+ * them.
  */
 export class Follower {
   readonly #options: FollowerOptions;
   readonly #past: Past;
   #live: Live | undefined;
-  /** parts that are over or were loaded, by name */
+  /** chart data of finished or loaded parts, by name */
   readonly #stretches = new Map<string, Stretch>();
-  /** the gateway's clock less this machine's, ms */
+  /** the gateway's clock minus this machine's, in ms */
   #aheadMs = Number.NEGATIVE_INFINITY;
   #isOver = false;
-  /** earlier parts may be wanted */
+  /** the chart may need earlier parts that are not loaded yet */
   #isLacking = false;
-  /** the page is up to date: before that it would show what is long over */
+  /** the stream has caught up; until then, views would show stale state */
   #isCurrent = false;
   #wanted: WhatIf | undefined;
   #chosen = '';
@@ -54,12 +55,12 @@ export class Follower {
     this.#past = new Past(options);
   }
 
-  /** The next lines of the journal, all of one part. */
+  /** Processes the next journal lines, which all belong to the part `name`. */
   take(name: string, lines: readonly PageLine[]): void {
     for (const line of lines)
       if (line.t === 'start' || line.t === 'record') {
         this.#archive();
-        // A part that this page cannot read must not go on with the books of the part before.
+        // Clear first: if the new part is unreadable, its lines must not reach the old state.
         this.#live = undefined;
         this.#live = { name, part: line.t === 'start' ? repeatedPart(line) : recordedPart(line) };
         this.#options.tell({ trouble: '' });
@@ -76,28 +77,28 @@ export class Follower {
       this.#live?.part.take(line);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
-      // The next part begins with the books as they are.
+      // Skip the rest of this part. The next part starts with a fresh snapshot.
       this.#live = undefined;
       const trouble = `The journal contradicts itself: ${error.message}. This page goes on soon.`;
       this.#options.tell({ trouble });
     }
   }
 
-  /** What is left of a part when its books are no longer needed. */
+  /** Keeps the current part's chart data before its scheduler state is dropped. */
   #archive(): void {
     if (this.#live === undefined) return;
     const { name, part } = this.#live;
     this.#stretches.set(name, part.stretch());
   }
 
-  /** The run has ended: its last moment is now. */
+  /** Marks the run as finished, which freezes "now" at its last event. */
   end(): void {
     this.#isOver = true;
     this.#isCurrent = true;
     this.#options.tell({ isOver: true });
   }
 
-  /** The gateway has told the time of its clock, and that nothing more is on its way. */
+  /** Handles a heartbeat: it carries the gateway's clock, and means the stream has caught up. */
   beat(gatewayMs: number): void {
     this.#aheadMs = gatewayMs - this.#options.now();
     this.#isCurrent = true;
@@ -116,7 +117,7 @@ export class Follower {
     if (span !== undefined) this.#isLacking = true;
   }
 
-  /** To be called several times a second: shows what has changed. */
+  /** Sends the page whatever has changed. Call it several times a second. */
   async turn(): Promise<void> {
     const now = this.#options.now();
     const part = this.#live?.part;
@@ -128,7 +129,7 @@ export class Follower {
   }
 
   #showNow(part: Part, now: number): void {
-    // Cells that run or wait grow older without an event.
+    // Refresh every second even without events, because elapsed times keep growing.
     const isDue = this.#changedAt >= this.#shownAt || now - this.#shownAt >= 1_000;
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
@@ -136,7 +137,9 @@ export class Follower {
     this.#options.tell({ view: part.look({ at, isPast: false, chosen: this.#chosen }) });
   }
 
-  /** Shows the wanted moment, once; while one is looked for, only the last wish counts. */
+  /**
+   * Shows the requested past moment once. Of requests made during a lookup, only the last counts.
+   */
   async #showPast({ epochMs }: Part): Promise<void> {
     if (this.#isLooking || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
     this.#isLooking = true;
@@ -149,7 +152,7 @@ export class Follower {
     }
   }
 
-  /** The moment at the gateway, ms since the epoch. */
+  /** The current time on the gateway's clock, in ms since the epoch. */
   #nowOf({ epochMs, at }: Part): number {
     const last = epochMs + at;
     return this.#isOver ? last : Math.max(last, this.#options.now() + this.#aheadMs);
@@ -163,7 +166,7 @@ export class Follower {
     this.#options.tell({ chart: { ...chart, isLoading: this.#isLoading || this.#isLacking } });
   }
 
-  /** All that is known of the wanted span. */
+  /** All loaded chart data, and the time range to draw. */
   #shown({ name, part }: Live) {
     const untilMs = this.#nowOf(part);
     const known = new Map(this.#stretches).set(name, part.stretch(untilMs - part.epochMs));
@@ -175,7 +178,7 @@ export class Follower {
     return { stretches, fromMs, untilMs };
   }
 
-  /** Tries another cluster on the same work; a newer wish ends an older one. */
+  /** Runs a what-if simulation. A newer request cancels an older one. */
   async #try(wanted: WhatIf): Promise<void> {
     this.#wanted = wanted;
     if (this.#live === undefined || this.#isLoading) return;
@@ -202,7 +205,7 @@ export class Follower {
         this.#draw(this.#options.now());
       }
     } catch {
-      // The gateway does not answer: the next wish begins again.
+      // The gateway is unreachable. The next change of the time span retries.
     } finally {
       this.#isLoading = false;
       this.#draw(this.#options.now());

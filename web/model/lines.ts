@@ -4,22 +4,22 @@ import type { Chart } from './chart.ts';
 import type { Sample } from './samples.ts';
 import type { Work } from './work.ts';
 
-/** What is kept of one part of a journal. */
+/** The chart and what-if data of one journal part. */
 export interface Stretch extends Work {
-  /** oldest first; the last is at its end */
+  /** oldest first; the last sample is at the end of the part */
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
-  /** cells that run at its end */
+  /** cells still running at the end of the part */
   readonly running?: readonly CellRow[];
-  /** for a record without cells: the GPUs that they needed, each until its moment */
+  /** for a record without cells: GPU demand over each interval that ends at `at` */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
 
 const POINTS = 400;
 const MS_PER_HOUR = 3_600_000;
 
-/** The chart of a span: sums are spread over equal intervals, and divided by their length. */
+/** Computes the chart for a time range: amounts are spread over equal intervals and averaged. */
 export function linesOf(
   stretches: readonly Stretch[],
   fromMs: number,
@@ -88,12 +88,15 @@ export function linesOf(
 
 type Answered = Parameters<typeof delayOf>[0] & { readonly submittedAt: number };
 
-/** Delays without the time behind an earlier cell of the same notebook: no cluster avoids that. */
+/**
+ * Computes cell delays, excluding time spent behind an earlier cell of the same notebook, which no
+ * cluster could avoid.
+ */
 export class ClusterDelays {
   /** by notebook: when its last cell was answered */
   readonly #answeredAt = new Map<string | number, number>();
 
-  /** To be called for every cell, in the order of the replies. */
+  /** Returns a cell's delay in ms. Call it for every cell, in reply order. */
   of(notebook: string | number, cell: Answered, answeredAt: number): number {
     const behindMs = (this.#answeredAt.get(notebook) ?? 0) - cell.submittedAt;
     this.#answeredAt.set(notebook, answeredAt);
@@ -115,13 +118,15 @@ class Grid {
     return new Float64Array(POINTS);
   }
 
-  /** An interval has its end, and not its beginning; a rounding error must not lose the last. */
+  /**
+   * Intervals include their end but not their start. The epsilon guards the last against rounding.
+   */
   indexOf(atMs: number): number | undefined {
     const index = Math.ceil((atMs - this.#fromMs) / this.stepMs - 1e-6) - 1;
     return index < 0 || index >= POINTS ? undefined : index;
   }
 
-  /** Adds an amount that came evenly between two moments. */
+  /** Spreads `amount` evenly over the time from `startMs` to `endMs`. */
   spread(line: Float64Array, startMs: number, endMs: number, amount: number): void {
     if (endMs <= startMs || amount === 0) return;
     const rate = amount / (endMs - startMs);

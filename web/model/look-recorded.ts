@@ -12,7 +12,7 @@ import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './look.ts';
 import { rowOfRecord } from './recorded.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
 
-/** Turns a record into what the page shows at one moment; no scheduler is asked. */
+/** Builds the view of one moment from a record, without running the scheduler. */
 export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted): View {
   const look = new RecordLook(record, at);
   const { history, note } = record;
@@ -25,7 +25,7 @@ export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted)
   const running = active.filter(({ status }) => status === 'running');
   const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
   const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
-  // Without the hosts of cells, or without cells, GPUs and notebooks would look idle.
+  // Hide the lists that the record has no data for: they would wrongly look idle.
   const unrecorded: View['unrecorded'][number][] = [];
   if (level !== undefined || running.some(({ host }) => host === '')) unrecorded.push('hosts');
   if (level !== undefined && history.cells.length === 0) unrecorded.push('notebooks');
@@ -57,7 +57,7 @@ class RecordLook {
   readonly #at: number;
   readonly #sessions: ReadonlyMap<number, PastSession>;
   readonly #hostNames: ReadonlyMap<number, string>;
-  /** cells that were submitted by then, oldest first, by session */
+  /** cells submitted up to the shown moment, by session, oldest first */
   readonly #cells = new Map<number, PastCell[]>();
 
   constructor({ history }: RecordLine, at: number) {

@@ -10,7 +10,7 @@ export const SHOWN_CELLS = 100;
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
 export interface Wanted {
-  /** the moment, on the scheduler's clock: that of the last event, or later */
+  /** the moment to show, on the scheduler's clock; not before the last event */
   readonly at: number;
   readonly isPast: boolean;
   /** id of the notebook whose cells are wanted; '' for none */
@@ -19,7 +19,7 @@ export interface Wanted {
   readonly earlier?: readonly CellRow[];
 }
 
-/** Turns the scheduler's books into what the page shows. */
+/** Builds the view from the replayed scheduler's state. */
 export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wanted): View {
   const { state } = replay.core;
   const { totals, queue } = state;
@@ -87,7 +87,7 @@ class Look {
     return this.#replay.core.state;
   }
 
-  /** Marks the GPUs of a lease; those that are not booked one by one are the first free ones. */
+  /** Marks the GPUs of a lease. Without `deviceIds`, it takes the first free ones. */
   #hold(
     host: number,
     lease: { readonly devices: number; readonly sharedDevice: number },

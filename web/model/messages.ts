@@ -1,25 +1,25 @@
 import type { Chart, WhatIf, WhatIfAnswer } from './chart.ts';
 import type { View } from './view.ts';
 
-/** What the page tells its worker: whatever has changed. */
+/** A message from the page to its worker. Only changed fields are set. */
 export interface ToWorker {
   readonly chosen?: string;
   /** ms since the epoch; -1: now */
   readonly moment?: number;
   readonly span?: number;
   readonly wanted?: WhatIf;
-  /** nobody sees the page */
+  /** the page's tab is hidden */
   readonly isHidden?: boolean;
 }
 
-/** What the worker tells the page: whatever has changed. */
+/** A message from the worker to the page. Only changed fields are set. */
 export interface FromWorker {
   readonly view?: View;
   readonly trouble?: string;
   readonly chart?: Chart;
   readonly answer?: WhatIfAnswer;
-  /** the run has ended: nothing follows */
+  /** the run has ended, so no more journal lines will arrive */
   readonly isOver?: boolean;
-  /** the gateway has a newer page */
+  /** the gateway serves a newer version of the page */
   readonly isOutdated?: boolean;
 }

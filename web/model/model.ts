@@ -4,30 +4,30 @@ import type { Chart, WhatIf, WhatIfAnswer } from './chart.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import type { View } from './view.ts';
 
-/** The cluster at the shown moment; undefined until the journal has come. */
+/** The cluster at the shown moment; undefined until the journal has loaded. */
 export const view = signal<View | undefined>(undefined);
 /** Why the view is not up to date, in a sentence for people; '' when it is. */
 export const journalTrouble = signal('');
-/** Id of the notebook that is marked everywhere, and whose cells `view` has; '' for none. */
+/** Id of the selected notebook, whose cells `view` includes; '' for none. */
 export const chosen = signal('');
 /** The moment of the past that is to be shown, ms since the epoch; undefined: now. */
 export const moment = signal<number | undefined>(undefined);
 
 /** The page shows a run that has ended, not a live system. */
 export const isOver = signal(false);
-/** What `nbos view` says of that run. */
+/** The finished run's name and savings, from `nbos view`. */
 export const run = signal<ViewedRun | undefined>(undefined);
 
 /** How far back the chart goes, ms; Infinity: as far as the journal is kept. */
 export const span = signal(3_600_000);
 export const chart = signal<Chart | undefined>(undefined);
-/** What is to be tried on the same work; undefined for nothing. */
+/** The requested what-if scenario, if any. */
 export const wanted = signal<WhatIf | undefined>(undefined);
 export const answer = signal<WhatIfAnswer | undefined>(undefined);
 
 /**
- * Starts the worker that follows the system, rebuilds its books and answers questions about them.
- * The page itself only shows what the signals above hold.
+ * Starts the web worker that replays the journal and fills the signals above. The page only renders
+ * those signals.
  */
 export function startModel(): void {
   const worker = new Worker('web/worker.js', { type: 'module' });
@@ -50,7 +50,7 @@ export function startModel(): void {
   worker.onerror = () => {
     journalTrouble.value = 'This page has failed: load it again.';
   };
-  // A browser has few connections to one address: pages that nobody sees need none.
+  // Browsers limit connections per host, so a hidden page closes its stream.
   document.addEventListener('visibilitychange', () => tell({ isHidden: document.hidden }));
   effect(() => tell({ chosen: chosen.value }));
   effect(() => tell({ moment: moment.value ?? -1 }));
@@ -66,7 +66,7 @@ async function askForRun(): Promise<void> {
   if (response?.ok) run.value = (await response.json()) as ViewedRun;
 }
 
-/** At the end of a run nobody is there any more: it is opened where most was going on. */
+/** Opens a finished run at its busiest moment, because the cluster is empty at the end. */
 function showBusiest({ times, bound }: Chart): void {
   const most = bound.indexOf(Math.max(...bound));
   moment.value ??= times[most]! * 1000;
@@ -74,7 +74,7 @@ function showBusiest({ times, bound }: Chart): void {
 
 const AGAIN_MS = 60_000;
 
-/** The gateway was upgraded, and has a newer page: at most once a minute. */
+/** Reloads the page after a gateway upgrade, at most once a minute. */
 function loadAgain(): void {
   const last = Number(sessionStorage.getItem('loaded-again') ?? 0);
   if (Date.now() - last < AGAIN_MS) return;

@@ -12,21 +12,24 @@ import { stretchOfRecord } from './recorded.ts';
 import { Replay } from './replay.ts';
 import type { View } from './view.ts';
 
-/** A line that a server gives the page. */
+/** A line of a part, as served by a gateway or by `nbos view`. */
 export type PageLine = JournalLine | RecordLine;
 
-/** A part of a run as the page holds it: repeated by the scheduler, or read from the record. */
+/** One part of a run in the page: either replayed through the scheduler, or read from a record. */
 export interface Part {
   readonly epochMs: number;
-  /** the moment that it has reached, on the run's clock */
+  /** time of the latest event, on the run's clock */
   readonly at: number;
   /** name of the policy, or path of its file */
   readonly policy: string;
   readonly config: Config;
-  /** @throws NbosError for an event that contradicts the books */
+  /**
+   * Applies the next journal line.
+   * @throws NbosError for an event that contradicts the scheduler's state
+   */
   take(line: JournalLine): void;
   look(wanted: Wanted): View;
-  /** `until` is on the run's clock */
+  /** The part's chart data up to `until`, on the run's clock. */
   stretch(until?: number): Stretch;
 }
 
@@ -74,8 +77,8 @@ export function recordedPart(record: RecordLine): Part {
 }
 
 /**
- * The record of a journal's part that the page's scheduler does not repeat; undefined when the
- * scheduler answers every event as recorded.
+ * Converts a journal part into a record if the page's scheduler cannot reproduce it. Returns
+ * undefined if the replay produces the recorded effects.
  */
 export async function recordUnlessRepeated(
   start: JournalStart,
@@ -95,7 +98,7 @@ async function whyNotRepeated(start: JournalStart, lines: readonly JournalLine[]
     left = compareRepetition(start, lines, ({ event, more }) => core.step(event, more));
   } catch (error) {
     if (start.v > JOURNAL_VERSION) throw error;
-    // Events and snapshots of another scheduler can fail in any way in this one.
+    // Events and snapshots from another scheduler version can cause any kind of error.
     return DECIDES_OTHERWISE;
   }
   if (typeof left !== 'object') return left ?? '';

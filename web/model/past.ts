@@ -23,7 +23,7 @@ export interface JournalSource {
   readonly lines: (part: string) => Promise<PageLine[]>;
 }
 
-/** The part of the journal that is shown, and how far it was replayed. */
+/** The journal part being shown, and the replay position in it. */
 interface Opened {
   readonly name: string;
   readonly start: JournalStart | RecordLine;
@@ -35,12 +35,12 @@ interface Opened {
 }
 
 /**
- * Any moment of the past: its part of the journal is replayed up to there. Moments that follow each
- * other go on from the one before.
+ * Shows past moments by replaying the journal part that contains them. Moving forward in time
+ * continues the previous replay.
  *
- * `ownEpochMs` is that of the part that the page follows. The program that served the page has
- * written or checked the parts of that epoch. Other parts may be of another scheduler: they are
- * checked first, and shown from their record when this scheduler does not repeat them.
+ * `ownEpochMs` is the epoch of the part that the page follows. The server has written or checked
+ * the parts of that epoch. Other parts may come from another scheduler version, so they are
+ * verified first, and shown from their record if this scheduler cannot reproduce them.
  */
 export class Past {
   readonly #options: JournalSource;
@@ -56,7 +56,7 @@ export class Past {
     const info = parts.findLast(({ fromMs }) => fromMs <= momentMs) ?? parts[0];
     if (info === undefined) return undefined;
     let opened = this.#opened;
-    // The last part grows, and this one may have ended before the moment.
+    // The last part keeps growing, so fetch it again once the cached copy is used up.
     const isAtEnd = opened?.start.t === 'start' && opened.next === opened.lines.length;
     if (opened?.name !== info.name || (isAtEnd && info === parts.at(-1)))
       opened = await this.#open(info.name, ownEpochMs);

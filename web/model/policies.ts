@@ -4,7 +4,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 /** The policies that this page has, by name and by the file as journals name it. */
 export const policies = new Map<string, Policy>(Object.entries(POLICIES));
 
-/** Adds the policy of a file, which the gateway has told. */
+/** Registers a custom policy that the gateway has served. */
 export function learnPolicy(file: string, policy: Policy): void {
   policies.set(file, policy);
   policies.set(policy.name, policy);

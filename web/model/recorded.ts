@@ -7,14 +7,14 @@ import type { Sample } from './samples.ts';
 const SAMPLES = 1_200;
 const SUMS = ['provisionedGpuMs', 'boundGpuMs', 'allocatedGpuMs', 'demandedGpuMs'] as const;
 
-/** From `at` on, a sum grows by `by` more in each ms. */
+/** A change of rate: from `at` on, `sum` grows by an additional `by` per ms. */
 interface Change {
   readonly at: number;
   readonly sum: (typeof SUMS)[number];
   readonly by: number;
 }
 
-/** What the chart and "what if" need of a record that is not repeated. */
+/** Computes the chart and what-if data of a record, without replaying it. */
 export function stretchOfRecord(history: History): Stretch {
   const { epochMs, hosts, sessions, levels, fromMs, untilMs } = history;
   const upAt = (at: number): number =>

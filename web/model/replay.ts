@@ -17,7 +17,7 @@ import { Samples } from './samples.ts';
 import type { Happening, HappeningKind } from './view.ts';
 import type { SessionRow } from './work.ts';
 
-/** A happening in the scheduler's own numbers and time. */
+/** An activity event with the scheduler's own ids and clock. */
 export interface RawHappening {
   readonly at: number;
   readonly kind: HappeningKind;
@@ -40,9 +40,9 @@ const FACTS: Partial<Record<Fact['fact'], HappeningKind>> = {
 const KEPT_HAPPENINGS = 2_000;
 
 /**
- * One part of a journal, given to the scheduler again line by line: its books are those of the
- * system at that moment. Keeps besides what the books forget: cells that ended, what happened, and
- * samples for the chart.
+ * Replays one journal part through the scheduler, which reproduces the system's state at each line.
+ * Also collects what the scheduler does not keep: finished cells, activity events and chart
+ * samples.
  */
 export class Replay {
   /** ms since the epoch at which the scheduler's time is 0 */
@@ -54,7 +54,7 @@ export class Replay {
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
   happenings: RawHappening[] = [];
-  /** happenings that were forgotten */
+  /** number of old happenings dropped from the list */
   forgotten = 0;
   events = 0;
   readonly #closedAt = new Map<number, number>();
@@ -91,14 +91,17 @@ export class Replay {
     return this.core.state.now;
   }
 
-  /** Takes any line but `start`. @throws NbosError for an event that contradicts the books */
+  /**
+   * Applies any line but `start`.
+   * @throws NbosError for an event that contradicts the scheduler's state
+   */
   take(line: JournalLine): void {
     if (line.t === 'event') this.#step(line.event, line.more ?? false);
     else if (line.t === 'session') this.names.set(line.session, line);
     else if (line.t === 'host') this.hostNames.set(line.host, line.id);
   }
 
-  /** Notebooks that were open in this part, for however short. */
+  /** Notebooks that were open at any time during this part. */
   sessions(): SessionRow[] {
     return this.core.state.sessions.flatMap((session): SessionRow[] => {
       const closedAt = session && this.#closedAt.get(session.id);
@@ -127,7 +130,7 @@ export class Replay {
       this.#tell({ ...none, kind: 'closed', session: event.session });
     } else if (event.kind === 'host-suspected' && event.on)
       this.#tell({ ...none, kind: 'host-suspect', host: event.host });
-    // Indexed, as in the simulator: this loop runs for every event.
+    // An indexed loop for speed: this runs for every event.
     for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, at);
   }
 

@@ -2,10 +2,10 @@ import type { State } from '../../core/books/state.ts';
 import { advanceTotals, type Totals } from '../../core/record/totals.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
-/** Then every other sample goes, and the rest come half as often. */
+/** Above this many samples, every second one is dropped and the interval doubles. */
 const MOST = 1_200;
 
-/** Running sums at one moment: what lies between two samples is exact, however far apart. */
+/** Cumulative sums at one moment. The difference of two samples is exact at any distance. */
 export interface Sample {
   /** on the scheduler's clock */
   readonly at: number;
@@ -28,7 +28,7 @@ export class Samples {
     this.#next = state.now + this.#interval;
   }
 
-  /** To be called before the scheduler takes an event of that moment. */
+  /** Takes the samples due up to `at`. Call it before the scheduler handles an event at `at`. */
   before(at: number): void {
     while (this.#next <= at) {
       this.list.push(this.upTo(this.#next));
@@ -40,7 +40,7 @@ export class Samples {
     }
   }
 
-  /** The sums as they are when nothing happens until `at`. */
+  /** The sums extrapolated to `at`, assuming no further events. */
   upTo(at: number): Sample {
     const totals = { ...this.#state.totals };
     advanceTotals(totals, at, this.#state.config.replicas);

@@ -2,18 +2,17 @@ import type { DelayStep, RunStep } from '../../core/record/columns.ts';
 import type { Refusal } from '../../core/record/reasons.ts';
 
 /**
- * The whole cluster at one moment, as plain data: what the page shows. The scheduler's own books
- * are behind it, rebuilt from its journal, or else the record of the run. Times are ms since the
- * epoch.
+ * The whole cluster at one moment, as plain data for the page to render. It is built from the
+ * replayed scheduler's state, or else from the run's record. Times are ms since the epoch.
  */
 export interface View {
   /** the moment that is shown */
   readonly at: number;
-  /** whether it is a moment of the past; else the view follows the system */
+  /** true for a past moment; false while following the live system */
   readonly isPast: boolean;
-  /** why it is read from the record and not from the scheduler's books; '' when it is not */
+  /** why the view comes from the record and not from a replay; '' for a replay */
   readonly note: string;
-  /** lists that the record cannot fill truthfully, and that the page leaves out */
+  /** lists for which the record has no data, and which the page hides */
   readonly unrecorded: readonly ('hosts' | 'notebooks')[];
   readonly policy: string;
   readonly totals: ViewTotals;
@@ -21,15 +20,15 @@ export interface View {
   readonly hosts: readonly HostView[];
   /** open notebooks, in order of opening */
   readonly notebooks: readonly NotebookView[];
-  /** cells that wait, first in the queue first */
+  /** waiting cells, in queue order */
   readonly waiting: readonly CellView[];
   /** cells of the notebook that is `chosen`, newest first */
   readonly cells: readonly CellView[];
-  /** what happened up to then, newest first; at most 300 */
+  /** events up to the shown moment, newest first; at most 300 */
   readonly happenings: readonly Happening[];
 }
 
-/** These count everybody's work, also that of notebooks whose names the user may not see. */
+/** Totals over all users, including notebooks that this user may not see. */
 export interface ViewTotals {
   readonly gpus: number;
   /** GPUs that running cells hold */
@@ -45,7 +44,7 @@ export interface ViewTotals {
 export interface HostView {
   readonly id: string;
   readonly state: 'coming' | 'up' | 'draining' | 'leaving';
-  /** it was not heard for a moment, and gets nothing new */
+  /** the host has been silent briefly, and gets no new work */
   readonly isSuspect: boolean;
   readonly gpuType: string;
   readonly gpus: readonly GpuView[];
@@ -61,9 +60,9 @@ export interface GpuView {
 }
 
 export interface NotebookView {
-  /** id of its kernel; `#N` for a notebook of somebody else, whose names are not told */
+  /** kernel id; `#N` for another user's notebook, whose identity is hidden */
   readonly id: string;
-  /** whether the user may know its names */
+  /** whether this user may see the notebook's id, path and owner */
   readonly isKnown: boolean;
   readonly path: string;
   readonly user: string;
@@ -73,14 +72,14 @@ export interface NotebookView {
   readonly replicas: readonly ReplicaView[];
   /** host on which its last cell ran, or runs; '' before the first */
   readonly host: string;
-  /** the cell that runs, or waits first */
+  /** the running cell, or the first waiting one */
   readonly cell?: CellView;
-  /** further cells that wait behind it */
+  /** number of cells queued behind `cell` */
   readonly queued: number;
   readonly openedAt: number;
-  /** cells that were run */
+  /** number of cells executed */
   readonly executed: number;
-  /** replicas that were moved for its cells */
+  /** number of replica migrations for its cells */
   readonly moves: number;
 }
 
@@ -96,19 +95,19 @@ export interface CellView {
   readonly notebook: string;
   readonly cell: number;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
-  /** why it started when it did, or why it waits; `reasonText` has the words */
+  /** reason code for the cell's start time or wait; see `reasonText` */
   readonly reason: string;
   readonly submittedAt: number;
-  /** when it was answered; -1 while it was not */
+  /** time of the reply; -1 until then */
   readonly endedAt: number;
   readonly gpus: number;
   /** host on which it ran last; '' when it never did */
   readonly host: string;
   readonly migrations: number;
   readonly attempt: number;
-  /** its way so far, in order, without steps that took no time */
+  /** the steps so far, in order, omitting those that took no time */
   readonly steps: readonly StepView[];
-  /** hosts that could not serve it when it began to wait; `REFUSALS` has the words */
+  /** hosts that could not run the cell when it began to wait; see `REFUSALS` */
   readonly refusals: readonly RefusalView[];
 }
 
@@ -120,23 +119,23 @@ export interface StepView {
 export interface RefusalView {
   readonly host: string;
   readonly why: Refusal;
-  /** it holds a replica of the notebook */
+  /** the host has a replica of the notebook */
   readonly hasReplica: boolean;
 }
 
-/** Something that happened, with ids as above; '' and -1 where nothing of the kind is concerned. */
+/** An event of the activity log. Fields that do not apply are '' or -1. */
 export interface Happening {
-  /** grows from one to the next: a key for lists */
+  /** sequence number, used as a list key */
   readonly number: number;
   readonly at: number;
   readonly kind: HappeningKind;
   readonly host: string;
   readonly notebook: string;
-  /** of the notebook; left out when the user may not know it */
+  /** the notebook's path; omitted if this user may not see it */
   readonly path?: string;
   readonly cell: number;
   readonly gpus: number;
-  /** a code of `REASONS`, or what the kind says */
+  /** a code of `REASONS`, or as described at HappeningKind */
   readonly detail: string;
 }
 
@@ -144,7 +143,7 @@ export type HappeningKind =
   | 'host-up'
   /** detail: released, lost */
   | 'host-down'
-  /** it was not heard for a moment */
+  /** the host has been silent briefly */
   | 'host-suspect'
   | 'opened'
   | 'closed'

@@ -11,7 +11,7 @@ import { policies } from './policies.ts';
 import { Samples } from './samples.ts';
 import { traceOf, type Work, type WorkTrace } from './work.ts';
 
-/** What really happened, in the time that is tried again. */
+/** The recorded work and cluster that a what-if scenario is based on. */
 export interface Reality {
   readonly parts: readonly Work[];
   readonly fromMs: number;
@@ -26,10 +26,9 @@ export interface Reality {
 const SLICE = 20_000;
 
 /**
- * Runs the same work on another cluster, in the simulator. The cluster as it was is simulated too,
- * so that a difference comes from the change, and not from the simulator or from a scheduler that
- * has changed since. `pause` is called now and then, and ends the attempt with false: then there is
- * no answer.
+ * Simulates the recorded work on a changed cluster. The unchanged cluster is simulated too, so that
+ * differences come from the change, not from the simulator or a newer scheduler. `pause` is awaited
+ * periodically; if it resolves with false, the run is cancelled and the result is undefined.
  */
 export async function tryOut(
   asked: WhatIf,
@@ -49,7 +48,7 @@ export async function tryOut(
   return { wanted, trouble: '', ...tried, unchanged };
 }
 
-/** One simulation; a sentence when it cannot be; undefined when `pause` has ended it. */
+/** Runs one simulation. Returns an error message on failure, or undefined if cancelled. */
 async function simulated(
   wanted: WhatIf,
   work: WorkTrace,
@@ -88,7 +87,7 @@ async function simulated(
   }
 }
 
-/** What is asked of the other cluster: samples, and delays of the cells that were answered. */
+/** Observes a what-if simulation: collects samples and the delays of completed cells. */
 class Seen implements Observer {
   sum = 0;
   count = 0;
@@ -116,8 +115,8 @@ function refused(wanted: WhatIf, trouble: string): WhatIfAnswer {
 }
 
 /**
- * The options of the other cluster: the defaults of its policy, what the real one was told beyond
- * the defaults of its own, and what is wanted.
+ * The scenario's configuration, in layers: its policy's defaults, the real cluster's non-default
+ * options, then the requested changes.
  */
 function configOf({ hosts, options }: WhatIf, policy: Policy, { config, policy: real }: Reality) {
   const usual = resolveConfig(policies.get(real)?.defaults ?? {}) as unknown as Record<
@@ -128,7 +127,7 @@ function configOf({ hosts, options }: WhatIf, policy: Policy, { config, policy: 
     const isUsual = JSON.stringify(usual[name]) === JSON.stringify(value);
     return name in OPTIONS && !isUsual;
   });
-  // Hosts that are there all the time were there before the chart begins.
+  // Fixed hosts were already up when the chart begins, so they need no boot time.
   const start = config.fixed ? { hostStartMeanMs: 0, hostStartSdMs: 0 } : {};
   const layers = [policy.defaults, Object.fromEntries(told) as PartialConfig, start, { hosts }];
   const resolved = resolveConfig(...layers, options);

@@ -23,21 +23,21 @@ export interface Work {
 export interface WorkTrace {
   readonly trace: Trace;
   /**
-   * closed: users wait for each reply, and what the system took is off the times; open: cells queue
-   * up in some notebook
+   * `closed`: users wait for each reply, and the real system's delays are subtracted from the
+   * times. `open`: some notebook queued up cells.
    */
   readonly loop: 'closed' | 'open';
 }
 
 interface Notebook extends SessionRow {
-  /** as they are in the journal: add `shift` to their times */
+  /** times are as in the journal; add `shift` to them */
   readonly cells: CellRow[];
   readonly shift: number;
 }
 
 /**
- * The work between two moments as a trace, which the simulator can run on another cluster. It
- * begins at the first moment. Undefined when nobody did anything.
+ * Converts the work between two moments into a trace for the simulator, with `fromMs` as time 0.
+ * Undefined if no notebook was open.
  */
 export function traceOf(
   parts: readonly Work[],
@@ -67,14 +67,14 @@ export function traceOf(
   const shape = new Uint32Array(count);
   let next = 0;
   for (const [index, { openedAt, closedAt, cells, need, shift }] of notebooks.entries()) {
-    // What the real system has added to the notebook's time so far.
+    // Total delay that the real system has added to this notebook so far.
     let addedMs = 0;
     let gpuMillis = -1;
     for (const cell of cells) {
       const runMs = cell.steps[STEP.run]!;
       submitMs[next] = Math.max(openedAt, cell.submittedAt + shift - addedMs);
       durationMs[next] = runMs;
-      // Of a cell's need only its GPUs are kept; the rest is the notebook's.
+      // Rows keep only a cell's GPU count; other resources come from the notebook.
       const isSame = cell.gpuMillis === gpuMillis;
       gpuMillis = cell.gpuMillis;
       shape[next] = isSame ? shape[next - 1]! : shapeOf({ ...need, gpuMillis });

@@ -6,14 +6,14 @@ import type { PageLine } from './part.ts';
 import type { PartInfo } from './past.ts';
 import { learnPolicy, policies } from './policies.ts';
 
-/** What this file needs of a worker's surroundings. */
+/** The parts of the worker's global scope that this file uses. */
 interface Surroundings {
   postMessage(message: FromWorker): void;
   onmessage: ((event: MessageEvent<ToWorker>) => void) | null;
 }
 
 const TURN_MS = 100;
-/** A stream that tells nothing for so long is dead: the gateway speaks every 10 s. */
+/** Reconnect after this much silence. The gateway sends a heartbeat every 10 s. */
 const SILENT_MS = 25_000;
 const AGAIN_MS = 2_000;
 
@@ -28,7 +28,7 @@ async function asked(path: string): Promise<Response> {
   return response;
 }
 
-/** What has gone wrong, for people. */
+/** Formats an error for the user. */
 function sentence(error: unknown): string {
   if (!(error instanceof NbosError)) return String(error);
   const { message, hint } = error;
@@ -39,7 +39,7 @@ const follower = new Follower({
   list: async () => (await (await asked('parts')).json()) as PartInfo[],
   lines: async (part) => {
     const text = await (await asked(`parts/${part}`)).text();
-    // One array is read faster than many lines.
+    // Parsing one array is faster than parsing each line.
     return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as PageLine[];
   },
   tell,
@@ -57,7 +57,7 @@ function connect(): void {
   stream = new EventSource(`../nbos/stream${from}`);
   stream.onopen = () => {
     tell({ trouble: '' });
-    // A moment of the past may have been asked for in vain.
+    // Retry a request for a past moment that may have failed while disconnected.
     follower.asked({});
   };
   stream.onmessage = ({ data, lastEventId }: MessageEvent<string>) => {
@@ -76,7 +76,7 @@ function connect(): void {
   });
   stream.onerror = () => {
     tell({ trouble: 'The gateway does not answer; this page goes on when it does.' });
-    // The browser tries again by itself, but not after a refusal.
+    // EventSource reconnects by itself, except after an HTTP error.
     if (stream?.readyState === EventSource.CLOSED) void refused();
   };
 }
@@ -86,7 +86,7 @@ async function refused(): Promise<void> {
   const leave = new AbortController();
   const response = await fetch('../nbos/stream', { signal: leave.signal }).catch(() => undefined);
   if (response !== undefined && !response.ok) {
-    // A proxy before the gateway answers in its own words.
+    // A proxy in front of the gateway may send an error that is not JSON.
     const { message = `The gateway answers with an error (${response.status})`, reason = '' } =
       (await response.json().catch(() => ({}))) as { message?: string; reason?: string };
     tell({ trouble: `${message}. ${reason}` });
@@ -95,17 +95,17 @@ async function refused(): Promise<void> {
   setTimeout(() => stream?.readyState === EventSource.CLOSED && connect(), AGAIN_MS);
 }
 
-/** This file as the gateway has it: after an upgrade it is another one. */
+/** Fetches this script from the gateway, to detect an upgrade. */
 async function ownCode(): Promise<string> {
   return (await fetch(location.href, { cache: 'no-store' })).text();
 }
 
-/** What it was when the page was opened; asked for once the page shows something. */
+/** This script's text when the page was opened, fetched at the first heartbeat. */
 let code: Promise<string> | undefined;
 let epochMs = 0;
 let taken = Promise.resolve();
 
-/** Takes lines in the order in which they came, though a policy may have to be fetched first. */
+/** Processes a batch of lines. Calls are chained to keep their order while a policy loads. */
 async function take(part: string, data: string): Promise<void> {
   try {
     const lines = JSON.parse(data) as PageLine[];

@@ -8,7 +8,7 @@ import { runsOf } from './runs.ts';
 
 const HEIGHT = 40;
 
-/** GPUs that run cells of a workload, and what a simulation says of the same moments. */
+/** Chart of a workload's busy GPUs, live and simulated. */
 export function GpuChart({ live, simulated, endMs }: Workload) {
   const most = Math.max(1, ...live, ...simulated);
   const line = (values: readonly number[]): string =>
@@ -39,7 +39,7 @@ export function hours(ms: number): string {
 
 const SHOWN = ['thinking', 'waiting', 'running', 'moved'] as const;
 
-/** What each session did: a row each, higher where more happens. */
+/** A timeline for each session. Active states are drawn as thicker lines. */
 export function Sessions({ rows = {}, sessions }: Workload) {
   const all = Object.entries(rows);
   const opened = all.filter(([, { letters }]) => letters.trim() !== '');

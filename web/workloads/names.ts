@@ -1,12 +1,12 @@
-/** Like that of a file, without what names of traces cannot have: `my trace (1).csv` is usual. */
+/** Derives a valid trace name from a file name such as `my trace (1).csv`. */
 export function traceNameOf(file: string): string {
   const plain = file.normalize('NFKD').replace(/[^\w. -]+/g, '');
   const name = /^[A-Za-z0-9]/.test(plain) ? plain : `trace${plain}`;
-  // Some formats are told by the end of the name.
+  // Keep the end of a long name, because some formats are detected by extension.
   return name.length <= 100 ? name : name.slice(0, 50) + name.slice(-50);
 }
 
-/** A name for a workload with this trace that none of `taken` has. */
+/** Derives a workload name from a trace name, avoiding those in `taken`. */
 export function workloadNameOf(trace: string, taken: ReadonlySet<string>): string {
   const base = trace
     .replace(/\..*$/, '')

@@ -16,14 +16,14 @@ export const traces = signal<readonly TraceFile[]>([]);
 /** the workload whose sessions are shown; '' for none */
 export const shown = signal('');
 export const details = signal<Workload | undefined>(undefined);
-/** what went wrong with the last thing that was asked for; '' when nothing did */
+/** error message of the last request; '' if it succeeded */
 export const refusal = signal('');
-/** what `nbos trace check` says of the chosen trace; a string while there is no answer */
+/** result of `nbos trace check` for the chosen trace; a status string until it arrives */
 export const check = signal<TraceCheck | string>('');
 
 let isFollowing = false;
 
-/** Looks at the workloads every second from now on. */
+/** Starts polling the workloads every second. */
 export function followWorkloads(): void {
   if (isFollowing) return;
   isFollowing = true;
@@ -37,7 +37,7 @@ async function look(): Promise<void> {
   const all = await fetch('nbos/workloads').catch(() => undefined);
   if (!all?.ok) return;
   list.value = (await all.json()) as Workload[];
-  // The newest, until somebody chooses.
+  // Show the newest workload unless an existing one is selected.
   if (!list.value.some(({ name }) => name === shown.value))
     shown.value = list.value.at(-1)?.name ?? '';
   const { value: name } = shown;
@@ -82,7 +82,7 @@ export async function remove(name: string): Promise<void> {
   await ask('DELETE', at(name));
 }
 
-/** Leaves `refusal` as it is: that is about what the user has asked for. */
+/** Bypasses `ask`, because `refusal` is only for requests that the user made. */
 export async function listTraces(): Promise<void> {
   const answer = await fetch('nbos/traces').catch(() => undefined);
   if (answer?.ok) traces.value = (await answer.json()) as TraceFile[];

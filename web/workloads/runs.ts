@@ -1,4 +1,4 @@
-/** Where a row has this letter: an SVG path with a line for each stretch. */
+/** An SVG path with one line segment for each run of `letter` in a row. */
 export function runsOf(letters: string, letter: string): string {
   let path = '';
   for (let at = letters.indexOf(letter); at !== -1; ) {

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 
-/** From 1 to 1,000, each third of the way ten times as fast. */
+/** A logarithmic speed slider from 1 to 1,000. */
 export function Speed({ speed, set }: { speed: number; set: (speed: number) => void }) {
   // While it is dragged, the slider does not follow the workload.
   const dragged = useSignal<number | undefined>(undefined);

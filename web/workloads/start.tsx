@@ -28,10 +28,10 @@ const FIELDS = [
   ['pauses', 'pauses between cells (1: as usual)', 0],
 ] as const;
 
-/** The name is what the user typed: a trace that is ready later does not change it. */
+/** True once the user has typed a name, which choosing a trace must not overwrite. */
 let isNamed = false;
 
-/** Chooses a trace, and gives the workload a name that nobody has, unless the user has named it. */
+/** Selects a trace, and suggests an unused workload name unless the user has typed one. */
 function choose(trace: string): void {
   if (isNamed) {
     wanted.value = { ...wanted.value, trace };
@@ -101,7 +101,7 @@ export function Start() {
   );
 }
 
-/** A trace of the gateway's folders, or a file of this machine. */
+/** Selects one of the gateway's traces, or uploads a file. */
 function Chosen() {
   return (
     <>
@@ -129,7 +129,7 @@ function Chosen() {
           onChange={({ currentTarget }) => {
             const [file] = currentTarget.files ?? [];
             if (file === undefined) return;
-            // What is said from now on is about this file, not about the trace chosen before.
+            // Deselect the previous trace: the check result will be about the new file.
             choose('');
             void upload(file).then((name) => name !== undefined && choose(name));
           }}
@@ -139,7 +139,7 @@ function Chosen() {
   );
 }
 
-/** A trace with the habits of published ones, from three numbers. */
+/** Generates a synthetic trace, modelled on published ones, from three numbers. */
 function MadeUp() {
   const make = async (): Promise<void> => {
     const { sessions, hours, pauses } = madeUp.value;
@@ -181,7 +181,7 @@ function MadeUp() {
   );
 }
 
-/** What `nbos trace check` says. */
+/** The result of `nbos trace check`. */
 function Checked() {
   const { value } = check;
   if (typeof value === 'string') return <p class="help">{value}</p>;

@@ -33,7 +33,7 @@ export function isActive({ state }: Pick<Workload, 'state'>): boolean {
   return state === 'starting' || state === 'running' || state === 'stopping';
 }
 
-/** What a workload does, for people. */
+/** A workload's state, for display. */
 export function stateText({ state, isPaused, reason, speed }: Workload): string {
   if (state === 'running') return isPaused ? 'paused' : `runs ${speed} times as fast as the trace`;
   if (state === 'starting') return 'starts';

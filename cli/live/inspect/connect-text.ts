@@ -7,18 +7,18 @@ export interface Connectable {
   cluster: ClusterFile;
   replicas: number;
   data: string;
-  /** where hosts of other machines join; '' or left out: nowhere */
+  /** address at which remote hosts join; '' or omitted if none can */
   joins?: string;
 }
 
 /**
- * Jupyter's server tells us the paths of notebooks only when it may send this variable. It gives up
- * a gateway that is away for half a minute, unless it has more tries: 1000 take eight hours.
+ * Jupyter Server sends us a notebook's path only if JPY_SESSION_NAME is allowed. By default it
+ * gives up on an unreachable gateway after half a minute; 1000 retries last eight hours.
  */
 const GATEWAY_SETTINGS =
   'JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000';
 
-/** The exact commands by which clients connect. */
+/** The startup message, with the exact commands that connect clients. */
 export function connectText(system: Connectable): string {
   const { token, cluster, replicas, data, joins = '' } = system;
   const url = cluster.access?.url?.replace(/\/+$/, '') ?? system.url;
@@ -51,7 +51,7 @@ export function connectText(system: Connectable): string {
   ].join('\n');
 }
 
-/** What users of this system can do to each other, and to its machine. */
+/** Warnings about what users of this system can do to each other and to the machine. */
 function trusted(cluster: ClusterFile): string[] {
   const { docker, joins, workspace, sharedWorkspace, trustUsers } = cluster;
   const isAlone = docker === undefined && joins === undefined && !cluster.grants?.accounts;

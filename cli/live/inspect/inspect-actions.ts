@@ -23,6 +23,7 @@ const WATCH_MS = 1_000;
 const FOLLOW_MS = 300;
 const CLEAR_SCREEN = '\u001b[2J\u001b[H';
 
+/** A client for the admin API of the running system. */
 export function connect(): AdminClient {
   return new AdminClient(findSystem());
 }
@@ -50,16 +51,16 @@ export async function showStatus(given: Arguments): Promise<void> {
     else process.stdout.write(`${screen}${statusText(status)}\n`);
     await pause(WATCH_MS);
   }
-  // Whoever watches ends it with Ctrl-C: that is no interruption of anything.
+  // Ctrl-C is the normal way to end --watch, so exit with success.
   process.exit(0);
 }
 
-/** Waits, but not beyond Ctrl-C. */
+/** Sleeps for `ms`, or until Ctrl-C. */
 async function pause(ms: number): Promise<void> {
   await sleep(ms, undefined, { signal: interruption.signal }).catch(() => undefined);
 }
 
-/** Lists them, or changes one first. */
+/** `nbos hosts`: lists the hosts, or drains, enables or revokes one. */
 export async function showHosts(given: Arguments): Promise<void> {
   const client = connect();
   const change = textOf(given, 'change');
@@ -102,13 +103,13 @@ function titled(cell: CellRecord, among: number, outputs: readonly unknown[]): s
   return title + outputsText(outputs);
 }
 
-/** Prints what a running cell puts out from here on, until it ends. */
+/** Prints a running cell's new output until the cell ends. */
 async function follow(client: AdminClient, kernel: string, cell: CellRecord): Promise<void> {
   let shown = outputsText(await client.outputs(kernel, cell.msgId));
   while (!interruption.signal.aborted) {
     const now = (await client.cells(kernel)).find(({ msgId }) => msgId === cell.msgId);
     const text = outputsText(await client.outputs(kernel, cell.msgId));
-    // A cleared or rewritten output is shown anew; usually only the end is.
+    // Print only the new part, unless the output was cleared or rewritten.
     process.stdout.write(text.startsWith(shown) ? text.slice(shown.length) : text);
     shown = text;
     if (now?.state !== 'running') return;

@@ -17,8 +17,8 @@ interface NotebookCell {
 }
 
 /**
- * Writes outputs of a kernel's cells into the cells of a notebook file that sent them: found by the
- * cell's id, else by its source, else by its execution count. The file is replaced as a whole.
+ * Writes a kernel's cell outputs into a notebook file. Cells are matched by id, else by source,
+ * else by execution count. The file is replaced as a whole.
  * @throws NbosError file-not-found, file-corrupt, file-unwritable
  */
 export function insertOutputs(
@@ -52,7 +52,7 @@ function placeOf(
   if (byId !== undefined) return byId;
   if (cell.code !== undefined) {
     const same = code.filter((each) => sourceOf(each) === cell.code);
-    // A notebook may hold the same source twice: then they ran one after the other.
+    // Cells with identical source are assumed to have run in notebook order.
     return same.find((each) => !filled.has(each)) ?? same.at(-1);
   }
   return cell.count === 0 ? undefined : code.find((each) => each.execution_count === cell.count);

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 
-/** Ends with 0 when Jupyter trusts the notebook, 3 when it does not, 1 without its library. */
+/** Exits with 0 if Jupyter trusts the notebook, 3 if not, and 1 if nbformat is missing. */
 const PROGRAM = `
 import sys
 from nbformat import read
@@ -14,9 +14,9 @@ const NOT_TRUSTED = 3;
 const LIMIT_MS = 60_000;
 
 /**
- * Changes a notebook, and has Jupyter trust it afterwards when it did before. In a notebook that
- * Jupyter does not trust, it shows widgets and figures with JavaScript as text. The answer is false
- * when it is not known whether Jupyter trusts the notebook.
+ * Changes a notebook, and signs it again if Jupyter trusted it before. In an untrusted notebook,
+ * Jupyter shows widgets and JavaScript figures as text. Returns false if the trust could not be
+ * checked or restored.
  */
 export function keepingTrust(path: string, change: () => void): boolean {
   const before = asked('check', path);

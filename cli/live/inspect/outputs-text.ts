@@ -1,4 +1,4 @@
-/** nbformat outputs as a terminal shows them: text as it is, pictures by their type. */
+/** Renders nbformat outputs for a terminal. Outputs without text show only their MIME type. */
 export function outputsText(outputs: readonly unknown[]): string {
   return outputs.map((output) => outputText(output as Record<string, unknown>)).join('');
 }

@@ -11,9 +11,9 @@ import { Relay, readConnectionFile } from './relay.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
-/** How often the relay looks whether the client that started it is still there. */
+/** How often the relay checks that the client that started it is still alive. */
 const PARENT_MS = 1_000;
-/** An open notebook goes on with its variables when `nbos up` is started again on the same day. */
+/** How long the relay waits for the gateway, so that open notebooks survive a same-day restart. */
 export const AWAY_MS = 8 * 3_600_000;
 
 function namedFolder(given: Arguments): { name: string; folder: string } {
@@ -26,6 +26,7 @@ function namedFolder(given: Arguments): { name: string; folder: string } {
   return { name, folder: join(jupyterFolder(textOf(given, 'prefix')), 'kernels', name) };
 }
 
+/** `nbos kernelspec install`: writes a kernelspec that starts the relay (see `runRelay`). */
 export async function installKernelspec(given: Arguments): Promise<void> {
   const { name, folder } = namedFolder(given);
   const spec = textOf(given, 'spec') ?? '';
@@ -44,9 +45,9 @@ export async function installKernelspec(given: Arguments): Promise<void> {
     display_name: `NotebookOS (${described.name})`,
     language: described.language,
     interrupt_mode: 'message',
-    // A gateway does not offer its own relay: it would lead back to it.
+    // The marker stops a gateway from offering this kernelspec, which would loop back to it.
     metadata: { debugger: false, nbos_relay: true },
-    // Without it the newest running system of the user is found when a kernel starts.
+    // Without NBOS_URL, each kernel start finds the user's newest running system.
     env: url ? { NBOS_URL: url } : {},
   };
   try {
@@ -61,7 +62,7 @@ export async function installKernelspec(given: Arguments): Promise<void> {
   });
 }
 
-/** Name and language for people; a gateway that is not running yet is taken for Python's. */
+/** A kernelspec's display name and language. Assumes Python if the gateway is not running. */
 async function describedSpec(spec: string): Promise<{ name: string; language: string }> {
   const unknown = { name: spec || 'Python 3', language: 'python' };
   let client: AdminClient;
@@ -102,7 +103,7 @@ export function uninstallKernelspec(given: Arguments): Promise<void> {
   return Promise.resolve();
 }
 
-/** `nbos kernelspec run FILE`: from the sockets of a connection file to a kernel of the gateway. */
+/** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
 export async function runRelay(given: Arguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
   let restarts = false;
@@ -141,14 +142,14 @@ export async function runRelay(given: Arguments): Promise<void> {
 }
 
 function kernelVariables(): Record<string, string> {
-  // Jupyter's server tells its kernels the notebook's path in the second one.
+  // Jupyter Server passes the notebook's path in JPY_SESSION_NAME.
   const own = Object.entries(process.env).filter(
     ([name]) => name.startsWith('KERNEL_') || name === 'JPY_SESSION_NAME',
   );
   return { KERNEL_WORKING_DIR: process.cwd(), ...(Object.fromEntries(own) as object) };
 }
 
-/** The client that started us has ended without a word: nobody will ever ask again. */
+/** Calls `end` if the client that started this process exits without shutting it down. */
 function whenOrphaned(end: () => void): void {
   if (!process.env['JPY_PARENT_PID']) return;
   const parent = process.ppid;

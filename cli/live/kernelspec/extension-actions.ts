@@ -6,7 +6,7 @@ import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, printResult, textOf } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 
-/** `npm run build` puts the script there. */
+/** The extension's bundle, written by `npm run build`. */
 const SCRIPT = new URL('../../../web/bundle/extension.js', import.meta.url);
 const MANIFEST = new URL('../../../../package.json', import.meta.url);
 /** The name under which the script registers itself. */

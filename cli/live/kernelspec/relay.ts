@@ -18,7 +18,7 @@ export interface ConnectionFile {
   hb_port: number;
 }
 
-/** The kernel that a relay stands for. */
+/** The remote kernel behind a relay. */
 export interface Relayed {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
@@ -26,12 +26,12 @@ export interface Relayed {
   close(): Promise<void>;
 }
 
-/** Requests whose sender is remembered: more than are ever open at once. */
+/** How many requests' senders are remembered; far more than are ever pending at once. */
 const MOST_SENDERS = 10_000;
 const LINGER_MS = 500;
 
 export interface RelayEvents {
-  /** A client asked for the end, or the end before a `restart`; `close` has not been called yet. */
+  /** A client requested a shutdown or, with `restart`, a restart. `close` is not yet called. */
   onShutdown(restart: boolean): void;
   onNote(text: string): void;
 }
@@ -42,9 +42,9 @@ interface Waiting {
 }
 
 /**
- * Five ZMQ sockets that look like a kernel's, for clients that start kernels by a kernelspec. What
- * arrives goes to a kernel of the gateway, what it answers comes back to who asked. Heartbeats are
- * echoed here, also while the gateway is away.
+ * Presents a kernel's five ZMQ sockets to clients that start kernels through a kernelspec. Forwards
+ * requests to a kernel of the gateway, and routes replies back to their senders. Heartbeats are
+ * echoed locally, even while the gateway is unreachable.
  */
 export class Relay {
   readonly #events: RelayEvents;
@@ -87,13 +87,13 @@ export class Relay {
     this.#read(this.#heartbeat, (frames) => this.#send(this.#heartbeat, frames));
   }
 
-  /** Requests that came before go to the kernel now. */
+  /** Connects the kernel, and forwards the requests that were queued until now. */
   attach(kernel: Relayed): void {
     this.#kernel = kernel;
     for (const { channel, message } of this.#waiting.splice(0)) kernel.send(channel, message);
   }
 
-  /** Sends what is under way and closes the sockets. */
+  /** Flushes pending sends and closes the sockets. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
@@ -127,7 +127,7 @@ export class Relay {
     else this.#kernel.send(channel, message);
   }
 
-  /** Requests about the process, which is this one: they are answered here. */
+  /** Answers interrupt and shutdown requests, which target this process. False for others. */
   #isOurs(
     header: MessageHeader,
     message: JupyterMessage,
@@ -179,13 +179,13 @@ export class Relay {
     }
     const parent = parseHeader(message.parent)?.msg_id ?? '';
     const identities = this.#senders.get(parent);
-    // A request of another client of the same kernel, or one from before a restart.
+    // The reply is for another client of the kernel, or for a request from before a restart.
     if (identities === undefined) return;
     const socket = { shell: this.#shell, control: this.#control, stdin: this.#stdin }[channel];
     this.#send(socket, zmqFrames(message, key, identities));
   }
 
-  /** One after the other on each socket: it refuses a second send while one is under way. */
+  /** Serializes sends per socket, because ZMQ rejects a send while another is in progress. */
   #send(socket: Router | Publisher, frames: readonly Uint8Array[]): void {
     const before = this.#outboxes.get(socket) ?? Promise.resolve();
     const next = before

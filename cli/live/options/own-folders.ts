@@ -14,18 +14,18 @@ interface Places {
   docker?: DockerSettings | undefined;
 }
 
-/** Folders of a system in which keys, tokens, sockets of kernels and saved variables lie. */
+/** The system's private folders, which hold keys, tokens, kernel sockets and saved variables. */
 export function ownFolders(data: string, store = ''): string[] {
   const saved = store.startsWith('file:') ? [absoluteStore(store).slice('file:'.length)] : [];
   return [data, dirname(runtimePath(data)), runningFolder(), ...saved];
 }
 
 /**
- * Whoever works in the workspace could read what lies in it.
- * @throws NbosError usage, with a better place
+ * Rejects a workspace that overlaps the private folders, which its users could then read.
+ * @throws NbosError usage, with a hint that suggests a better location
  */
 export function refuseOwnFolders(data: string, { workspace, docker, store }: Places): void {
-  // Then it is no folder of this machine.
+  // With --workspace-mount, the workspace is not a folder on this machine.
   if (docker !== undefined && docker.mount !== '') return;
   const real = realPathOf(workspace);
   if (isIn(real, realPathOf(data)))
@@ -45,13 +45,13 @@ export function refuseOwnFolders(data: string, { workspace, docker, store }: Pla
   );
 }
 
-/** Without links, also where the last parts are not there yet. */
+/** Resolves symlinks, even if the last parts of the path do not exist yet. */
 function realPathOf(path: string): string {
   if (existsSync(path) || dirname(path) === path) return realpathSync(path);
   return join(realPathOf(dirname(path)), basename(path));
 }
 
-/** How to keep the data outside of the workspace; '' when no place for it is known. */
+/** A hint on moving the data directory out of the workspace; '' if no location is suitable. */
 function betterData(data: string, workspace: string): string {
   const place = dataFolder(undefined);
   if (isIn(realPathOf(place), workspace) || existsSync(place)) return '';

@@ -5,8 +5,8 @@ import { NbosError } from '../../../core/errors.ts';
 import { makeFolder, unwritable } from '../../../traces/files/output.ts';
 
 /**
- * Keeps a data directory for one gateway. It is an empty LevelDB: its lock is the operating
- * system's, so that it ends with the process, however that ends.
+ * Locks a data directory for one gateway, and returns the unlock function. An empty LevelDB
+ * provides an OS-level lock, which is released however the process ends.
  * @throws NbosError data-locked, file-unwritable
  */
 export async function lockData(data: string): Promise<() => Promise<void>> {

@@ -1,12 +1,12 @@
 import type { Logger } from 'pino';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 
-/** Kernelspecs that were read so long ago are read again. */
+/** How long kernelspecs are cached. */
 const FRESH_MS = 1_000;
 
 /**
- * Kernelspecs as they are when they are asked for, so that a new one needs no restart. When they
- * cannot be read the last ones count.
+ * Returns a getter that rereads the kernelspecs, so that a new one needs no restart. If reading
+ * fails, the previous result stays in use.
  */
 export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
   first: Specs,
@@ -22,7 +22,7 @@ export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
       const found = await find();
       for (const problem of found.problems) if (!told.has(problem)) log.warn(problem);
       for (const problem of found.problems) told.add(problem);
-      // The one that clients get who name none stays the same.
+      // The default kernelspec never changes.
       return found.specs[before.default] === undefined
         ? before
         : { ...found, default: before.default };

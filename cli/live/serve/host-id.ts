@@ -2,7 +2,10 @@ import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { NbosError } from '../../../core/errors.ts';
 
-/** A host with keys of its own is the one that they were made for. @throws NbosError usage */
+/**
+ * The host's id. A host with its own keys must use the id for which they were made.
+ * @throws NbosError usage
+ */
 export function hostId(given: string | undefined, ofKeys: string): string {
   if (ofKeys === '') {
     const node = process.env['NBOS_NODE'];
@@ -19,7 +22,7 @@ export function hostId(given: string | undefined, ofKeys: string): string {
   );
 }
 
-/** Of a node of a cluster, whose pods have names of their own. Long names differ at their end. */
+/** The host id of a Kubernetes node. A long name is cut, and gets a hash to stay unique. */
 export function idOfNode(name: string): string {
   const id = name.replace(/[^A-Za-z0-9_-]/g, '-');
   if (id.length <= 32) return id;

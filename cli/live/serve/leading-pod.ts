@@ -8,9 +8,9 @@ const AGAIN_MS = 1_000;
 const [OK, NOT_FOUND] = [200, 404];
 
 /**
- * Gives this pod the label by which a Kubernetes service finds the gateway that serves, and takes
- * it from the other gateway's pod. Tries until that is done, or until `leads` is false. The two
- * pods belong to one StatefulSet: their names end with 0 and 1.
+ * Moves the label by which the Kubernetes service selects the leading gateway from the other pod to
+ * this one. Retries until it succeeds or `leads` is false. The two pods belong to one StatefulSet,
+ * so their names end in 0 and 1.
  */
 export async function labelLeadingPod(options: {
   pod: string;

@@ -8,9 +8,9 @@ import { holdsFolders } from '../../../live/open-folder.ts';
 import type { ClusterFile } from './cluster-file.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
-/** What the gateway has in a data directory; the rest is its hosts'. */
+/** The gateway's folders in the data directory. The rest belongs to the hosts. */
 const OWN_FOLDERS = ['keys', 'gateway'];
-/** Others may pass through the data directory, and see no name in it. */
+/** Other users may traverse the data directory, but not list it. */
 const PASSABLE = 0o711;
 
 interface Described {
@@ -20,23 +20,23 @@ interface Described {
 }
 
 /**
- * Whether the gateway of a system may not stay root. Where kernels are processes of root, whoever
- * has a token is root already.
+ * Whether the gateway must drop root. If kernels are plain root processes, dropping it gains
+ * nothing: any token already grants root access.
  */
 export function leavesRoot({ docker, joins, grants }: Described): boolean {
   return process.getuid?.() === 0 && holdsFolders && Boolean(docker ?? joins ?? grants?.accounts);
 }
 
-/** By which paths a gateway reaches its folders. */
+/** The paths through which the gateway accesses its folders. */
 export interface Reached {
   data: string;
   workspace: string;
 }
 
 /**
- * Becomes `own`, else the user that kernels run as, for good, and gives that user what is the gateway's in the
- * data directory. Folders above it and above the workspace may be closed to that user: both are
- * held open, and the answer says how they are reached.
+ * Permanently switches to the account `own`, or else to the kernels' user, and chowns the gateway's
+ * folders to it. That user may lack access to the parents of the data directory and workspace, so
+ * both are held open and their /proc/self/fd paths are returned.
  */
 export async function leaveRoot(
   data: string,
@@ -58,7 +58,7 @@ export async function leaveRoot(
   return reached;
 }
 
-/** A workspace may be on other machines only. */
+/** Falls back to the plain path, because the workspace may exist only on other machines. */
 function heldOpen(path: string): string {
   try {
     return `/proc/self/fd/${openSync(path, O_RDONLY | O_DIRECTORY)}`;
@@ -67,7 +67,7 @@ function heldOpen(path: string): string {
   }
 }
 
-/** That user may have put links there, to files and folders of others: those are left alone. */
+/** Recursive chown. Skips symlinks and hard links, which could point to other users' files. */
 async function give(path: string, uid: number, gid: number): Promise<void> {
   const file = await open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK).catch(() => undefined);
   if (file === undefined) return;

@@ -8,13 +8,13 @@ import {
   writeSync,
 } from 'node:fs';
 
-/** Lines that wait for a slow disk or reader; further lines are dropped. */
+/** Buffer limit for a slow disk or reader. Further lines are dropped. */
 export const MOST_WAITING_BYTES = 8e6;
 
 /**
- * A log file that is written in the background. Above `mostBytes` it becomes FILE.1 and a new file
- * begins. Lines that the disk refuses are dropped. Pino's own destination does not serve: on a full
- * disk it throws, and then blocks the process for as long as the disk stays full.
+ * A log file that is written in the background and rotated to FILE.1 above `mostBytes`. Lines that
+ * cannot be written are dropped. Pino's own destination is unsuitable: on a full disk it throws,
+ * and then blocks the process until there is space again.
  */
 export class LogFile {
   readonly #path: string;
@@ -60,7 +60,7 @@ export class LogFile {
     if (this.#bytes <= this.#mostBytes) return;
     this.#bytes = 0;
     const old = this.#file;
-    // A process that has become another user may not rename the file, but may empty it.
+    // After dropping root, the process may be unable to rename the file, but can truncate it.
     if (!succeeds(() => renameSync(this.#path, `${this.#path}.1`)))
       succeeds(() => ftruncateSync(old));
     succeeds(() => {
@@ -70,7 +70,7 @@ export class LogFile {
   }
 }
 
-/** A failure of the log cannot be logged. */
+/** Swallows errors, since there is nowhere to log them. */
 function succeeds(work: () => void): boolean {
   try {
     work();

@@ -6,10 +6,9 @@ import { unwritable } from '../../../traces/files/output.ts';
 import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';
 
 /**
- * A log of a process of the system: DATA/logs/NAME.ndjson, and errors on stderr. Level
- * by NBOS_LOG. In containers NBOS_LOG_TO=stdout brings all lines where their engine looks for them.
- * Lines are written in the background. From now on a promise that fails without anybody waiting for
- * it is logged instead of ending this process, which would end other people's cells.
+ * Opens a process's log: DATA/logs/NAME.ndjson, with errors also on stderr. NBOS_LOG sets the
+ * level. NBOS_LOG_TO=stdout sends all lines to stdout instead, for containers. Lines are written in
+ * the background. Also logs unhandled rejections, because a crash would end other users' cells.
  */
 export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb }): Logger {
   const level = levelOf(process.env['NBOS_LOG']);
@@ -56,7 +55,7 @@ function levelOf(text: string | undefined): Level {
   return levels.find((level) => level === text) ?? 'info';
 }
 
-/** A record for people: message and cause on one line. */
+/** Writes a log record to stderr as one readable line: message and cause. */
 function writeLine(record: string): void {
   try {
     const { msg, err, part } = JSON.parse(record) as {

@@ -25,9 +25,9 @@ export interface AgentPlace {
   cluster: ClusterFile;
   host: ClusterFile['hosts'][number];
   log: Logger;
-  /** what else of the system is in this process */
+  /** the system's other components in this process */
   nearby?: Nearby | undefined;
-  /** what makes kernels; processes on this machine when left out */
+  /** factory for kernels; by default, chosen from the cluster's settings */
   runtimes?: RuntimeFactory;
 }
 
@@ -89,7 +89,10 @@ function runtimesOf(
   });
 }
 
-/** Kernels as processes of the host with this `folder`. @throws NbosError python-missing, file-not-found */
+/**
+ * Creates the factory that runs kernels as plain processes. `folder` is the host's data folder.
+ * @throws NbosError python-missing, file-not-found
+ */
 export async function processesOf(
   cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
   folder: string,
@@ -97,7 +100,7 @@ export async function processesOf(
 ): Promise<KernelFactory> {
   const { workspace } = cluster;
   workspaceFolder(workspace);
-  // Root must run no Python that a user has put in the workspace.
+  // Root must not run a Python that a user has put in the workspace.
   const cwd = cluster.grants?.accounts === undefined ? workspace : '/';
   const python = await findPython({ python: cluster.python, outer: process.env, cwd });
   const host = {

@@ -5,15 +5,16 @@ import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 
-/** Where the sockets of a system's processes lie: in a folder that all systems of a user share. */
+/** The folder for a system's Unix sockets, inside a per-user folder. */
 export function runtimePath(data: string, env = process.env): string {
   const base = join(env['XDG_RUNTIME_DIR'] || tmpdir(), `nbos-${process.getuid?.() ?? 0}`);
   return join(base, createHash('sha256').update(data).digest('hex').slice(0, 8));
 }
 
 /**
- * A short 0700 folder for sockets of a system's processes: paths of sockets are at most 107 bytes.
- * @throws NbosError file-unwritable, also when somebody else made it
+ * Creates the socket folder with mode 0700. Its path is short, since socket paths are limited to
+ * 107 bytes.
+ * @throws NbosError file-unwritable, also if another user owns the folder
  */
 export function runtimeFolder(data: string, env = process.env): string {
   const uid = process.getuid?.() ?? 0;

@@ -2,9 +2,7 @@ import type { Host } from '../../books/host-book.ts';
 import type { HostIndex, HostQuery } from '../../books/host-index.ts';
 import type { HostOrder } from '../../books/host-orders.ts';
 
-/**
- * A container that needs a host: which hosts the rules allow, and what the choice may depend on.
- */
+/** A request for a host for one container: the filter, and the inputs to the choice. */
 export interface PlacementRequest {
   readonly query: HostQuery;
   /** whether GPUs are allocated with the placement */
@@ -22,15 +20,17 @@ export interface Hosts {
   /** ids of the hosts that are up */
   readonly up: readonly number[];
   readonly index: HostIndex;
-  /** numbers of the orders that the index searches */
+  /** for each host order, the number to pass to `index.find` */
   readonly orders: Readonly<Record<HostOrder, number>>;
 }
 
-/** A choice among legal hosts: one small file each, pure. */
+/** A strategy for choosing among the hosts that match a request. Must be pure. */
 export interface Placement {
   readonly name: string;
   readonly summary: string;
-  /** the host orders that `choose` searches: for claims alone, and for placements that allocate */
+  /**
+   * the host orders that `choose` searches when a replica only subscribes, and when it allocates
+   */
   readonly claimOrder?: HostOrder;
   readonly commitOrder?: HostOrder;
   /** the pool that an idle host joins with its first execution, until it is idle again */

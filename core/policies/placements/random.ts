@@ -3,7 +3,7 @@
 import { hash4 } from '../../hash.ts';
 import type { Hosts, Placement, PlacementRequest } from './placement.ts';
 
-/** Probes before the search goes on in a fixed order from a hashed start. */
+/** Number of random probes before falling back to a linear scan from a random start. */
 const PROBES = 24;
 
 function hashOf({ config }: Hosts, { session, replica, attempt }: PlacementRequest, probe: number) {

@@ -13,7 +13,7 @@ export interface Axes {
   readonly width?: number;
   readonly height: number;
   readonly options: Plot.PlotOptions;
-  /** series that are named where they end, right of the axes */
+  /** series that are labelled at their ends, to the right of the axes */
   readonly ends?: readonly SeriesEnd[];
 }
 
@@ -27,7 +27,7 @@ export interface SeriesEnd {
 
 export interface PanelLayout {
   readonly title: string;
-  /** the most important numbers in words, for readers who do not see the drawing */
+  /** alternative text with the main numbers, for screen readers */
   readonly words: string;
   /** lines with their names, above the axes */
   readonly legend?: readonly { readonly label: string; readonly look: Look }[];
@@ -42,7 +42,7 @@ const LINE = 17;
 /** Length of the lines of a legend, px. */
 export const SAMPLE = 28;
 
-/** Draws a panel as an SVG that stands for itself. */
+/** Draws a panel as a standalone SVG document. */
 export function drawPanel(layout: PanelLayout): string {
   const inner = PANEL_WIDTH - 2 * MARGIN;
   const legend = drawLegend(layout.legend ?? [], inner);
@@ -94,7 +94,7 @@ function drawAxes(axes: Axes, x: number, y: number, width: number): string {
       `<svg x="${x}" y="${y}" width="${width}" height="${axes.height}" viewBox="0 0 ${width} ${axes.height}" text-anchor="middle" fill="${INK}">`,
     )
     .replaceAll('currentColor', INK)
-    // Readers of a screen are told the words of the panel, not its marks.
+    // Screen readers get the panel's description instead of its individual marks.
     .replace(/ aria-[a-z]+="[^"]*"/g, '')
     .replace(/<[^>]+>/g, rounded);
   if (axes.ends === undefined) return drawn;
@@ -108,14 +108,14 @@ function drawAxes(axes: Axes, x: number, y: number, width: number): string {
   return `${drawn}\n${nameEnds(ends, right, y + 8, y + axes.height - 8)}`;
 }
 
-/** A tag with coordinates to a hundredth of a pixel: smaller files, equal on every processor. */
+/** Rounds a tag's coordinates to 0.01 px, for smaller files that are the same on every CPU. */
 function rounded(tag: string): string {
   return tag.replace(/\d+\.\d{3,}(e-?\d+)?/g, (long) =>
     String(Math.round(Number(long) * 100) / 100),
   );
 }
 
-/** Margin that the names of series need right of their axes. */
+/** The right margin needed for the series labels. */
 export function endMargin(labels: readonly string[]): number {
   return 22 + roomOf(labels).width;
 }
@@ -124,7 +124,7 @@ export function endMargin(labels: readonly string[]): number {
 function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom: number): string {
   const sorted = [...ends].sort((a, b) => a.y - b.y);
   const names = sorted.map(({ label }) => linesOf(label));
-  // Between the middles of two names lies half of each.
+  // Minimum distance between the centres of two adjacent labels.
   const apart = (i: number) => (LINE_HEIGHT * (names[i]!.length + names[i - 1]!.length)) / 2 + 1;
   const places = sorted.map(({ y }) => y);
   for (let i = 1; i < places.length; i++)
@@ -169,7 +169,7 @@ function drawLegend(
   return { svg: parts.join('\n'), bottom: y + 12 };
 }
 
-/** A short line as the series `look` has it. */
+/** A short sample line in a series' style, for legends. */
 export function lineSample({ color, dash }: Look, x: number, y: number): string {
   const dashes = dash === '' ? '' : ` stroke-dasharray="${dash}"`;
   return `<line x1="${x}" x2="${x + SAMPLE}" y1="${y}" y2="${y}" stroke="${color}" stroke-width="2.5"${dashes}/>`;
@@ -188,7 +188,7 @@ export function escapeText(value: string): string {
     .replaceAll('"', '&quot;');
 }
 
-/** Grid lines across an axis; spread into the marks of a panel, first. `ticks` are those of x. */
+/** Grid lines; put them first in a panel's marks. `ticks` applies to the x axis. */
 export function backdrop(axis: 'x' | 'y' | 'both', ticks?: readonly number[]): Plot.Markish[] {
   const grid = { stroke: GRID, strokeOpacity: 1 };
   const marks: Plot.Markish[] = [];

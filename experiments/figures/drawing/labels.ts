@@ -13,12 +13,12 @@ export function linesOf(name: string): string[] {
   return lines.flatMap((line) => line.trimEnd().match(/.{1,16}/g) ?? []);
 }
 
-/** Width of a text of 12 px in a wide font, px: text cannot be measured here. */
+/** Estimated width in px of 12 px text in a wide font. There is no browser to measure it. */
 export function textWidth(text: string): number {
   return Math.ceil(text.length * 6.8);
 }
 
-/** Room that names take in lines, px. */
+/** The size in px needed for the largest of these names, after line wrapping. */
 export function roomOf(names: readonly string[]): { width: number; height: number } {
   const lines = names.map(linesOf);
   return {

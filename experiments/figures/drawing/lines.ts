@@ -7,7 +7,7 @@ export interface Series {
   readonly label: string;
   readonly look: Look;
   readonly points: readonly Point[];
-  /** measured at the points alone: they are marked, with their confidence intervals */
+  /** confidence intervals at the measured points; if set, the points are drawn as dots */
   readonly measured?: readonly {
     readonly x: number;
     readonly low: number;

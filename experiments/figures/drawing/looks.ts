@@ -7,7 +7,7 @@ export interface Look {
   readonly color: string;
   /** SVG dash pattern; '' is solid */
   readonly dash: string;
-  /** what the reader has chosen to call the policy */
+  /** the display name chosen with --name */
   readonly name?: string;
 }
 
@@ -15,7 +15,7 @@ export type Looks = ReadonlyMap<string, Look>;
 
 export const ORACLE: Look = { color: INK, dash: '1 3' };
 
-/** Told apart with any common colour blindness, on white and on a dark screen. */
+/** Distinguishable with any common colour blindness, on light and dark backgrounds. */
 const BUILT_IN: Readonly<Record<string, Look>> = {
   reservation: { color: '#949494', dash: '10 4' },
   'batch-fcfs': { color: '#c83603', dash: '2 3' },
@@ -49,11 +49,11 @@ export function looksOf(names: readonly string[]): Looks {
   return looks;
 }
 
-/** Names for figures by the names of policies. */
+/** Display names for figures, by policy name. */
 export type Names = Readonly<Record<string, string>>;
 
 /**
- * The same looks with chosen names, under which they are found as well.
+ * Adds display names to the looks. Each renamed look can be looked up under both names.
  * @throws NbosError usage
  */
 export function withNames(looks: Looks, names: Names): Looks {
@@ -73,7 +73,7 @@ export function withNames(looks: Looks, names: Names): Looks {
   return all;
 }
 
-/** The runs under their chosen names. */
+/** Relabels runs with their display names. */
 export function renamed<Run extends { readonly label: string }>(
   runs: readonly Run[],
   looks: Looks,
@@ -81,7 +81,7 @@ export function renamed<Run extends { readonly label: string }>(
   return runs.map((run) => ({ ...run, label: looks.get(run.label)?.name ?? run.label }));
 }
 
-/** Once every colour is taken, colours return with the dashes of others. */
+/** Once all colours are taken, reuses them with different dash patterns. */
 function combined(i: number): Look {
   const shift = 1 + Math.floor(i / ALL.length);
   const { color } = ALL[i % ALL.length]!;

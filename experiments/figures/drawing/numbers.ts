@@ -37,7 +37,7 @@ export function roughly(ms: number): string {
 
 const MOST_EXTRA_DIGITS = 8;
 
-/** The shortest form in which no two different `values` look alike. */
+/** Returns a formatter with the fewest extra digits that keep all distinct `values` distinct. */
 export function distinctForm(
   values: readonly number[],
   form: (value: number, extraDigits: number) => string,
@@ -50,7 +50,7 @@ export function distinctForm(
   return (value) => form(value, extra);
 }
 
-/** Ticks of a logarithmic axis of durations, in seconds, that people read without thinking. */
+/** Round-number ticks, in seconds, for a logarithmic axis of durations. */
 const DURATION_TICKS = [0.001, 0.01, 0.1, 1, 10, 60, 300, 3600, 18_000, 86_400, 864_000] as const;
 
 /** `sorted` without the values whose labels would touch the one before, on an axis of `width` px. */
@@ -63,7 +63,7 @@ export function spacedTicks(sorted: readonly number[], width: number): number[] 
 
 const LABEL_WIDTH = 36;
 
-/** Ticks of an axis of seconds that is linear in their exponent, from `least` to `most`. */
+/** Ticks for a log10 axis of seconds. `least`, `most` and the results are exponents. */
 export function durationTicks(least: number, most: number, width: number): number[] {
   const inside = DURATION_TICKS.map(Math.log10).filter((tick) => tick >= least && tick <= most);
   return spacedTicks(inside, width);

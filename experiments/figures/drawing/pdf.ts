@@ -7,7 +7,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { writeWholeFile } from '../../../traces/files/output.ts';
 
 export interface PdfOptions {
-  /** of the page, in points; the figure fills it */
+  /** page width in points; the figure fills the page */
   readonly widthPt: number;
   /** path of a TrueType or OpenType font to embed; default: Helvetica, which is not embedded */
   readonly font?: string | undefined;

@@ -29,8 +29,8 @@ export function onDark(color: string): string {
 }
 
 /**
- * Rules that turn `svg` dark where its reader prefers that. Colours stay plain attributes, so that
- * programs which know no style sheets draw the light version.
+ * CSS rules that recolour `svg` in dark mode. Colours stay plain attributes, so that viewers
+ * without CSS support draw the light version.
  */
 export function darkRules(svg: string): string {
   const rules = Object.entries(ON_DARK)

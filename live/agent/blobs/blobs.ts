@@ -16,7 +16,7 @@ import { BlobReceiver } from './receiver.ts';
 import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
 
 export interface BlobLimits extends AgentLimits {
-  /** hosts of one machine link each other's files in instead of sending them */
+  /** Hosts on the same machine hard-link each other's files instead of sending them. */
   link: boolean;
 }
 
@@ -24,25 +24,24 @@ const RETRY_MS = 200;
 const FAR_MS = 60_000;
 const MOST_OFFERED_AT_ONCE = 2_000;
 /**
- * A host of this machine links and checks each offered file before it answers. An offer that it
- * answers too late is made again, which only adds to its work: so such offers are small.
+ * A host on this machine links and checks each offered file before it answers. An offer that times
+ * out is repeated, which only adds to that work, so such offers are kept small.
  */
 const MOST_LINKED_AT_ONCE = 64;
 
-/** Where a fetch waits for its blob. */
+/** A pending download of one blob. */
 interface Fetch {
   from: string;
   lastAt: number;
   settle(outcome: 'stored' | 'elsewhere'): void;
 }
 
-/** Messages that concern blobs. */
 export type BlobMessage = Extract<
   PeerMessage,
   { t: 'offer-blobs' | 'wanted-blobs' | 'blob' | 'blob-ack' | 'blob-stored' | 'want-blob' }
 >;
 
-/** Blobs of this host, and their way to and from the others. */
+/** Stores this host's blobs, replicates them to peers, and fetches missing ones. */
 export class PeerBlobs implements Blobs {
   readonly #host: string;
   readonly #files: BlobFiles;
@@ -53,7 +52,7 @@ export class PeerBlobs implements Blobs {
   readonly #sender: BlobSender;
   readonly #receiver: BlobReceiver;
   readonly #offers: BlobOffers;
-  /** hosts that could not link our files in, on other machines or disks, until when */
+  /** Hosts that could not hard-link our files, with the time at which to try again. */
   readonly #far = new Map<string, number>();
   readonly #fetches = new Map<string, Fetch>();
   readonly #ensuring = new Map<string, Promise<void>>();
@@ -138,8 +137,8 @@ export class PeerBlobs implements Blobs {
   }
 
   /**
-   * Fetches from the store what is missing here, a few at a time and never whole in memory. Rejects
-   * `store-corrupt` for one that is damaged there or gone, or what the store or the disk says.
+   * Downloads missing blobs from the store, streaming a few at a time. Rejects `store-corrupt` if a
+   * blob is damaged or missing there, or with the error of the store or disk.
    */
   async fetchStored(kernel: string, blobs: readonly Blob[]): Promise<void> {
     const store = this.#store;
@@ -160,7 +159,7 @@ export class PeerBlobs implements Blobs {
     return this.#files.remove(kernel);
   }
 
-  /** A message of another host about blobs. */
+  /** Handles a blob message from another host. */
   take(from: string, message: BlobMessage, frames: readonly Uint8Array[]): void {
     const { t } = message;
     if (t === 'blob') this.#receiver.take(from, message, frames[0]);
@@ -174,14 +173,13 @@ export class PeerBlobs implements Blobs {
     else this.#offers.answered(from, message.id, message);
   }
 
-  /** The link to a host ended. */
   linkDown(host: string): void {
     this.#sender.linkDown(host);
     this.#offers.fail(host, 'the link was lost');
     for (const fetch of this.#fetches.values()) if (fetch.from === host) fetch.settle('elsewhere');
   }
 
-  /** Nothing can be written from now on, as on a full disk; or again. */
+  /** Turns the simulation of a full disk on or off. */
   setFull(full: boolean): void {
     this.#files.setFull(full);
   }
@@ -194,7 +192,7 @@ export class PeerBlobs implements Blobs {
     for (const fetch of this.#fetches.values()) fetch.settle('elsewhere');
   }
 
-  /** Brings files to one host until they are there or time is up; resolves with the last error. */
+  /** Copies files to one host, retrying up to `until`. Resolves with the last error on failure. */
   async #bring(
     host: string,
     kernel: string,
@@ -237,7 +235,7 @@ export class PeerBlobs implements Blobs {
     return open.length > 0 ? unreachable(host, 'this agent ends') : undefined;
   }
 
-  /** To another machine a single small blob is sent without asking. */
+  /** The hashes that the host lacks. A single small blob for another machine is assumed missing. */
   async #missingThere(
     host: string,
     kernel: string,
@@ -252,7 +250,7 @@ export class PeerBlobs implements Blobs {
     return this.#offer(host, kernel, toLink, true);
   }
 
-  /** The files that the host lacks; with `links`, after it has tried to link them in. */
+  /** Asks which files the host lacks. With `links`, the host first tries to hard-link them. */
   async #offer(
     host: string,
     kernel: string,
@@ -279,7 +277,7 @@ export class PeerBlobs implements Blobs {
     return this.#limits.link && performance.now() > (this.#far.get(host) ?? 0);
   }
 
-  /** Another host asks for a blob: as a file of this machine, or else sent. */
+  /** Serves a peer's request for a blob: by hard link on this machine, else by sending it. */
   async #provide(host: string, kernel: string, hash: string): Promise<void> {
     const bytes = await this.#files.size(kernel, hash);
     if (bytes !== undefined && this.#isNear(host)) {
@@ -377,7 +375,7 @@ export class PeerBlobs implements Blobs {
   }
 }
 
-/** Those that are files, each once. */
+/** The distinct blobs that are stored in files. */
 function filesOf(blobs: readonly Blob[]): { hash: string; bytes: number }[] {
   const found = new Map<string, number>();
   for (const { hash, bytes, inline } of blobs)

@@ -5,13 +5,13 @@ import { FileHash, hashOf } from './hash-worker.ts';
 /** A larger file is hashed off the event loop. */
 const AT_ONCE_BYTES = 2 ** 20;
 const MOST_CHECKED = 10_000;
-/** A check is relied on for so long. After that the disk may have damaged the file. */
+/** How long a computed hash is trusted. After that the disk may have corrupted the file. */
 const FRESH_MS = 60_000;
 
-/** Hashes of files that this process has read, by what changes when a file does. */
+/** Cache of file hashes, keyed by device, inode, size and modification time. */
 const checked = new Map<string, { readonly hash: Promise<string>; readonly at: number }>();
 
-/** Bytes of the file, undefined when its content does not have this hash. */
+/** The file's size, or undefined if it is unreadable or does not have this hash. */
 export async function checkedSize(path: string, hash: string): Promise<number | undefined> {
   try {
     const file = await lstat(path);
@@ -23,12 +23,12 @@ export async function checkedSize(path: string, hash: string): Promise<number | 
   }
 }
 
-/** The file was hashed while it was written. */
+/** Caches a hash that was computed while the file was written. */
 export function noteChecked(file: Stats, hash: string): void {
   void remember(file, Promise.resolve(hash));
 }
 
-/** Whether the file had this hash a moment ago and was not written since. Reads none of it. */
+/** Whether the cache has this hash for the unmodified file. Does not read the file. */
 export async function wasChecked(path: string, hash: string): Promise<boolean> {
   try {
     return (await freshHash(await lstat(path))) === hash;

@@ -16,34 +16,37 @@ import { inDiskTurn, inSteps } from '../../disk-turns.ts';
 import { syncFolder } from '../../write-whole.ts';
 import { noteChecked } from './checked.ts';
 
-/** What is remembered of a blob beside its file. */
+/** In-memory metadata of a blob file. */
 interface Known {
   bytes: number;
   /** its content has been synced */
   durable: boolean;
-  /** it was in use at the last collection */
+  /** The blob was in use at the last garbage collection. */
   kept: boolean;
-  /** ms of performance.now() until when it stays, used or not */
+  /** Garbage collection spares the blob until this performance.now(), even if it is unused. */
   until: number;
 }
 
-/** The file of a blob that is not whole yet. */
+/** The temporary file of an incoming blob. */
 export interface Part {
   path: string;
   file: FileHandle;
-  /** adds a piece at the end */
+  /** Appends a piece. */
   write(piece: Uint8Array): Promise<void>;
 }
 
-/** A blob in use that is offered again: it may go out of use and come back at once. */
+/** Grace period for a blob in use that is offered again: it may be dropped and reused at once. */
 const AGAIN_MS = 5_000;
-/** Some files are opened and closed while others are synced. */
+/** Concurrency lets some files be opened and closed while others sync. */
 const SETTLED_AT_ONCE = 4;
 
 export const HASH = /^[0-9a-f]{64}$/;
 const KERNEL = /^[A-Za-z0-9_-]{1,64}$/;
 
-/** Blob files of a host: ROOT/KERNEL/HASH, whole and synced once they have that name. */
+/**
+ * A host's blob files, at ROOT/KERNEL/HASH. A received file is complete and synced before it gets
+ * that name.
+ */
 export class BlobFiles {
   readonly #root: string;
   readonly #freshMs: number;
@@ -52,7 +55,7 @@ export class BlobFiles {
   #parts = 0;
   #full = false;
 
-  /** A fresh blob waits `freshMs` for the entry that needs it, and for as long as its cell runs. */
+  /** A new blob is kept for `freshMs`, plus its cell's running time, until an entry names it. */
   constructor(root: string, freshMs: number) {
     this.#freshMs = freshMs;
     this.#root = root;
@@ -66,7 +69,7 @@ export class BlobFiles {
     return join(this.#root, kernel, hash);
   }
 
-  /** Whether names are fit to be part of a path. */
+  /** Whether both names are safe to use in a path. */
   static fits(kernel: string, hash: string): boolean {
     return KERNEL.test(kernel) && HASH.test(hash);
   }
@@ -77,12 +80,12 @@ export class BlobFiles {
     return names.filter((name) => KERNEL.test(name));
   }
 
-  /** Blobs of a kernel are taken from here on, until `remove`. */
+  /** Creates the kernel's directory. Incoming blobs are accepted from now until `remove`. */
   async prepare(kernel: string): Promise<void> {
     await mkdir(this.directory(kernel), { recursive: true, mode: 0o700 });
   }
 
-  /** Whether the blob is here; if so it stays for a while even if nothing uses it. */
+  /** Whether the blob exists. If so, also protects it from garbage collection for a while. */
   async has(kernel: string, hash: string): Promise<boolean> {
     const known = await this.#find(kernel, hash);
     if (known === undefined) return false;
@@ -90,12 +93,12 @@ export class BlobFiles {
     return true;
   }
 
-  /** Bytes of a blob, undefined when it is not here. Does not keep it. */
+  /** The blob's size, or undefined if it is missing. Does not delay garbage collection. */
   async size(kernel: string, hash: string): Promise<number | undefined> {
     return (await this.#find(kernel, hash))?.bytes;
   }
 
-  /** As `size`, and sees what somebody has removed from outside. */
+  /** Like `size`, but bypasses the cache and so notices files deleted by other programs. */
   async sizeOnDisk(kernel: string, hash: string): Promise<number | undefined> {
     const found = await stat(this.path(kernel, hash)).catch(() => undefined);
     if (found === undefined) this.#of(kernel).delete(hash);
@@ -103,8 +106,8 @@ export class BlobFiles {
   }
 
   /**
-   * Syncs blobs that a process of this host has put here. Rejects `blob-lost` for one that is not
-   * here or has another size, `disk-full` or `file-unwritable` when the disk fails.
+   * Syncs blobs that a local kernel process has written. Rejects `blob-lost` if one is missing or
+   * has the wrong size, and `disk-full` or `file-unwritable` if the disk fails.
    */
   async settle(kernel: string, blobs: readonly { hash: string; bytes: number }[]): Promise<void> {
     if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
@@ -134,16 +137,16 @@ export class BlobFiles {
     if (synced) await syncFolder(this.directory(kernel));
   }
 
-  /** A file for a blob that arrives; `keep` gives it its name. */
+  /** Creates the temporary file for an incoming blob. `keep` renames it. */
   async createPart(kernel: string, hash: string): Promise<Part> {
     if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
     const path = `${this.path(kernel, hash)}.${process.pid}-${++this.#parts}.part`;
-    // Without its folder the kernel is not on this host, or not any more.
+    // Fails if the directory is missing, which means that the kernel is not on this host.
     const file = await open(path, 'wx', 0o600);
     return { path, file, write: inSteps(file) };
   }
 
-  /** Makes a complete part, whose hash was checked, durable under its name. Closes the file. */
+  /** Syncs, closes and renames a complete temporary file. The caller must have checked its hash. */
   async keep(kernel: string, hash: string, part: Part, bytes: number): Promise<void> {
     try {
       if (this.#full) throw diskError('no space left (injected)', part.path);
@@ -161,7 +164,7 @@ export class BlobFiles {
     this.#of(kernel).set(hash, known);
   }
 
-  /** A second name for a file of this disk that could become a blob; undefined when it cannot. */
+  /** Hard-links `source` as a temporary file and returns the path, or undefined on failure. */
   async linkPart(kernel: string, hash: string, source: string): Promise<string | undefined> {
     if (this.#full) return undefined;
     const path = `${this.path(kernel, hash)}.${process.pid}-${++this.#parts}.part`;
@@ -173,7 +176,7 @@ export class BlobFiles {
     }
   }
 
-  /** Names linked parts, whose content was checked and is durable. */
+  /** Gives files from `linkPart` their final names. Their content must be checked and durable. */
   async keepLinked(
     kernel: string,
     parts: readonly { hash: string; path: string; bytes: number }[],
@@ -181,7 +184,7 @@ export class BlobFiles {
     const name = async ({ hash, path }: (typeof parts)[number]): Promise<void> => {
       await this.#removing.get(`${kernel}/${hash}`);
       await rename(path, this.path(kernel, hash));
-      // Two names of the same file are left both by a rename of one to the other.
+      // rename() leaves both names in place if they are hard links to the same file.
       await unlink(path).catch(() => undefined);
     };
     await pMap(parts, name, { concurrency: SETTLED_AT_ONCE });
@@ -196,7 +199,7 @@ export class BlobFiles {
     await rm(part.path, { force: true });
   }
 
-  /** Removes what nothing uses and nothing is about to use. */
+  /** Garbage collection: deletes blobs that are not in `keep` and whose grace period is over. */
   async collect(kernel: string, keep: ReadonlySet<string>, cellMs: number): Promise<void> {
     const asOf = performance.now() - cellMs;
     const names = await readdir(this.directory(kernel)).catch(() => []);
@@ -212,7 +215,7 @@ export class BlobFiles {
     await rm(this.directory(kernel), { recursive: true, force: true });
   }
 
-  /** Nothing can be written from now on, as on a full disk; or again. */
+  /** Turns the simulation of a full disk on or off. */
   setFull(full: boolean): void {
     this.#full = full;
   }
@@ -237,7 +240,7 @@ export class BlobFiles {
 
   async #removeOld(path: string): Promise<void> {
     const found = await stat(path).catch(() => undefined);
-    // A new link to an old file has the old mtime.
+    // Use ctime, because a new hard link to an old file has the old mtime.
     if (found !== undefined && Date.now() - found.ctimeMs > this.#freshMs)
       await rm(path, { force: true });
   }
@@ -267,7 +270,7 @@ export class BlobFiles {
   }
 }
 
-/** A file system's error as one for people. */
+/** Converts a file system error to `disk-full` or `file-unwritable`. */
 export function diskError(reason: string, path: string): NbosError {
   const full = /no space|ENOSPC|EDQUOT/i.test(reason);
   return new NbosError(

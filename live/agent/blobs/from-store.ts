@@ -1,10 +1,10 @@
 import type { Logger } from 'pino';
 import { type BlobFiles, diskError } from './files.ts';
 
-/** Where blobs are that no host holds any more. */
+/** The store, as the source of blobs that no host has any more. */
 export interface BlobSource {
   readonly name: string;
-  /** Verified; false when it is not there. Rejects when it cannot be read. */
+  /** Streams and verifies a blob. False if it is missing; rejects if it cannot be read. */
   readBlob(
     kernel: string,
     blob: { hash: string; bytes: number },
@@ -12,7 +12,7 @@ export interface BlobSource {
   ): Promise<boolean>;
 }
 
-/** Brings a blob back from the store; false when that was not to be. */
+/** Fetches a blob from the store. False if it is missing or the fetch fails; errors are logged. */
 export async function restored(
   files: BlobFiles,
   store: BlobSource | undefined,
@@ -32,7 +32,7 @@ export async function restored(
   }
 }
 
-/** As `restored`, and rejects with what the store or the disk says. */
+/** Like `restored`, but rejects with the error of the store or disk. */
 export async function fetchBlob(
   files: BlobFiles,
   store: BlobSource,

@@ -7,9 +7,9 @@ import type { BlobFiles } from './files.ts';
 const AT_ONCE = 8;
 
 /**
- * Takes blobs that another host of this machine has in `folder`, by a second name for each file:
- * no byte is copied, and processes that map one share its memory. Each is checked once a machine.
- * Resolves with those that it could not take; `far` when none of the files could be reached.
+ * Hard-links blobs from the `folder` of another host on this machine. Nothing is copied, processes
+ * that map a blob share its memory, and its hash is checked once per machine. Resolves with the
+ * hashes that could not be linked; `far` means that none of the files was reachable.
  */
 export async function adopt(
   files: BlobFiles,

@@ -3,8 +3,8 @@ import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
 /**
- * Source of the thread, as text: a file of its own would need another loader in development than
- * when built. It reads a file up to what is written and goes on from there at the next order.
+ * The worker's source, inlined because a separate file would need different loaders in development
+ * and in the build. Each message makes it hash a file from where it stopped to `upTo`.
  */
 const SOURCE = `
 const { parentPort } = require('node:worker_threads');
@@ -46,7 +46,7 @@ interface Waiting {
 
 interface Thread {
   readonly worker: Worker;
-  /** files that it has been given and has not finished; undefined until their hash is awaited */
+  /** Unfinished files by id. The value is undefined until the hash is awaited. */
   readonly files: Map<number, Waiting | undefined>;
 }
 
@@ -67,12 +67,12 @@ export class FileHash {
     this.#thread.files.set(this.#id, undefined);
   }
 
-  /** Bytes before `upTo` are in the file now. */
+  /** Reports that the file has been written up to byte `upTo`. */
   advance(upTo: number): void {
     this.#thread.worker.postMessage({ id: this.#id, path: this.#path, upTo, last: false });
   }
 
-  /** Hex; rejects when the file cannot be read up to `total`. */
+  /** Resolves with the hash in hex. Rejects if the file cannot be read up to `total`. */
   finish(total: number): Promise<string> {
     const { worker, files } = this.#thread;
     if (!threads.has(this.#thread)) return new FileHash(this.#path).finish(total);
@@ -82,7 +82,7 @@ export class FileHash {
     });
   }
 
-  /** Lets go of the file before its end. */
+  /** Cancels hashing and closes the file. */
   abandon(): void {
     const { worker, files } = this.#thread;
     files.get(this.#id)?.reject(new Error('the file was abandoned'));
@@ -91,7 +91,7 @@ export class FileHash {
   }
 }
 
-/** Hex of SHA-256; for at most a MiB, which takes less than a millisecond. */
+/** Synchronous SHA-256 in hex. Use it for at most 1 MiB, which takes under a millisecond. */
 export function hashOf(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex');
 }
@@ -115,7 +115,7 @@ function startThread(): Thread {
     threads.delete(thread);
     for (const asker of thread.files.values()) asker?.reject(error);
   });
-  // A process that has nothing else to do may end. Listening makes it wait: so this comes last.
+  // Let an idle process exit. Adding a listener refs the worker again, so this comes last.
   worker.unref();
   threads.add(thread);
   return thread;

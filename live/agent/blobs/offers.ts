@@ -4,11 +4,11 @@ import { type Carry, unreachable } from './sender.ts';
 /** What another host answers to an offer. */
 export interface Lacks {
   missing: readonly string[];
-  /** it is not on the disk of the files offered */
+  /** The host cannot reach the offered files on its own disk. */
   far?: boolean;
 }
 
-/** Questions to other hosts about which blobs they lack. */
+/** Asks other hosts which blobs they lack. */
 export class BlobOffers {
   readonly #carry: Carry;
   readonly #open = new OpenQuestions<string, Lacks>();
@@ -18,7 +18,7 @@ export class BlobOffers {
     this.#carry = carry;
   }
 
-  /** Resolves with what the host lacks of it. Rejects `peer-unreachable`. */
+  /** Resolves with the offered blobs that the host lacks. Rejects `peer-unreachable`. */
   ask(
     host: string,
     offer: { kernel: string; hashes: readonly string[]; folder?: string },
@@ -36,7 +36,7 @@ export class BlobOffers {
     this.#open.take(host, id)?.resolve(lacks);
   }
 
-  /** Fails the questions to one host, or to all. */
+  /** Rejects the pending offers to one host, or to all if `host` is undefined. */
   fail(host: string | undefined, why: string): void {
     for (const { party, reject } of this.#open.takeAll(host)) reject(unreachable(party, why));
   }

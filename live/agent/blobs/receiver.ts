@@ -4,9 +4,9 @@ import { FileHash, hashOf } from './hash-worker.ts';
 import { type Carry, CHUNK_BYTES } from './sender.ts';
 
 const MAX_BLOB_BYTES = 2 ** 38;
-/** Chunks that may wait to be written; a sender keeps well below. */
+/** Most chunks queued for writing per blob. The sender's window is well below this. */
 const MOST_WAITING = 32;
-/** ms without a chunk after which what came is thrown away */
+/** A partial blob is discarded after this long without a chunk. */
 const IDLE_MS = 30_000;
 
 interface Arrival {
@@ -31,7 +31,7 @@ export class BlobReceiver {
   readonly #carry: Carry;
   readonly #log: Logger;
   readonly #arrivals = new Map<string, Arrival>();
-  /** told of each chunk and at the end of each blob that arrives */
+  /** Called after each chunk, and once more when the blob is stored. */
   readonly #onProgress: (kernel: string, hash: string, stored: boolean) => void;
 
   constructor(
@@ -46,7 +46,7 @@ export class BlobReceiver {
     this.#onProgress = onProgress;
   }
 
-  /** One chunk. Nonsense is answered by a refusal and changes nothing. */
+  /** Accepts one chunk. A chunk that is out of sequence fails its transfer with a refusal. */
   take(
     from: string,
     {
@@ -80,7 +80,7 @@ export class BlobReceiver {
     arrival.work = arrival.work.then(() => this.#write(key, current, offset, chunk));
   }
 
-  /** Closes the files of a kernel that leaves this host; a sender may have died halfway. */
+  /** Discards the partial blobs of a kernel that leaves this host; their sender may have died. */
   forget(kernel: string): void {
     for (const [key, each] of this.#arrivals) if (each.kernel === kernel) this.#abandon(key, each);
   }
@@ -123,7 +123,7 @@ export class BlobReceiver {
     }
   }
 
-  /** Small blobs are sent without asking first. */
+  /** Small blobs are sent without an offer, so this host may already have them. */
   async #already(key: string, arrival: Arrival): Promise<boolean> {
     if (!(await this.#files.has(arrival.kernel, arrival.hash))) return false;
     this.#stored(key, arrival);

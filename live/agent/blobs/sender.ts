@@ -6,12 +6,12 @@ import type { BlobFiles } from './files.ts';
 
 /** Bytes of one frame of a blob. */
 export const CHUNK_BYTES = 2 ** 20;
-/** Bytes on the way to one host that it has not written yet: what a blob costs in memory. */
+/** Most unacknowledged bytes per host. This bounds the memory that transfers use. */
 const WINDOW_BYTES = 8 * CHUNK_BYTES;
-/** Blobs under way to one host at a time, so that its syncs overlap. */
+/** Concurrent transfers per host, so that the receiver's disk syncs overlap. */
 const MOST_AT_ONCE = 16;
 
-/** Carries a message to another agent; false when there is no link. Never waits. */
+/** Sends a message to another agent without blocking. False if there is no link. */
 export type Carry = (host: string, message: PeerMessage, frames?: readonly Uint8Array[]) => boolean;
 
 interface Transfer {
@@ -36,7 +36,7 @@ interface Lane {
   room: (() => void)[];
 }
 
-/** Sends blobs of this host to others, in chunks, a window at a time. */
+/** Sends blobs to other hosts in chunks, with a flow control window per host. */
 export class BlobSender {
   readonly #files: BlobFiles;
   readonly #carry: Carry;
@@ -53,7 +53,7 @@ export class BlobSender {
     this.#log = log;
   }
 
-  /** Resolves once the host has it on disk. Rejects `peer-unreachable` or with its refusal. */
+  /** Resolves once the host has the blob on disk. Rejects `peer-unreachable` or with a refusal. */
   push(host: string, kernel: string, hash: string, total: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const lane = this.#lane(host);
@@ -67,7 +67,7 @@ export class BlobSender {
     });
   }
 
-  /** Another host asked for it. */
+  /** Sends a blob that a host has requested, or replies that it is missing. */
   async wanted(host: string, kernel: string, hash: string): Promise<void> {
     const total = await this.#files.size(kernel, hash);
     if (total === undefined) {
@@ -98,7 +98,7 @@ export class BlobSender {
     else this.#end(lane, transfer, refused(host, hash, message));
   }
 
-  /** The link to a host ended: what was on its way there is lost. */
+  /** Fails all transfers to a host whose link has ended. */
   linkDown(host: string): void {
     const lane = this.#lane(host);
     for (const transfer of [...lane.active.values(), ...lane.queue.splice(0)])
@@ -133,7 +133,7 @@ export class BlobSender {
         while (lane.under > 0 && lane.under + bytes > WINDOW_BYTES)
           await new Promise<void>((resolve) => lane.room.push(resolve));
         if (transfer.failed !== undefined) return;
-        // Room is taken before the read, so that others do not take it meanwhile.
+        // Reserve window space before the read, so that other transfers cannot take it meanwhile.
         lane.under += bytes;
         transfer.unwritten.set(offset, bytes);
         const chunk = Buffer.allocUnsafeSlow(bytes);

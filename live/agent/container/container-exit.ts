@@ -5,14 +5,14 @@ import { type Engine, statusOf } from './engine.ts';
 export const REMOVED = 'its container was removed from outside';
 const TAIL_LINES = 5;
 const TAIL_CHARACTERS = 1000;
-/** What ipykernel says at each start where no parent waits for it: these lines tell nothing. */
+/** The banner that ipykernel prints when it starts without a parent. Filtered out as noise. */
 export const GREETING =
   /^(NOTE: When using the|To exit, you will|"quit" from a|To read more|To connect|--exist)/;
 const GREETING_LINES = 10;
-/** One piece of a container's log: stream, three zeros, length; then the text. */
+/** Header of a frame in Docker's log stream: stream id, three zeros, length of the text. */
 export const PIECE_HEAD_BYTES = 8;
 
-/** One clause on how a container ended, with the last lines of its log. */
+/** Describes how a container ended, followed by the last lines of its log. */
 export async function exitOf(
   engine: Engine,
   container: Docker.Container,
@@ -49,7 +49,7 @@ export async function lastLines(container: Docker.Container): Promise<string> {
   return words.slice(-TAIL_LINES).join(' | ').slice(-TAIL_CHARACTERS);
 }
 
-/** The text of a log that comes in pieces of both streams. */
+/** Extracts the text from Docker's multiplexed log of stdout and stderr. */
 export function textOf(log: Buffer): string {
   let text = '';
   for (let at = 0; at + PIECE_HEAD_BYTES <= log.length; ) {

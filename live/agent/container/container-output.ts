@@ -6,14 +6,14 @@ import { GREETING, PIECE_HEAD_BYTES } from './container-exit.ts';
 import type { Engine } from './engine.ts';
 
 export interface OutputLimits {
-  /** lines of one container that are logged in a window; the rest is counted */
+  /** Most lines logged per container and window. Further lines are only counted. */
   readonly lines: number;
-  /** bytes that are read in a window; the engine drops the rest */
+  /** Most bytes read per window. The rest is skipped. */
   readonly bytes: number;
-  /** characters of a line */
+  /** Most characters logged per line. */
   readonly characters: number;
   readonly windowMs: number;
-  /** ms until the engine is asked again when it has ended its answer */
+  /** Delay before reconnecting after the engine has closed the log stream. */
   readonly retryMs: number;
 }
 
@@ -24,16 +24,16 @@ function limitsOf({ limits }: Engine): OutputLimits {
 
 export interface OutputParts {
   readonly engine: Engine;
-  /** of the container */
+  /** Container id. */
   readonly id: string;
-  /** of its first process, by which `nbos status --json` names it too */
+  /** Pid of the container's first process, as `nbos status --json` shows it. */
   readonly pid: number;
   readonly log: Log;
 }
 
 /**
- * Brings what the processes of a container write to stdout and stderr, past Jupyter, into the log
- * of its agent while they run. A container that writes without end costs its agent little.
+ * Copies a container's stdout and stderr (the output that bypasses Jupyter) to the agent's log.
+ * Rate limits keep a container that writes endlessly from burdening the agent.
  */
 export class ContainerOutput {
   readonly #parts: OutputParts;
@@ -50,7 +50,6 @@ export class ContainerOutput {
     void this.#follow();
   }
 
-  /** The container has ended, or is about to. */
   stop(): void {
     this.#stopping.abort();
     this.#stream?.destroy();
@@ -60,7 +59,7 @@ export class ContainerOutput {
   async #follow(): Promise<void> {
     const { signal } = this.#stopping;
     for (let tail: 'all' | 0 = 'all'; !signal.aborted; tail = 0) {
-      // When the engine does not answer, others tell of it, and the container may live on.
+      // Ignore engine failures: other code reports them, and the container may still be running.
       await this.#read(tail).catch(() => undefined);
       const isFull = this.#bytes > this.#limits.bytes;
       const restMs = isFull ? this.#windowEnd - performance.now() : 0;
@@ -69,7 +68,7 @@ export class ContainerOutput {
     }
   }
 
-  /** Until the engine ends its answer, or the window has had its bytes. */
+  /** Reads until the engine closes the stream or the window's byte limit is reached. */
   async #read(tail: 'all' | 0): Promise<void> {
     const { engine, id } = this.#parts;
     const container = engine.patient.getContainer(id);
@@ -87,7 +86,7 @@ export class ContainerOutput {
     }
   }
 
-  /** Logs the pieces that are whole, and gives what is left. */
+  /** Logs the complete frames and returns the remaining bytes. */
   #take(bytes: Buffer): Buffer {
     let at = 0;
     while (at + PIECE_HEAD_BYTES <= bytes.length) {
@@ -118,7 +117,7 @@ export class ContainerOutput {
     this.#bytes = 0;
   }
 
-  /** What was left out of a window, when the next one begins or the container has ended. */
+  /** Logs how many lines were dropped, at the end of a window or of the container. */
   #tellRest(): void {
     const lines = this.#lines - this.#limits.lines;
     const isFull = this.#bytes > this.#limits.bytes;

@@ -1,21 +1,21 @@
 import { DEFAULT_IMAGE } from './names.ts';
 
 /**
- * How hosts run kernels in containers; 0 and '' leave a matter to the agent: it sets a share of the
- * machine as the limit of CPUs and memory.
+ * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,
+ * those are a share of the machine.
  */
 export interface DockerSettings {
   /** unix:// or tcp:// address; '' for DOCKER_HOST, else the usual socket */
   engine: string;
   image: string;
   network: string;
-  /** uid:gid of kernels; '' for our own, 1000:1000 when we are root */
+  /** uid:gid of kernels. '' means the agent's user, or 1000:1000 if that is root. */
   user: string;
   cpus: number;
   memoryMb: number;
   pids: number;
   shmMb: number;
-  /** how containers get the workspace: '' as a folder of this machine, nfs:HOST:/PATH, volume:NAME */
+  /** Source of the workspace: '' for a local directory, nfs:HOST:/PATH or volume:NAME. */
   mount: string;
 }
 

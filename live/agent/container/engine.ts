@@ -13,19 +13,19 @@ const DEFAULT_SOCKET = 'unix:///var/run/docker.sock';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** A container engine: its API with a limit on every wait, and errors for people. */
+/** Client of a container engine's API, with timeouts and readable errors. */
 export class Engine {
-  /** for messages */
+  /** The engine's address, for messages. */
   readonly place: string;
   readonly limits: EngineLimits;
   readonly docker: Docker;
-  /** for what takes longer: a build, and the request that waits as long as a container runs */
+  /** A client without a timeout, for builds and for waiting until a container exits. */
   readonly patient: Docker;
 
   constructor(place: string, options: Docker.DockerOptions, limits: Partial<EngineLimits> = {}) {
     this.limits = { ...ENGINE_LIMITS, ...limits };
     this.place = place;
-    // Of a connection that was kept, nobody knows whether the engine is still there, or lets us in.
+    // No keep-alive: a reused connection would hide that the engine is gone or now denies access.
     const Agent = options.protocol === 'https' ? HttpsAgent : HttpAgent;
     // For each request docker-modem formats the whole HTTP agent, even with its debug log off.
     // With the sockets of ten containers, the formatting took half a core.
@@ -36,8 +36,8 @@ export class Engine {
   }
 
   /**
-   * The result of a call. Rejects `engine-absent`, `engine-denied`, `engine-failed`, and
-   * `image-missing` where `image` is given and not there.
+   * Runs an API call with a timeout. Rejects `engine-absent`, `engine-denied`, `engine-failed`, or
+   * `image-missing` if `image` is given and missing.
    */
   async ask<T>(
     what: string,
@@ -53,15 +53,12 @@ export class Engine {
     }
   }
 
-  /**
-   * The exit code of a container once it has ended, however long it runs. Rejects also when the
-   * connection ends before.
-   */
+  /** Waits without a timeout for a container's exit code. Rejects if the connection ends first. */
   exitCode(id: string): Promise<number> {
     const request = {
       path: `/containers/${id}/wait?`,
       method: 'POST',
-      // The answer begins at once and goes on for as long: as a stream its breaking off is seen.
+      // The response starts at once and stays open. Only a stream reveals that it has broken off.
       isStream: true,
       statusCodes: { 200: true, 404: 'no such container', 500: 'server error' },
     };
@@ -78,8 +75,8 @@ export class Engine {
 }
 
 /**
- * The engine at `unix:///PATH` or `tcp://HOST:PORT`; '' is that of DOCKER_HOST, else the usual
- * socket. Nothing is asked of it yet. Throws `usage` for another address.
+ * Creates a client for `unix:///PATH` or `tcp://HOST:PORT`, without connecting. '' means
+ * DOCKER_HOST, else the default socket. Throws `usage` for any other address.
  */
 export function engineAt(address: string, env: Variables, limits?: Partial<EngineLimits>): Engine {
   const place = address || env['DOCKER_HOST'] || DEFAULT_SOCKET;
@@ -116,7 +113,7 @@ function certificates(folder: string): { ca: string; cert: string; key: string }
   return { ca: read('ca.pem'), cert: read('cert.pem'), key: read('key.pem') };
 }
 
-/** HTTP status of what an engine refused, 0 for any other error. */
+/** HTTP status of an engine's error response, or 0 for other errors. */
 export function statusOf(error: unknown): number {
   const cause = error instanceof NbosError ? error.cause : error;
   return (cause as { statusCode?: number } | undefined)?.statusCode ?? 0;
@@ -166,7 +163,6 @@ function mappedError(
   );
 }
 
-/** An image that the engine does not have. */
 export function imageMissing(place: string, image: string): NbosError {
   return new NbosError(
     'image-missing',
@@ -180,7 +176,7 @@ export function refuseUnfit(
   { place }: Engine,
   info: { SecurityOptions?: readonly string[] | null | undefined; BuildahVersion?: unknown },
 ): void {
-  // Only Podman names this version.
+  // Only Podman reports this field.
   if (info.BuildahVersion !== undefined)
     throw new NbosError(
       'engine-failed',

@@ -1,7 +1,7 @@
 /** The image that `nbos image build` makes. */
 export const DEFAULT_IMAGE = 'notebookos/kernel:1';
 
-/** What it starts; any image with ipykernel for its `python3` will do. */
+/** The kernel's command. It works in any image whose `python3` has ipykernel. */
 export const KERNEL_ARGV: readonly string[] = [
   'python3',
   '-m',
@@ -10,7 +10,7 @@ export const KERNEL_ARGV: readonly string[] = [
   '{connection_file}',
 ];
 
-/** Labels by which what we made in an engine is found again, after any restart. */
+/** Labels by which an agent finds its containers again after a restart. */
 export const LABELS = {
   system: 'org.notebookos.system',
   host: 'org.notebookos.host',
@@ -18,5 +18,4 @@ export const LABELS = {
   directory: 'org.notebookos.directory',
 } as const;
 
-/** What a container of ours is for. */
 export type ContainerKind = 'kernel' | 'pooled' | 'probe';

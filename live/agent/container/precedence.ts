@@ -1,14 +1,14 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { setPriority } from 'node:os';
 
-/** As `nice` counts: about nine times the share of a process that has not asked for any. */
+/** Gives about nine times the CPU share of a process with the default nice value. */
 const NICE = -10;
 const THREADS = '/proc/self/task';
 
 /**
- * Puts this process before the work of kernels, where it may: an agent needs little of a processor,
- * but one that cannot say so in time is taken for lost, and replacing what it has costs much more.
- * For those only whose kernels are no children of theirs, which would have the same precedence.
+ * Raises the agent's CPU priority above its kernels, if permitted. An agent needs little CPU, but
+ * one that misses heartbeats counts as lost, and replacing its replicas is expensive. Use this only
+ * if kernels are not child processes, which would inherit the priority.
  */
 export function takePrecedence(): void {
   // Linux keeps a priority for each thread, other systems one for the process.
@@ -17,6 +17,6 @@ export function takePrecedence(): void {
     try {
       setPriority(thread, NICE);
     } catch {
-      // It takes a right that most users do not have.
+      // Raising the priority needs a privilege that most users lack.
     }
 }

@@ -4,12 +4,12 @@ import { type Engine, statusOf } from './engine.ts';
 
 const EVERY_MS = 5_000;
 
-/** Ends a container, whatever it does, and removes it; nothing when there is none. */
+/** Kills and removes a container. Does nothing if it does not exist. */
 export async function removed(container: Docker.Container): Promise<void> {
   try {
     await removedOnce(container);
   } catch {
-    // One that was paused at that very moment cannot take note of its end.
+    // A container that was paused at that very moment cannot handle the kill.
     await container.unpause().catch(() => undefined);
     await removedOnce(container);
   }
@@ -19,14 +19,14 @@ async function removedOnce(container: Docker.Container): Promise<void> {
   try {
     await container.remove({ force: true, v: true });
   } catch (error) {
-    // Another request removes it at this moment, or has.
+    // 404: already removed. 409: another request is removing it.
     if (statusOf(error) !== 404 && statusOf(error) !== 409) throw error;
   }
 }
 
 /**
- * Removes a container that its engine had no answer about, in the background, until it is gone.
- * `mayComeMs`: for so long it may yet be made, after a request that was not waited for.
+ * Removes a container in the background, retrying while the engine fails. `mayComeMs`: how long a
+ * timed-out request may still create the container.
  */
 export function removeLater(
   engine: Engine,

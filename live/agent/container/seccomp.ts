@@ -1,7 +1,7 @@
 /**
- * What programs in a container may ask of the system. The names are those that Docker allows by
- * default, less what needs a capability that our containers never have, and with `userfaultfd`, by
- * which the helper sees what a cell has written. Names that a system does not know are ignored.
+ * Allowed system calls: Docker's defaults, minus those that need a capability (our containers have
+ * none), plus `userfaultfd`, with which the helper detects a cell's writes. Names that a system
+ * does not know are ignored.
  */
 const ALLOWED = `
 accept accept4 access adjtimex alarm arch_prctl bind brk cachestat capget capset chdir chmod chown
@@ -51,13 +51,13 @@ const EPERM = 1;
 const ENOSYS = 38;
 /** Flags of clone that make namespaces: mount, cgroup, UTS, IPC, user, PID, network. */
 const NEW_NAMESPACES = 0x7e02_0000;
-/** Address families of sockets: kernels of some programs tell a virtual machine's host by it. */
+/** Blocked address family, through which a virtual machine talks to its host. */
 const AF_VSOCK = 40;
 /** What `personality` may set: Linux, with or without a fixed address layout or 32-bit uname. */
 const PERSONALITIES = [0x0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 const ARCHITECTURES = ['SCMP_ARCH_X86_64', 'SCMP_ARCH_X86', 'SCMP_ARCH_X32', 'SCMP_ARCH_AARCH64'];
 
-/** The profile as engines take it: JSON for the option `seccomp=`. */
+/** The profile as JSON for the engine's `seccomp=` option. */
 export function seccompProfile(): string {
   const allow = { action: 'SCMP_ACT_ALLOW' };
   const unless = (name: string, value: number, op: string, valueTwo = 0): object => ({
@@ -73,7 +73,7 @@ export function seccompProfile(): string {
       ...PERSONALITIES.map((value) => unless('personality', value, 'SCMP_CMP_EQ')),
       unless('socket', AF_VSOCK, 'SCMP_CMP_NE'),
       unless('clone', NEW_NAMESPACES, 'SCMP_CMP_MASKED_EQ'),
-      // Its flags lie in memory, where they cannot be looked at: libraries take clone then.
+      // seccomp cannot inspect clone3's flags. ENOSYS makes libraries fall back to clone.
       { names: ['clone3'], action: 'SCMP_ACT_ERRNO', errnoRet: ENOSYS },
     ],
   });

@@ -1,19 +1,19 @@
 import type { ContainerLimits } from './container-request.ts';
 
-/** What one kernel gets of its machine at most where nothing else is said: others are there too. */
+/** Default limits of one kernel, as fractions of the machine that it shares with others. */
 const MEMORY_SHARE = 1 / 2;
 const CPU_SHARE = 3 / 4;
 const MB = 1024 * 1024;
 
-/** Of an engine's description. */
+/** Fields of the engine's `info` response. */
 export interface EngineMachine {
   NCPU?: number;
   MemTotal?: number;
-  /** whether it can hold containers to a number of CPUs; it refuses the wish otherwise */
+  /** Whether the engine supports CPU limits. If not, it rejects requests that set one. */
   CpuCfsQuota?: boolean;
 }
 
-/** The limits that were asked for, and the standard ones in the place of those that are 0. */
+/** Replaces CPU and memory limits of 0 by the defaults for this machine. */
 export function limitsOn(machine: EngineMachine, asked: ContainerLimits): ContainerLimits {
   const { NCPU = 0, MemTotal = 0, CpuCfsQuota = true } = machine;
   const cpus = CpuCfsQuota ? Math.round(NCPU * CPU_SHARE * 100) / 100 : 0;

@@ -1,13 +1,13 @@
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 
-/** What speaks against a device. */
+/** A health problem of a GPU. */
 export type GpuFinding = Pick<UnfitGpu, 'cause' | 'reason'>;
 
 /** A kernel's container, or its process where there are no containers. */
 export interface GpuUser {
   /** for messages only */
   readonly id: string;
-  /** on the host: of the container's first process */
+  /** Host pid of the process, or of the container's first process. */
   readonly pid: number;
 }
 
@@ -15,46 +15,46 @@ export interface GpuUser {
 export interface GpuCreation {
   /** host paths of device nodes, the same inside */
   readonly devices: string[];
-  /** as the engine's API has them: HostConfig.DeviceRequests */
+  /** HostConfig.DeviceRequests of the engine's API. */
   readonly deviceRequests: object[];
   readonly env: Record<string, string>;
 }
 
 /**
- * The GPUs of a host as its kernels reach them. Engines cannot add a device to a container
- * that runs, so all containers get all devices, and what a kernel may open of them changes with
+ * Controls and observes kernels' access to a host's GPUs. An engine cannot add a device to a
+ * running container, so every container gets all devices, and permission to open them changes with
  * each cell.
  */
 export interface GpuAccess {
   readonly count: number;
   /** memory of each device, MB; 0 where it is not known */
   readonly memoryMb: readonly number[];
-  /** what a process that can open all devices calls each */
+  /** The CUDA number of each device in a process that can open all of them. */
   readonly numbers: readonly number[];
-  /** NVIDIA's name of each device */
+  /** NVIDIA UUID of each device. */
   readonly uuids?: readonly string[];
-  /** whether a device without a lease cannot be opened */
+  /** The mechanism that keeps kernels from opening devices without a lease. */
   readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
-  /** why not, '' when it is */
+  /** Why leases are not enforced, or '' if they are. */
   readonly reason: string;
-  /** What a container needs if it is created now; `cdi` is what `cdiDevices` says of its engine. */
+  /** Creation options for a new container. `cdi` is the result of `cdiDevices` for its engine. */
   creation(cdi?: ReadonlySet<string>): GpuCreation;
-  /** Takes all devices from a container that has just started: no cell has run in it yet. */
+  /** Denies all devices to a container that has just started and has not run a cell. */
   started(container: GpuUser): Promise<void>;
-  /** Before a cell runs: these devices can be opened. Rejects `gpu-lease-failed`. */
+  /** Allows the container to open these devices, before a cell. Rejects `gpu-lease-failed`. */
   lease(container: GpuUser, devices: readonly number[]): Promise<void>;
-  /** After it: they cannot be opened any more. What is open stays so. */
+  /** Denies the devices again after the cell. Open file descriptors keep working. */
   end(container: GpuUser, devices: readonly number[]): Promise<void>;
-  /** Which devices each of these uses at the moment, in the order given. */
+  /** The devices that each container is using now, in the order of `containers`. */
   usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]>;
-  /** The memory in use on each device, MB; undefined where it does not tell. */
+  /** Used memory of each device in MB, or undefined where unknown. */
   usedMb?(): Promise<readonly (number | undefined)[]>;
-  /** How busy each device is, in percent; undefined where it does not tell. */
+  /** Utilization of each device in percent, or undefined where unknown. */
   busy?(): Promise<readonly (number | undefined)[]>;
   /**
-   * What speaks against each device, 'nothing' or 'unknown'. Programs of `ours` may use them, and
-   * others too as long as they hold less than `foreignMb` of memory. Rejects `gpu-unusable` when
-   * nothing can be told of any device.
+   * Checks the health of each device; 'nothing' means healthy. A process outside `ours` is a
+   * finding if it holds at least `foreignMb` of memory. Rejects `gpu-unusable` if no device can be
+   * checked.
    */
   check?(
     ours: readonly GpuUser[],

@@ -16,8 +16,8 @@ export function missingBpftool(): string {
 }
 
 /**
- * Loads a program for each device into Linux, and pins it in the folder `pins`. The programs stay
- * until the machine restarts, and all its agents share them. Returns why that failed, or ''.
+ * Loads an eBPF deny program for each device and pins it in `pins`. The programs stay until reboot,
+ * and all agents of the machine share them. Returns why loading failed, or ''.
  */
 export function loadPrograms(pins: string, nodes: readonly DeviceNode[]): string {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-bpf-'));

@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** What an engine says of the Container Device Interface. Docker before 25 says nothing. */
+/** An engine's Container Device Interface (CDI) information. Absent before Docker 25. */
 export interface EngineCdi {
   /** empty while CDI is off, as it is by default before Docker 28.2 */
   readonly CDISpecDirs?: readonly string[] | null | undefined;
@@ -20,7 +20,7 @@ export async function cdiDevices(engine: EngineCdi): Promise<ReadonlySet<string>
   return new Set((await Promise.all(folders.map(devicesIn))).flat());
 }
 
-/** By UUID, since indexes change when a card is lost. Undefined unless the engine knows all. */
+/** CDI names of the GPUs, by UUID since indexes shift. Undefined unless the engine knows all. */
 export function cdiNames(
   gpus: readonly { readonly uuid: string; readonly index: number }[],
   known: ReadonlySet<string>,

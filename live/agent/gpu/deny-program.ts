@@ -1,4 +1,4 @@
-/** Operations of eBPF. */
+/** eBPF opcodes. */
 const LOAD_WORD = 0x61;
 const AND = 0x57;
 const SKIP_UNLESS_EQUAL = 0x55;

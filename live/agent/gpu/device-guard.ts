@@ -8,27 +8,27 @@ import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { FreedMemory } from './freed-memory.ts';
 
-/** What is asked of a kernel's process because it uses devices that are not its own. */
+/** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {
-  /** a process that loses nothing by it is started anew */
+  /** True if a process that would lose nothing may simply be restarted. */
   readonly letsGo: boolean;
-  /** else it is ended, and its user told this */
+  /** The reason shown to the user if the process is killed instead. */
   readonly exit: string;
 }
 
-/** Devices of the host, for one kernel. HostGpus explains the methods that it has too. */
+/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus. */
 export interface KernelDevices {
-  /** host memory for copies of one card's state, MB */
+  /** Host memory for copies of one GPU's state. */
   readonly copyMb: number;
   take(cell: number, booked: readonly number[], asked: Asked): Taken;
-  /** Whether other processes are giving way for the cell that `take` has found `busy`. */
+  /** After `take` returned `busy`: whether other processes are freeing the GPUs for the cell. */
   awaitsOthers(): boolean;
-  /** What was done for the cell that has taken its devices; undefined for nothing. */
+  /** The parking, restoring and restarting that the cell's lease needed, if any. */
   work(): CardWork | undefined;
   shown(devices: readonly number[]): ShownDevices;
-  /** The UUIDs that restore the parked process on these devices; none when they are its own. */
+  /** UUID pairs that move the parked process to these devices. Empty if they are its own. */
   pairs(devices: readonly number[]): string[][];
-  /** Whether the parked process fits on these devices: a restore that lacks memory is final. */
+  /** Whether the parked process fits on these devices. A restore without enough memory is fatal. */
   fits(devices: readonly number[]): Promise<boolean>;
   release(cell: number): void;
   roomToSuspendMb(cell: number): number | undefined;
@@ -36,39 +36,39 @@ export interface KernelDevices {
   reclaim(cell: number): readonly number[] | undefined;
   withdraw(): void;
   /**
-   * Lets a process use what the cell has taken, until it is released. Rejects `gpu-lease-failed`.
-   * Undefined where nothing is behind the devices.
+   * Lets a process open the cell's devices until they are released. Rejects `gpu-lease-failed`.
+   * Undefined if the GPUs are only simulated.
    */
   readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
-  /** Lets a process open the cards that it keeps, also when `parked`, while the work lasts. */
+  /** Lets a process open the GPUs with its state during `work`. `parked`: even if it is parked. */
   visit<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[]): void;
   describe(facts: Parameters<HostGpus['describe']>[1]): void;
   kept(): KeptCards | undefined;
-  /** Whether the running cell has all cards that the process keeps. */
+  /** Whether the running cell has leased all GPUs on which the process keeps state. */
   leasesAll(): boolean;
   hasDeadCard(): boolean;
   wayOut(): WayOut | undefined;
-  /** The process has done what it can: a cell that still needs its cards must ask again. */
+  /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
   dropWish(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
-  /** The process is being ended. Its cards can be leased, and are opened once it has `ended`. */
+  /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
   unbind(ended?: Promise<unknown>): void;
-  /** In each tick: the process to watch, 0 for none. Each claim is told once. */
+  /** Call on each tick with the kernel's pid, or 0. Returns each DeviceClaim once. */
   watch(pid: number, now: number): DeviceClaim | undefined;
-  /** ms for which all devices that the kernel has for itself have done nothing */
+  /** How long all of the kernel's unshared devices have been idle. */
   idleMs?(): number;
-  /** Memory of the devices that the running cell has for itself, at the last look. */
+  /** Memory of the running cell's unshared devices at the last poll. */
   memory?(): { usedMb: number; totalMb: number } | undefined;
   /** The replica is gone from this host. */
   forget(ended?: Promise<unknown>): void;
 }
 
 /**
- * The GPUs of one host for all its kernels: the book of leases, the opening and closing of devices,
- * and a look from time to time at what is really used. Opened descriptors outlive a lease, so only
- * the first use can be refused; later misuse is found and ended.
+ * Manages a host's GPUs for all its kernels: tracks leases, allows and denies devices, and polls
+ * their actual use. Open file descriptors outlive a lease, so only the first use can be refused;
+ * later misuse is detected and stopped.
  */
 export class DeviceGuard {
   readonly gpus: HostGpus;
@@ -78,14 +78,14 @@ export class DeviceGuard {
   readonly #moves: boolean;
   readonly #freed: FreedMemory;
   readonly #visits = new Set<{ kernel: string; ids: readonly number[] }>();
-  /** counts parkings: a look that one has overtaken has seen what is no longer so */
+  /** Counts parkings and suspensions, so that a poll that overlapped one is discarded as stale. */
   #changes = 0;
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
-  /** resolves when all devices have been taken from the kernel's process */
+  /** Resolves when all devices have been denied to the kernel's process. */
   readonly #denied = new Map<string, Promise<void> | undefined>();
-  /** performance.now() since which the devices of a kernel have done nothing */
+  /** performance.now() since which each kernel's devices have been idle. */
   readonly #idleSince = new Map<string, number>();
   readonly #memory = new Map<string, { usedMb: number; totalMb: number }>();
   #looking = false;
@@ -116,7 +116,6 @@ export class DeviceGuard {
     this.#log = log;
   }
 
-  /** The devices as one kernel's replica knows them. */
   devicesOf(kernel: string): KernelDevices {
     const { gpus } = this;
     const resident = (): readonly number[] => {
@@ -193,7 +192,7 @@ export class DeviceGuard {
     };
   }
 
-  /** CUDA counts only the cards that a process may open, in the order of their bus. */
+  /** Maps device ids to CUDA's numbers, which count only accessible GPUs, in bus order. */
   #shown(ids: readonly number[]): ShownDevices {
     const { enforced = 'none', numbers = [] } = this.#access ?? {};
     if (enforced !== 'none')
@@ -257,7 +256,7 @@ export class DeviceGuard {
     await this.#access?.lease({ id: kernel, pid }, ids);
   }
 
-  /** A process is seen while it starts: none of the user's code has run in it. */
+  /** Denies all devices to a process when it is first seen, before any user code runs in it. */
   async #seen(kernel: string, pid: number): Promise<void> {
     if (this.#pids.get(kernel) !== pid) {
       this.#pids.set(kernel, pid);
@@ -283,7 +282,7 @@ export class DeviceGuard {
     this.#pids.delete(kernel);
   }
 
-  /** Called in the ticks of all replicas; a look begins when one is due and the last is over. */
+  /** Called on every replica's tick. Starts a poll when one is due and none is running. */
   #watch(kernel: string, pid: number, now: number): DeviceClaim | undefined {
     if (this.#access !== undefined) this.#attend(kernel, pid, now);
     const claim = this.#claims.get(kernel);
@@ -315,14 +314,14 @@ export class DeviceGuard {
       });
   }
 
-  /** Told once, not every few seconds. */
+  /** Logs a repeated failure only once. */
   #lookFailed(reason: string): void {
     if (reason !== this.#failed)
       this.#log.warn({ reason }, 'what uses the GPUs cannot be seen at the moment');
     this.#failed = reason;
   }
 
-  /** Sees what is used, binds kernels to it, and ends those that use what is not theirs. */
+  /** Polls GPU use, binds kernels to the GPUs they use, and flags use without a lease. */
   async look(): Promise<void> {
     const users = this.users();
     if (users.length === 0) return;
@@ -338,7 +337,7 @@ export class DeviceGuard {
     }
   }
 
-  /** Sees which kernels have devices that do nothing, and how full those are. */
+  /** Records idle time and memory use for the kernels that hold GPUs. */
   async #lookAtWork(): Promise<void> {
     const [busy = [], used = []] = await Promise.all([
       this.#access?.busy?.(),

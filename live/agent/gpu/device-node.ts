@@ -6,7 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 /** A character device of the host. */
 export interface DeviceNode {
   readonly path: string;
-  /** MAJOR:MINOR, as the devices cgroup writes it: what the kernel tells devices apart by */
+  /** MAJOR:MINOR, by which Linux and the devices cgroup identify the device. */
   readonly number: string;
 }
 
@@ -19,7 +19,7 @@ export function numberOf({ rdev }: Pick<BigIntStats, 'rdev'>): string {
 
 /** The device at `path`. @throws NbosError gpu-device-invalid */
 export async function deviceNode(path: string): Promise<DeviceNode> {
-  // Elsewhere in a container lie file systems on which devices cannot be opened.
+  // Other file systems in a container do not allow opening devices.
   if (!path.startsWith('/dev/') || normalize(path) !== path || path.includes(':'))
     throw invalid(path, 'it must be a path below /dev, without colons');
   let found: BigIntStats;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { changePrograms, loadPrograms, missingBpftool } from './bpftool.ts';
 import type { DeviceNode } from './device-node.ts';
 
-/** Where processes and their cgroups are found; tests put folders of theirs in their place. */
+/** Mount points of procfs and the cgroups. Tests substitute their own directories. */
 export interface KernelFiles {
   readonly proc: string;
   readonly cgroups: string;
@@ -15,7 +15,7 @@ export const KERNEL_FILES: KernelFiles = { proc: '/proc', cgroups: '/sys/fs/cgro
 /** How engines name the cgroup of a container, by either of their cgroup drivers. */
 const OF_A_CONTAINER = /\/(docker-)?[0-9a-f]{64}(\.scope)?$/;
 
-/** The folder of a container's cgroup, or why there is none that could be used. */
+/** The directory of a container's cgroup, or why there is no usable one. */
 export type FoundCgroup = { readonly folder: string } | { readonly reason: string };
 
 export function cgroupVersion({ cgroups }: KernelFiles): 1 | 2 {
@@ -83,7 +83,7 @@ export async function changeAccess(
   files: KernelFiles,
 ): Promise<void> {
   if (cgroupVersion(files) === 2) return changePrograms(pinsOf(files), folder, change, nodes);
-  // The kernel takes one rule a write. In memory, some microseconds each.
+  // Linux takes one rule per write. Each takes microseconds, so synchronous writes are fine.
   for (const { number } of nodes)
     writeFileSync(join(folder, `devices.${change}`), `c ${number} rwm`, { flag: 'w' });
 }
@@ -93,7 +93,7 @@ function pinsOf({ cgroups }: KernelFiles): string {
   return join(cgroups, '..', 'bpf');
 }
 
-/** A process's path in a hierarchy of version 1, or of version 2 for ''. */
+/** Finds a controller's cgroup path in /proc/PID/cgroup. The controller '' means cgroup v2. */
 function pathIn(text: string, controller: string): string | undefined {
   for (const line of text.split('\n')) {
     const [, controllers, path] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? [];

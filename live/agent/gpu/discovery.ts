@@ -6,34 +6,34 @@ import { NVIDIA_PLACES, type NvidiaPlaces, nvidiaCards } from './nvidia.ts';
 /** One GPU of a host; its number is its place in the inventory. */
 export interface Gpu {
   readonly name: string;
-  /** among all of the driver, 0 for a pretend one */
+  /** The driver's index, or 0 for a simulated GPU. */
   readonly index: number;
-  /** NVIDIA's, '' for a pretend one */
+  /** NVIDIA UUID, or '' for a simulated GPU. */
   readonly uuid: string;
   /** MB, 0 where it is not known */
   readonly memoryMb: number;
-  /** what a container opens to use it; undefined for one that is only a number, and on WSL2 */
+  /** The device file. Undefined for a simulated GPU without one, and on WSL2. */
   readonly node: DeviceNode | undefined;
 }
 
 export interface GpuInventory {
   readonly kind: 'nvidia' | 'pretend' | 'none';
   readonly gpus: readonly Gpu[];
-  /** a sentence for each card of the host that cannot be lent */
+  /** One sentence for each GPU of the host that cannot be used. */
   readonly leftOut?: readonly string[];
 }
 
 export interface GpuWishes {
-  /** --gpu-device: character devices that stand in for GPUs, or uuids of NVIDIA's; `nvidia`: all */
+  /** --gpu-device: character devices that stand in for GPUs, NVIDIA UUIDs, or `nvidia` for all. */
   readonly devices: readonly string[];
-  /** so many pretend ones with nothing behind them; undefined: those that are found */
+  /** Number of simulated GPUs. Undefined means to detect real ones. */
   readonly count: number | undefined;
 }
 
 const MOST_GPUS = 31;
 
 /**
- * The GPUs of this host: the devices named, so many pretend ones, or all that NVIDIA's driver has.
+ * Finds this host's GPUs: the named devices, `count` simulated ones, or all NVIDIA GPUs.
  * @throws NbosError gpu-device-invalid, gpu-unusable
  */
 export async function findGpus(wishes: GpuWishes, places = NVIDIA_PLACES): Promise<GpuInventory> {
@@ -68,7 +68,10 @@ async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
   return checked({ kind: gpus.length > 0 ? 'nvidia' : 'none', gpus, leftOut });
 }
 
-/** In the order of their bus, as CUDA numbers them. @throws NbosError gpu-device-invalid */
+/**
+ * Selects GPUs by UUID, keeping CUDA's bus order.
+ * @throws NbosError gpu-device-invalid
+ */
 function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
   // A card that fails must not keep the agent from starting with the same command line.
   const isLeftOut = (uuid: string): boolean =>
@@ -84,7 +87,7 @@ function pretend(name: string): Gpu {
   return { name, index: 0, uuid: '', memoryMb: 0, node: undefined };
 }
 
-/** MB that cells can have of all devices: what one context takes of each is booked. 0: not known */
+/** Total GPU memory for cells, after reserving one context per device. 0 if unknown. */
 export function cellMemoryMb({ gpus }: GpuInventory, contextMb: number): number {
   return gpus.reduce((sum, { memoryMb }) => sum + Math.max(0, memoryMb - contextMb), 0);
 }

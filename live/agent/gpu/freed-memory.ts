@@ -7,13 +7,13 @@ type Limits = Pick<AgentLimits, 'gpuContextMb' | 'gpuFreeMs'>;
 
 const POLL_MS = 50;
 
-/** Keeps a lease waiting until the process before it has really left the memory of its cards. */
+/** Delays a lease until the previous process has really freed the GPUs' memory. */
 export class FreedMemory {
   readonly #access: GpuAccess | undefined;
   readonly #limits: Limits;
   /** by device: resolves when the process that was on it has ended or is parked */
   readonly #leaving = new Map<number, Promise<unknown>>();
-  /** the least that was seen in use on each device, MB: a display, or the driver itself */
+  /** Lowest memory use seen on each device: the baseline of a display or the driver itself. */
   readonly #emptyMb: number[] = [];
   #first: Promise<unknown> | undefined;
 
@@ -28,7 +28,8 @@ export class FreedMemory {
   }
 
   /**
-   * Memory is checked on devices where the kernel `isAlone`, with `ownMb` of its own.
+   * Waits until the devices are free. Checks memory only where the kernel `isAlone`, allowing for
+   * its `ownMb`.
    * @throws NbosError gpu-lease-failed
    */
   async wait(devices: readonly number[], isAlone: (id: number) => boolean, ownMb: number) {
@@ -45,7 +46,7 @@ export class FreedMemory {
       let excess = isAlone(id) ? await excessMb() : 0;
       for (; excess > gpuContextMb / 2 && performance.now() < until; excess = await excessMb())
         await sleep(POLL_MS);
-      // What stays is no process of ours, and the health checks deal with it.
+      // Memory that is still in use belongs to a foreign process, which the health checks handle.
       if (this.#leaving.get(id) === leaving) this.#leaving.delete(id);
       if (excess > gpuContextMb / 2)
         throw new NbosError(
@@ -56,7 +57,7 @@ export class FreedMemory {
     }
   }
 
-  /** Whether each device has so much free memory now, as far as the driver tells. */
+  /** Whether each device has `mb` free, as far as the driver reports. */
   async hasRoom(devices: readonly number[], mb: number): Promise<boolean> {
     const used = await this.#read();
     return devices.every((id) => (this.#access?.memoryMb[id] || Infinity) - (used[id] ?? 0) >= mb);

@@ -9,21 +9,20 @@ export interface HealthLimits {
   readonly gpuForeignMb: number;
 }
 
-/** What the last looks at a GPU have shown. */
+/** Results of the recent health checks of one GPU. */
 interface Judgement {
-  /** as the last look has it; undefined: nothing speaks against the GPU */
+  /** The latest finding, or undefined if the GPU was healthy. */
   latest: GpuFinding | undefined;
-  /** looks in a row that agree with `latest` */
+  /** Consecutive checks that agree with `latest`. */
   looks: number;
-  /** what the gateway is told */
+  /** The finding reported to the gateway. */
   told: GpuFinding | undefined;
 }
 
 /**
- * Looks from time to time whether the GPUs of this host can be used, also while no kernel uses
- * any. A dead GPU goes out of use at once. Everything else must be seen several times in a row,
- * also that a GPU is well again: a foreign program may be about to end, and a driver that does not
- * answer once may only be busy.
+ * Checks the health of this host's GPUs periodically, even while they are unused. A dead GPU is
+ * excluded at once. Any other change, including recovery, needs several consecutive checks: a
+ * foreign program may be about to end, and a driver that fails to answer once may only be busy.
  */
 export class GpuHealth {
   readonly #guard: DeviceGuard;
@@ -49,7 +48,7 @@ export class GpuHealth {
     }));
   }
 
-  /** For each beat. Begins another look when one is due. */
+  /** Returns the unfit GPUs for a heartbeat, and starts a check when one is due. */
   next(): { unfitGpus?: readonly UnfitGpu[] } {
     const { gpuCheckMs } = this.#limits;
     if (gpuCheckMs > 0 && !this.#isLooking && performance.now() >= this.#lookAt) {
@@ -93,7 +92,7 @@ export class GpuHealth {
     judgement.looks = latest?.cause === finding?.cause ? looks + 1 : 1;
     judgement.latest = finding;
     if (finding?.cause === told?.cause) {
-      // Another program may be there by now.
+      // Update the reason, which may name a different program by now.
       judgement.told = finding;
       return;
     }

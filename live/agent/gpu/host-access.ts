@@ -33,7 +33,7 @@ const NO_NODES = 'its cards have no device files of their own, as on WSL2';
 
 const UNSEEN = "processes of containers are not seen: the agent needs the host's pid namespace";
 
-/** What Linux calls the namespace in which processes have the numbers that the driver tells. */
+/** Linux's id for the root pid namespace, whose pids the driver reports. */
 const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
 
 export interface AccessSetting {
@@ -44,9 +44,8 @@ export interface AccessSetting {
 }
 
 /**
- * The GPUs of this machine, for containers of an engine on it. First use of a device without a
- * lease is refused by the container's cgroup, if the agent sees the host's cgroups and may change
- * them; else nothing refuses it, and it is only found later.
+ * GpuAccess for this machine. A container's cgroup blocks opening a device without a lease, if the
+ * agent can see and modify the host's cgroups. Otherwise such use is only detected afterwards.
  */
 export class HostGpuAccess implements GpuAccess {
   readonly count: number;
@@ -58,12 +57,12 @@ export class HostGpuAccess implements GpuAccess {
   readonly #files: KernelFiles;
   readonly #nvidia: NvidiaPlaces;
   #health: NvidiaHealth | undefined;
-  /** cgroups of containers by their first process: a number may be another process's by now */
+  /** Cgroups by the container's first pid. Remembered because the pid may be reused. */
   readonly #cgroups = new Map<number, string>();
-  /** the latest change of each cgroup that is being changed */
+  /** Serializes the changes of each cgroup. */
   readonly #changes = new TurnsByKey<string>();
   #reason: string;
-  /** cgroups of containers have been changed on this host */
+  /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
 
   constructor(inventory: GpuInventory, log: Logger, setting: AccessSetting = {}) {
@@ -90,7 +89,7 @@ export class HostGpuAccess implements GpuAccess {
     return this.#reason;
   }
 
-  /** A container counts the cards that it has, and it has no lost one. */
+  /** A container numbers only the GPUs that it has, which excludes lost ones. */
   get numbers(): readonly number[] {
     const { kind, gpus } = this.#inventory;
     if (!this.#isContained && kind === 'nvidia') return gpus.map(({ index }) => index);
@@ -101,7 +100,7 @@ export class HostGpuAccess implements GpuAccess {
     const { kind, gpus: all } = this.#inventory;
     if (kind !== 'nvidia')
       return { devices: this.#nodes.map(({ path }) => path), deviceRequests: [], env: {} };
-    // Numbers of devices mean the same inside and outside, and none is seen before a cell has one.
+    // Number the devices as the host does, and hide all of them until a cell has a lease.
     const env = { CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: '' };
     // A container that asks for a lost card does not start.
     const gpus = all.filter((gpu) => !this.#isLost(gpu));
@@ -114,8 +113,8 @@ export class HostGpuAccess implements GpuAccess {
       DeviceIDs: gpus.map(({ uuid }) => uuid),
       Capabilities: [['gpu', 'compute', 'utility']],
     };
-    // NVIDIA's hook adds devices behind the engine's back. An update of the container, or a reload
-    // of systemd, takes them away again unless the engine was told of them too.
+    // NVIDIA's hook adds devices without telling the engine. A container update or a systemd reload
+    // removes them again, unless they are listed here too.
     const cards = gpus.flatMap(({ node }) => node?.path ?? []);
     return {
       devices: [...cards, ...COMMON_NODES.filter(existsSync)],
@@ -130,7 +129,7 @@ export class HostGpuAccess implements GpuAccess {
 
   async started(container: GpuUser): Promise<void> {
     this.#forgetGone();
-    // One that is not seen has ended, or none is: the first lease tells.
+    // An invisible process has ended, or is in another pid namespace. The first lease finds out.
     if (this.#isSeen(container) || this.#proven) await this.#change(container, 'deny', this.#nodes);
   }
 
@@ -153,7 +152,7 @@ export class HostGpuAccess implements GpuAccess {
       const processes = await this.#processesOf(containers);
       return Promise.all(processes.map((pids) => openDevices(pids, this.#nodes, this.#files)));
     }
-    // An id of another pid namespace may be a kernel's by chance.
+    // A pid from another namespace may equal a kernel's pid by chance.
     const isForeign = !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
     if (isForeign) return containers.map(() => []);
     const users = await nvidiaUsers(this.#nvidia);
@@ -197,7 +196,7 @@ export class HostGpuAccess implements GpuAccess {
     );
   }
 
-  /** By uuid. Where processes have other numbers than the driver tells, nobody can be blamed. */
+  /** Foreign processes by GPU UUID. Empty outside the root pid namespace, where pids differ. */
   async #foreign(ours: readonly GpuUser[], foreignMb: number): Promise<Map<string, GpuFinding>> {
     if (!seesAllProcesses(this.#files)) return new Map();
     const programs = await nvidiaPrograms(this.#nvidia);

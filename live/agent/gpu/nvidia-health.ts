@@ -17,12 +17,12 @@ const DEADLY_XIDS: ReadonlyMap<number, string> = new Map([
   [143, 'it could not be initialised'],
 ]);
 
-/** What nvidia-smi says in place of a value when the card has failed; `[N/A]` means nothing. */
+/** What nvidia-smi prints instead of a value when the card has failed. `[N/A]` is harmless. */
 const FAILED = /GPU is lost|requires reset/i;
 /** A single sensor may fail while the card works. */
 const UNKNOWN = /Unknown Error/i;
 
-/** What tells most of a card's health comes first. Older drivers refuse fields they don't know. */
+/** Health fields to query, the most informative first. Older drivers reject unknown fields. */
 const ADVICE = ['gpu_recovery_action', 'ecc.errors.uncorrected.volatile.total', 'name'] as const;
 
 const ECC = 'uncorrectable memory errors since its last reset';
@@ -32,13 +32,13 @@ interface Card {
   readonly index: number;
 }
 
-/** Tells what is wrong with NVIDIA's cards. */
+/** Diagnoses NVIDIA GPUs from nvidia-smi and the Xid errors in the Linux log. */
 export class NvidiaHealth {
   readonly #gpus: readonly Card[];
   readonly #uuids: readonly string[];
   readonly #places: NvidiaPlaces;
   readonly #log: KernelLog;
-  /** PCI address of each card by uuid, since a lost card does not tell it any more */
+  /** PCI address by UUID, remembered because a lost card no longer reports it. */
   readonly #buses = new Map<string, string>();
   /** cards with a deadly Xid error; `isConfirmed`: the driver has asked for a reset too */
   readonly #halted = new Map<string, { readonly finding: GpuFinding; isConfirmed: boolean }>();
@@ -53,8 +53,8 @@ export class NvidiaHealth {
   }
 
   /**
-   * By uuid; undefined: the card is well. A card that is left out cannot be judged at the moment.
-   * Rejects `gpu-unusable` when the driver tells nothing of any card.
+   * Findings by UUID: undefined for a healthy card, no entry for one that cannot be checked now.
+   * Rejects `gpu-unusable` if the driver reports on no card.
    */
   async look(): Promise<Map<string, GpuFinding | undefined>> {
     for (const { bus, number } of await this.#log.next()) {
@@ -70,7 +70,8 @@ export class NvidiaHealth {
     });
     const found = new Map(told);
     for (const [uuid, halted] of this.#halted) {
-      // A driver that has stopped complaining was reset. One that never did tells of no reset.
+      // If the driver reported the fault and no longer does, the card was reset. If it never
+      // reported the fault, its silence proves nothing.
       const isWell = found.has(uuid) && found.get(uuid) === undefined;
       if (halted.isConfirmed && isWell) this.#halted.delete(uuid);
       else {
@@ -82,7 +83,7 @@ export class NvidiaHealth {
     return found;
   }
 
-  /** Whether the driver could not reach the card at the last look. */
+  /** Whether the driver could not reach the card at the last check. */
   isLost(uuid: string): boolean {
     return this.#lost.has(uuid);
   }
@@ -92,7 +93,7 @@ export class NvidiaHealth {
     try {
       answer = await this.#answer();
     } catch (error) {
-      // One lost card can keep nvidia-smi from telling of the others, but then it names that card.
+      // One lost card can make nvidia-smi fail for all, but the error then names that card.
       const uuid = this.#namedIn((error as Error).message);
       if (uuid === undefined) throw error;
       this.#lost.add(uuid);
@@ -123,7 +124,7 @@ export class NvidiaHealth {
       case 'gpu_recovery_action':
         if (/^((GPU )?Reset|(Node )?Reboot)$/.test(advice))
           return dead(`the driver asks for: ${advice}`);
-        // The driver wants what runs there to finish, and nothing new to begin.
+        // "Drain" means that running work should finish and no new work should start.
         return advice.startsWith('Drain') ? doubtful(`the driver asks for: ${advice}`) : undefined;
       case 'ecc.errors.uncorrected.volatile.total':
         return Number(advice) > 0 ? doubtful(`${ECC}: ${advice}`) : undefined;
@@ -172,7 +173,7 @@ export interface NvidiaProgram {
   readonly memoryMb: number;
 }
 
-/** Those of which the driver tells how much memory they hold. */
+/** The processes whose GPU memory use the driver reports. */
 export async function nvidiaPrograms(places: NvidiaPlaces): Promise<NvidiaProgram[]> {
   const fields = '--query-compute-apps=pid,gpu_uuid,used_gpu_memory,process_name';
   return linesOf((await askNvidia(places, fields)) ?? '').flatMap((line) => {

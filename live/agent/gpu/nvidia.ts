@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 
-/** A GPU as the driver tells of it. */
+/** A GPU as the driver reports it. */
 export interface NvidiaGpu {
   /** in the order of the bus, which CUDA follows with CUDA_DEVICE_ORDER=PCI_BUS_ID */
   readonly index: number;
@@ -15,14 +15,14 @@ export interface NvidiaGpu {
   readonly path: string;
 }
 
-/** Where the driver is asked; tests put a program of theirs in its place. */
+/** How to query the driver. Tests substitute their own program and paths. */
 export interface NvidiaPlaces {
   readonly program: string;
-  /** ms for one answer: a card that has failed can hold the driver for long */
+  /** Timeout of one query. A failed card can block the driver for a long time. */
   readonly limitMs: number;
-  /** the driver's folder with one of each card */
+  /** The driver's directory with one subdirectory per card. */
   readonly cards: string;
-  /** where Linux tells what the driver has written into its log; /dev/kmsg when left out */
+  /** The Linux kernel log; defaults to /dev/kmsg. */
   readonly kernelLog?: string;
 }
 
@@ -34,20 +34,20 @@ export const NVIDIA_PLACES: NvidiaPlaces = {
 
 const FORMAT = '--format=csv,noheader,nounits';
 const MOST_OUTPUT_BYTES = 1_048_576;
-/** What nvidia-smi says, in place of all its answer, when one card is lost. */
+/** Matches the error that replaces nvidia-smi's whole output when one card is lost. */
 const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
-/** Drivers from this version on tell process ids as the one who asks sees them. */
+/** From this version on, the driver reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
 
-/** The cards that can be lent, and a sentence for each other one. */
+/** The usable cards, and one sentence for each of the others. */
 export interface NvidiaCards {
   readonly gpus: NvidiaGpu[];
   readonly leftOut: string[];
 }
 
 /**
- * The NVIDIA GPUs of this host, none where there is no driver.
- * @throws NbosError gpu-unusable when there is one that does not answer
+ * The NVIDIA GPUs of this host; none if there is no driver.
+ * @throws NbosError gpu-unusable if the driver does not answer
  */
 export async function nvidiaCards(places = NVIDIA_PLACES): Promise<NvidiaCards> {
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
@@ -90,13 +90,13 @@ async function dividedCards(places: NvidiaPlaces): Promise<string[]> {
   return modes.flatMap(([uuid, mode]) => (mode === 'Enabled' ? [uuid!] : []));
 }
 
-/** Whether the driver tells process ids of the first pid namespace, whoever asks. */
+/** Whether the driver reports pids of the root namespace, regardless of the caller's. */
 export async function tellsHostPids({ cards }: NvidiaPlaces): Promise<boolean> {
   const text = await readFile(join(cards, '../version'), 'utf8').catch(() => '');
   return Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE;
 }
 
-/** Which GPUs each process uses, by uuid; processes of this host's numbering. */
+/** UUIDs of the GPUs that each process uses, by the pid that the driver reports. */
 export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, string[]>> {
   const answer = await askNvidia(places, '--query-compute-apps=pid,gpu_uuid');
   const users = new Map<number, string[]>();
@@ -108,7 +108,7 @@ export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, s
   return users;
 }
 
-/** One number of each GPU, by uuid; those that do not tell are left out. */
+/** Queries a numeric field of each GPU, by UUID. Omits GPUs that report no number. */
 export async function nvidiaNumbers(
   field: string,
   places = NVIDIA_PLACES,
@@ -131,8 +131,8 @@ function informationOf(cards: string, bus: string): Promise<string> {
 }
 
 /**
- * What nvidia-smi answers: a line for each GPU or process. Undefined when there is no nvidia-smi,
- * since the host has no driver then. Rejects `gpu-unusable`.
+ * Runs an nvidia-smi query, which prints one line per GPU or process. Undefined if nvidia-smi is
+ * missing, which means that the host has no driver. Rejects `gpu-unusable`.
  */
 export async function askNvidia(places: NvidiaPlaces, fields: string): Promise<string | undefined> {
   return (await askAroundLost(places, fields)).text;
@@ -155,7 +155,7 @@ async function askAroundLost(
   }
 }
 
-/** Of each card that the driver has met: its UUID, or else its PCI address. */
+/** The UUID, or else the PCI address, of each card that the driver has detected. */
 async function cardNames({ cards }: NvidiaPlaces): Promise<string[]> {
   const nameOf = async (bus: string): Promise<string> =>
     /^GPU UUID:\s*(GPU-[\w-]+)\s*$/m.exec(await informationOf(cards, bus))?.[1] ?? bus;

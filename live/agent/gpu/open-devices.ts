@@ -4,8 +4,8 @@ import { type DeviceNode, numberOf } from './device-node.ts';
 import { KERNEL_FILES, type KernelFiles } from './devices-cgroup.ts';
 
 /**
- * Which of `nodes` these processes have open, as indices. A process of another user, or that has
- * ended, has none that could be seen.
+ * Indices of the `nodes` that these processes have open. Processes that have ended or belong to
+ * another user cannot be inspected.
  */
 export async function openDevices(
   pids: readonly number[],
@@ -22,7 +22,7 @@ export async function openDevices(
       descriptors.map(async (descriptor) => {
         const file = join(folder, descriptor);
         const target = await readlink(file).catch(() => '');
-        // Others are not looked at: a file of a server that is gone would hold us up.
+        // Do not stat other files: one on an unreachable file server would block.
         if (!paths.has(target) && !target.startsWith('/dev/')) return;
         const found = await stat(file, { bigint: true }).catch(() => undefined);
         const index = found?.isCharacterDevice() ? indices.get(numberOf(found)) : undefined;
@@ -42,7 +42,7 @@ export async function descendants(
   const names = await readdir(proc).catch(() => [] as string[]);
   for (const name of names.filter((each) => /^\d+$/.test(each))) {
     const text = await readFile(join(proc, name, 'stat'), 'utf8').catch(() => '');
-    // The name of its program, in parentheses, may have spaces and parentheses itself.
+    // The program name, in parentheses, may itself contain spaces and parentheses.
     const parent = Number(text.slice(text.lastIndexOf(')') + 2).split(' ')[1]);
     if (parent > 0) children.set(parent, [...(children.get(parent) ?? []), Number(name)]);
   }

@@ -21,7 +21,7 @@ export async function recordTrial(
   }
 }
 
-/** The limits of an agent, with the options off that have failed their trial on this host. */
+/** Returns the limits with those options turned off that failed `nbos doctor --gpu` here. */
 export async function withoutFailed<Limits extends object>(
   limits: Limits | undefined,
   data: string,

@@ -1,16 +1,16 @@
 import { constants, openSync, read } from 'node:fs';
 import { promisify } from 'node:util';
 
-/** A message that the NVIDIA driver wrote into the log of Linux. */
+/** An error that the NVIDIA driver wrote to the Linux kernel log. */
 export interface Xid {
   /** as `busOf` gives it */
   readonly bus: string;
   readonly number: number;
 }
 
-/** The kernel gives one message for each read, and none is longer. */
+/** Each read of /dev/kmsg returns one message of at most this size. */
 const MOST_BYTES = 8192;
-/** Messages of programs begin with 8 or more: they could claim anything. */
+/** Matches only priorities 0 to 7. User programs log with 8 or more, and could forge an error. */
 const XID = /^[0-7],[^;]*;NVRM: Xid \(PCI:([^)]+)\): (\d+)/;
 
 /** Domain, bus and device of a PCI address in any of the driver's spellings, '' for none. */
@@ -19,8 +19,8 @@ export function busOf(text: string): string {
 }
 
 /**
- * Xid errors in the log of Linux. Only root may read that log on most machines; where it cannot be
- * read there are none. The file stays open as long as this process lives.
+ * Reads Xid errors from the Linux kernel log. On most machines only root may read it; an unreadable
+ * log yields no errors. The file stays open for the life of the process.
  */
 export class KernelLog {
   readonly #file: number;
@@ -30,7 +30,7 @@ export class KernelLog {
     this.#file = opened(path);
   }
 
-  /** Those since the last call. The first call gives none: what is older may have been mended. */
+  /** The errors since the last call. The first call returns none, as older errors may be fixed. */
   async next(): Promise<Xid[]> {
     const text = this.#file === -1 ? '' : await this.#rest();
     const isNew = this.#isCaughtUp;

@@ -4,13 +4,13 @@ import type { KernelMeta } from '../../log/entries.ts';
 import type { PooledKernel, RuntimeFactory } from '../kernel/runtime.ts';
 import { type KernelUser, OPERATOR, userOf } from '../kernel/user-place.ts';
 
-/** After a failure, an environment is tried again so much later. */
+/** Delay before retrying an environment that failed to start. */
 const AGAIN_MS = 60_000;
 
 interface Pool {
   environment: HostEnvironment;
   ready: PooledKernel[];
-  /** who used the environment here last, and is the most likely to use it next */
+  /** The environment's last user on this host, who is the most likely to use it next. */
   user: KernelUser;
   isPrepared: boolean;
   isFilling: boolean;
@@ -19,7 +19,7 @@ interface Pool {
 
 export interface PoolParts {
   runtimes: RuntimeFactory;
-  /** starts a process for no kernel yet */
+  /** Starts a prewarmed process. */
   start(environment: HostEnvironment, user: KernelUser, onDeath: () => void): Promise<PooledKernel>;
   log: Logger;
 }
@@ -56,14 +56,14 @@ export class EnvironmentPools {
     return this.#pools.get(spec)?.environment.env ?? {};
   }
 
-  /** The next `refresh` replaces it. */
+  /** Takes a prewarmed process, if there is one. The next `refresh` replaces it. */
   take(meta: KernelMeta): PooledKernel | undefined {
     const pool = this.#pools.get(meta.spec);
     if (pool !== undefined) pool.user = userOf(meta);
     return pool?.ready.shift();
   }
 
-  /** Replaces processes that were taken, have died, or do not know of new packages. */
+  /** Replaces processes that were taken, have died, or predate newly installed packages. */
   async refresh(): Promise<void> {
     for (const pool of this.#pools.values()) {
       for (const kernel of [...pool.ready])

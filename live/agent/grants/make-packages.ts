@@ -2,7 +2,10 @@ import { become } from '../../grants/as-account.ts';
 import type { Account } from '../../grants/grant.ts';
 import { packagePlace } from '../kernel/packages.ts';
 
-/** The program that makes a place for packages as an account: root must not write in a home. */
+/**
+ * Input of this child program, which creates a package environment as the account's user, because
+ * root must not write in a home directory.
+ */
 
 export interface PackagesOrder {
   account: Account;

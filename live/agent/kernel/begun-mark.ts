@@ -6,13 +6,13 @@ const POLL_MS = 5;
 const EMPTY_FILE = '.mark';
 
 /**
- * A file that is there until a cell's code begins: the helper takes it away right before. While it
- * is there, nothing of the cell has run. Without it, for whatever reason, the cell counts as begun.
+ * A marker file that the helper deletes just before it runs a cell's code. While the file exists,
+ * none of the cell has run. If it is missing, for any reason, the cell counts as begun.
  */
 export class BegunMark {
   #file = '';
 
-  /** For a cell that is about to be sent. */
+  /** Creates the marker for a cell that is about to be sent. */
   set(spool: string, record: string): void {
     this.#file = '';
     const file = join(spool, `${record}.waiting`);
@@ -20,11 +20,11 @@ export class BegunMark {
       create(file, join(spool, EMPTY_FILE));
       this.#file = file;
     } catch {
-      // No room for it.
+      // Probably a full disk. Without a marker the cell counts as begun.
     }
   }
 
-  /** For a cell of which it cannot be told. */
+  /** For a cell without a marker, which counts as begun. */
   clear(): void {
     this.#file = '';
   }
@@ -40,7 +40,7 @@ export class BegunMark {
   }
 }
 
-/** A second name for an empty file costs far less than a new file. */
+/** Hard-links an empty file where possible, which is far cheaper than creating one. */
 function create(file: string, empty: string): void {
   if (isLinked(empty, file)) return;
   closeSync(openSync(file, 'wx', 0o600));
@@ -48,7 +48,7 @@ function create(file: string, empty: string): void {
 }
 
 function isLinked(existing: string, name: string): boolean {
-  // Other systems follow a symlink that the kernel has put there.
+  // On other systems link() would follow a symlink that the kernel has planted.
   if (process.platform !== 'linux') return false;
   try {
     linkSync(existing, name);

@@ -4,7 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { CellRun } from './runtime.ts';
 
 export interface CellRequest {
-  /** the client's request as it was, with what the helper needs in its metadata */
+  /** The client's request, with the helper's parameters added to its metadata. */
   readonly message: JupyterMessage;
   /** `busy` and `execute_input` for the clients; empty when the kernel sends them itself */
   announcement(session: string): JupyterMessage[];
@@ -25,8 +25,8 @@ export function requestOf(
   const { code, silent } = content;
   const announced = mayAnnounce && typeof code === 'string' && !silent;
   if (nbos !== undefined) metadata['nbos'] = { announced, ...nbos };
-  // The gateway queues cells and stops on errors itself. The kernel would refuse what comes within
-  // an instant of an error, whoever sent it.
+  // The gateway queues cells and handles stop_on_error itself. The kernel would abort any request
+  // that arrives just after an error, whoever sent it.
   content['stop_on_error'] = false;
   const message = {
     header,
@@ -49,7 +49,7 @@ export function requestOf(
 }
 
 const ASK_EXIT = Buffer.from('"ask_exit"');
-/** Only the small replies of ordinary cells are parsed for `exit()`, because parsing holds the loop. */
+/** Only small replies are parsed for `exit()`, because parsing blocks the event loop. */
 const MOST_EXIT_REPLY_BYTES = 2 ** 20;
 
 /** Whether an execute_reply says that the cell has called `exit()` or `quit()` on the kernel. */

@@ -12,7 +12,7 @@ import type { Log } from './place.ts';
 export type KernelChannel = 'shell' | 'control' | 'stdin' | 'iopub';
 type SendChannel = Exclude<KernelChannel, 'iopub'>;
 
-/** Four sockets a kernel, and hundreds of kernels on a host: the library's default is too few. */
+/** Each kernel needs four sockets and a host may have hundreds, which exceeds ZeroMQ's default. */
 const MAX_SOCKETS = 16_384;
 const RECONNECT_MS = 20;
 /** Messages that a socket holds for a kernel that does not read. The rest waits in an outbox. */
@@ -30,9 +30,9 @@ type Limits = Pick<KernelLimits, 'frameBytes' | 'unreadMessages'>;
 type OnMessage = (channel: KernelChannel, message: JupyterMessage) => void;
 
 /**
- * The ZMQ side of one kernel. What comes is handed over in order, channel by channel; iopub is read
- * for ever and with a deep queue, because a kernel drops what a slow reader does not take.
- * Nothing is taken from a channel before a message on it was signed with the kernel's key.
+ * ZeroMQ client of one kernel process. Delivers each channel's messages in order. It reads iopub
+ * continuously and with a deep queue, because a kernel drops outputs for a slow reader. A channel
+ * is trusted only after a message on it was signed with the kernel's key.
  */
 export class KernelClient {
   readonly #connection: Connection;
@@ -67,7 +67,7 @@ export class KernelClient {
     };
     this.#connection = connection;
     this.#onMessage = onMessage;
-    // The kernel asks for input by the identity that the request came from.
+    // shell and stdin share an identity: the kernel sends input requests to the cell's sender.
     const identity = randomUUID();
     this.#sockets = {
       shell: dealer(connection.shell, identity),
@@ -86,7 +86,7 @@ export class KernelClient {
     read('iopub', this.#iopub);
   }
 
-  /** ZMQ does not open a connection again that it has closed for too large a frame. */
+  /** Reconnects iopub. ZeroMQ does not reconnect after closing for an oversized frame. */
   subscribeAgain(): void {
     if (this.#closed) return;
     this.#iopub.disconnect(this.#connection.iopub);
@@ -100,7 +100,7 @@ export class KernelClient {
     if (!this.#sending[channel]) void this.#flush(channel);
   }
 
-  /** Messages that the kernel has had no room for yet. */
+  /** Messages that are waiting in the outbox. */
   unsent(channel: SendChannel): readonly { message: JupyterMessage }[] {
     return this.#outboxes[channel];
   }
@@ -114,7 +114,7 @@ export class KernelClient {
         await this.#sockets[channel].send(frames as Buffer[]);
       }
     } catch {
-      // The sockets are closed: the process is gone, and whoever waits is told by that.
+      // The sockets are closed, so the process is gone. Its exit rejects the pending requests.
       outbox.length = 0;
     } finally {
       this.#sending[channel] = false;
@@ -124,7 +124,7 @@ export class KernelClient {
   #take(channel: KernelChannel, frames: readonly Uint8Array[]): void {
     if (this.#closed) return;
     turnBegins();
-    // A connection stays with the socket that it was made to: who is there is asked once.
+    // The peer of a connection cannot change, so only the first signature is checked.
     const key = this.#proven.has(channel) ? '' : this.#connection.key;
     const parsed = parseZmqFrames(frames, key);
     if (parsed === undefined) return;

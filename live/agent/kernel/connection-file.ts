@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { writeWhole } from '../../write-whole.ts';
 
-/** Most bytes of a unix socket's path: what the system takes, less one for the end. */
+/** Longest path of a Unix socket, excluding the terminating NUL. */
 const MAX_PATH_BYTES = 107;
 /** Numbers at the end of the sockets' names. */
 const PORTS = { shell: 1, iopub: 2, stdin: 3, control: 4, heartbeat: 5 } as const;
-/** Other systems may follow links here, or have no second names for sockets. */
+/** On other systems link() may follow symlinks, or may not support sockets. */
 const givesName = process.platform === 'linux' ? link : symlink;
 
-/** Where a kernel listens: unix sockets in its private directory, no port of any kind. */
+/** A kernel's endpoints: Unix sockets in its private directory. No TCP port is opened. */
 export interface Connection extends Readonly<Record<keyof typeof PORTS, string>> {
   /** path of the connection file, for {connection_file} in argv */
   readonly file: string;
@@ -20,9 +20,9 @@ export interface Connection extends Readonly<Record<keyof typeof PORTS, string>>
 }
 
 /**
- * Makes the 0700 directory, and in it the kernel's own folder with a 0600 connection file. The
- * kernel may rewrite the file, so it is the folder that a container mounts. `inside` is the
- * kernel's own path of that folder. Throws `path-too-long`.
+ * Creates the 0700 directory and, inside it, the kernel's folder with a 0600 connection file. A
+ * container mounts that whole folder, because the kernel may rewrite the file. `inside` is the
+ * folder's path as the kernel sees it. Throws `path-too-long`.
  */
 export async function writeConnection(
   directory: string,
@@ -71,10 +71,9 @@ export function kernelsFolder(directory: string): string {
 }
 
 /**
- * Gives the sockets of a kernel second names, outside of its own folder, by which its agent reaches
- * them from then on. So a kernel that puts a link to a neighbour's socket in the place of its own
- * gains nothing. False while it does not listen on all of them. Rejects `kernel-failed` for what is
- * no socket.
+ * Hard-links the kernel's sockets outside its writable folder, and the agent connects only through
+ * those links. A kernel therefore cannot redirect the agent to a neighbour's socket. False until
+ * all sockets exist. Rejects `kernel-failed` if one is not a socket.
  */
 export async function holdSockets(directory: string): Promise<boolean> {
   for (const port of Object.values(PORTS)) {

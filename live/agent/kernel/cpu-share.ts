@@ -2,17 +2,17 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { setPriority } from 'node:os';
 
-/** Nice values: of who runs cells, of the standby that is next in line, of all that can wait. */
+/** Nice values of an executor, of the first standby, and of all other processes. */
 export const SHARES = { cells: 0, next: 3, later: 5 } as const;
-/** How much later sessions come than their agent's: one that answers late delays all notebooks. */
+/** Added to a session's nice value so that the agent comes first: a slow agent delays everyone. */
 const BEHIND_AGENT = 5;
-/** Linux takes a new value for a session only so often, but for root. */
+/** Retry delay. Linux rate-limits changes of an autogroup's nice value, except for root. */
 const AGAIN_MS = 110;
 
 /**
- * How much of a busy CPU a kernel gets. Linux divides it among sessions first (autogroups), and
- * each kernel is one of its own: there the nice value of a process counts only beside what it
- * started itself, and the session has another.
+ * Sets a kernel's CPU priority. Linux first divides the CPU among sessions (autogroups), and each
+ * kernel is its own session. A process's nice value counts only within its session, so the
+ * session's nice value is set too.
  */
 export class CpuShare {
   readonly #pid: number;
@@ -31,12 +31,12 @@ export class CpuShare {
   set(nice: number): void {
     if (nice === this.#nice || !this.#isRunning()) return;
     this.#nice = nice;
-    // Who may not raise a process again must not lower it.
+    // Only root could raise the priority again, so other users must not lower it.
     if (nice === SHARES.cells || process.getuid?.() === 0) renice(threadsOf(this.#pid), nice);
     this.#setSession();
   }
 
-  /** A cell has begun, and somebody waits for it: for `ms` it comes before cells that run long. */
+  /** Gives a cell that has just begun priority over long-running cells for `ms`. */
   headStart(ms: number): void {
     // Linux lets only root change sessions often enough to end every head start in time.
     if (ms === 0 || process.getuid?.() !== 0 || this.#headStart?.refresh()) return;
@@ -73,12 +73,12 @@ function renice(ids: readonly number[], nice: number): void {
     try {
       setPriority(id, nice);
     } catch {
-      // Raising a priority takes a right that most users do not have.
+      // Raising the priority needs a privilege that most users lack.
     }
   }
 }
 
-/** For how long a process has been waiting for a core in all, ms; 0 where that is not known. */
+/** Total time that a process has waited for a CPU, or 0 if unknown. */
 export async function waitedForCoreMs(pid: number): Promise<number> {
   const text = await readFile(`/proc/${pid}/schedstat`, 'utf8').catch(() => '');
   return Number(text.split(' ')[1] ?? 0) / 1e6;

@@ -6,40 +6,40 @@ export type { ParkAnswer };
 const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
 const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
 
-/** What the helper last said of CUDA in its process. */
+/** The state of CUDA in a process, as its helper last reported it. */
 export interface CudaFacts {
   /**
-   * `doubtful`: code has run without a lease, and may have started CUDA without any card. `on`:
-   * CUDA has started with cards. `broken`: after a fatal error, which only a new process is rid of.
+   * `doubtful`: code has run without a lease, and may have started CUDA without any GPU. `on`: CUDA
+   * has started with GPUs. `broken`: a fatal error has occurred, which only a new process clears.
    */
   readonly state: (typeof STATES)[number];
   readonly usedMb: number;
   readonly canPark: boolean;
   /**
-   * What the cards hold that no record has. `unchecked`: perhaps changes that no cell has named.
-   * `copied`: the last cell's, all in host memory, for the next `collect`. `cells`: those of cells
-   * whose saving was put off.
+   * GPU state that is not recorded yet. `unchecked`: there may be changes to variables that no cell
+   * named. `copied`: the last cell's changes, all in host memory for the next `collect`. `cells`:
+   * changes of cells whose saving was postponed.
    */
   readonly unsaved: (typeof UNSAVED)[number];
 }
 
 export const NO_CUDA: CudaFacts = { state: 'off', usedMb: 0, canPark: false, unsaved: 'nothing' };
 
-/** Cards as a kernel's process calls them. */
+/** GPU numbers as the kernel's process sees them. */
 export interface ShownDevices {
   readonly devices: readonly number[];
-  /** visible too when CUDA starts, so that the process can move to them */
+  /** Further GPUs to make visible when CUDA starts, so that the process can move to them. */
   readonly spare?: readonly number[];
 }
 
-/** Requests about the cards of one process. They reject `kernel-died` and `kernel-timeout`. */
+/** GPU requests to one process. They reject `kernel-died` and `kernel-timeout`. */
 export interface KernelCuda {
   readonly facts: CudaFacts;
-  /** How many cards the variables need that this code can reach. */
+  /** How many GPUs are needed for the variables that this code can reach. */
   needs(code: string): Promise<number>;
-  /** False when CUDA has started without cards, and will not find these. */
+  /** False if CUDA has started without GPUs, and so cannot find these. */
   finds(shown: ShownDevices): Promise<boolean>;
-  /** May be asked while the process does other work. */
+  /** May be called while the process does other work. */
   park(limitMs: number): Promise<ParkAnswer>;
   /** `pairs`: the old and the new UUID of every visible card; none for the same cards. */
   restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
@@ -49,9 +49,9 @@ export interface KernelCuda {
   hold(limitMs: number): Promise<Held | ParkAnswer>;
 }
 
-/** A suspension has no limit, and a timer must have one. */
+/** Longest timer delay. Stands in for no timeout, since a suspension may last indefinitely. */
 const LONGEST_MS = 2 ** 31 - 1;
-/** A cell that keeps the interpreter for longer is asked again later. */
+/** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
 const MEASURE_MS = 5_000;
 
 type Answer = Record<string, unknown>;
@@ -72,7 +72,7 @@ export class HelperCuda implements KernelCuda {
     return this.#facts;
   }
 
-  /** Takes `gpu` of a record or a reply. User code can forge it, so only its shape is believed. */
+  /** Updates the facts from the `gpu` field of a record or reply. User code can forge it. */
   learn(told: unknown): void {
     const { state, usedMb, canPark, unsaved } = (told ?? {}) as CudaFacts;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))

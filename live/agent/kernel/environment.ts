@@ -4,8 +4,8 @@ import { type Dataset, RESERVED_VARIABLES } from '../../grants/grant.ts';
 type Variables = Readonly<Record<string, string | undefined>>;
 
 /**
- * What a kernel takes from the environment of the program that starts it. Everything else stays
- * out: tokens, keys and settings of ours or of a cloud are nobody's business in a notebook.
+ * Environment variables that a kernel inherits. This is an allowlist, so that tokens, keys and
+ * settings of NotebookOS or a cloud stay out of notebooks.
  */
 const INHERITED = new Set([
   'PATH',
@@ -96,7 +96,7 @@ const ADDRESSES = /_proxy$|^(PIP|UV)_.*(_URL|_INDEX|_LINKS)$|^HF_ENDPOINT$/i;
 const LOOPBACK = /^(\w+:\/\/)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
 const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
 
-/** Where a Python kernel runs and where what it installs goes. */
+/** The interpreter of a Python kernel, and where the packages that it installs go. */
 export interface PackagePlace {
   /** the interpreter to start */
   python: string;
@@ -107,13 +107,13 @@ export interface PackagePlace {
 }
 
 export interface EnvironmentOptions {
-  /** environment of the program that starts the kernel */
+  /** The agent's environment. */
   outer: Variables;
-  /** variables of `outer` that the operator has named: they reach the kernel whatever they hold */
+  /** Variables of `outer` that the operator passes to kernels, even if they hold secrets. */
   named?: readonly string[] | undefined;
   /** KERNEL_* and the kernelspec's own variables, validated */
   kernel: Readonly<Record<string, string>>;
-  /** where packages go that the kernel's user installs, see user-place.ts; '' for nowhere */
+  /** Directory for the packages that the user installs, or ''; see user-place.ts. */
   packages: string;
   hashSeed: number;
   /** the interpreter's user site, which PYTHONUSERBASE would hide; '' for none */
@@ -130,13 +130,13 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   for (const [name, value] of [...given, ...Object.entries(kernel)])
     if (value !== undefined && !isReserved(name)) environment[name] = value;
   environment['PYTHONHASHSEED'] = String(hashSeed);
-  // Output that a cell writes past Python (print of a child) must not wait in a buffer.
+  // Output that bypasses Jupyter, such as a child's print, must not wait in a buffer.
   environment['PYTHONUNBUFFERED'] = '1';
   // Without it the debugger warns of frozen modules in every kernel.
   environment['PYDEVD_DISABLE_FILE_VALIDATION'] ??= '1';
   // Else torch.cuda.is_available() starts CUDA, and the process never sees the GPUs of later cells.
   environment['PYTORCH_NVML_BASED_CUDA_CHECK'] ??= '1';
-  // The helper shows a process its cards when a cell has leased them.
+  // The helper makes GPUs visible once a cell has leased them.
   if (place !== undefined) environment['CUDA_VISIBLE_DEVICES'] = '';
   // JAX and TensorFlow would take nearly all of a card, which parking must then copy.
   environment['XLA_PYTHON_CLIENT_PREALLOCATE'] ??= 'false';
@@ -154,7 +154,7 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   return environment;
 }
 
-/** By which a kernel finds its data sets: DATASET_IMAGENET, and those that the operator has named. */
+/** Variables with the path of each data set: DATASET_<NAME>, and the name the operator chose. */
 export function datasetVariables(
   datasets: readonly Dataset[] | undefined,
   pathOf: (dataset: Dataset) => string,
@@ -166,7 +166,7 @@ export function datasetVariables(
   return Object.fromEntries(pairs);
 }
 
-/** What of `outer` any program may know that we start for a user. */
+/** The variables of `outer` that are safe for any program started for a user. */
 export function inheritedEnvironment(outer: Variables): Record<string, string> {
   const environment: Record<string, string> = {};
   for (const [name, value] of Object.entries(outer))

@@ -4,18 +4,18 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isOverWithin } from '../../within.ts';
 
-/** After `refused` the process goes on as before; after `failed` it is unusable. */
+/** Result of parking. After `refused` the process is unchanged; after `failed` it is unusable. */
 export interface ParkAnswer {
   readonly state: 'done' | 'refused' | 'failed';
   readonly reason: string;
 }
 
-/** A process that stands still in the middle of its cell. */
+/** A process that is suspended in the middle of a cell. */
 export interface Held {
   readonly state: 'held';
-  /** false: CUDA had not started in it */
+  /** False if CUDA had not started, so that there was nothing to park. */
   readonly isParked: boolean;
-  /** Restores it, and lets its cell go on. It must not be paused any more. */
+  /** Restores the process and resumes its cell. The caller must unpause the process first. */
   letGo(limitMs: number): Promise<ParkAnswer>;
 }
 
@@ -24,7 +24,7 @@ const STAGES = ['', '.parking', '.parked', '.held'];
 
 /**
  * Has the helper park its process while a cell runs. The helper answers `ask` only when the cell
- * goes on; until then the two talk through a file, as the helper's gpu/suspension.py explains.
+ * resumes. Until then the two communicate through a file; see the helper's gpu/suspension.py.
  */
 export async function holdProcess(
   spool: string,
@@ -35,7 +35,7 @@ export async function holdProcess(
   const file = join(spool, name);
   const isAt = (stage: string): boolean =>
     lstatSync(file + stage, { throwIfNoEntry: false }) !== undefined;
-  // In the order in which the helper renames it, so that none is missed.
+  // Delete in the order of the helper's renames, so that a concurrent rename is not missed.
   const remove = (): void => {
     for (const stage of STAGES) rmSync(file + stage, { force: true });
   };

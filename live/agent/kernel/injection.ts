@@ -5,7 +5,7 @@ import { dirname, join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../../core/errors.ts';
 
-/** What the agent sends into a kernel. */
+/** The Python helper, packaged for injection into a kernel. */
 export interface HelperProgram {
   /** JSON of module name → text, for all modules of the Python package `nbos_helper` */
   archive: string;
@@ -20,7 +20,7 @@ const LOADER = 'load.py';
 
 let program: Promise<HelperProgram> | undefined;
 
-/** The same for all kernels, so it is read once. */
+/** Reads the helper's sources once, for all kernels. */
 export function helperProgram(): Promise<HelperProgram> {
   program ??= readProgram(helperFolder());
   return program;
@@ -39,7 +39,7 @@ async function readProgram(folder: string): Promise<HelperProgram> {
   return { archive, digest, loader: await readFile(join(folder, LOADER), 'utf8') };
 }
 
-/** Beside the sources; the built files lie one folder deeper and have no copy of it. */
+/** Finds live/helper from the sources or from the build, which has no copy of it. */
 function helperFolder(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const candidates = [join(here, '../../helper'), join(here, '../../../../live/helper')];
@@ -54,8 +54,8 @@ function helperFolder(): string {
 }
 
 /**
- * What the silent execute_request runs. The archive is a file beside the sockets, so that nothing
- * of it shows in the user's namespace or history. `cache` is '' for none.
+ * The code for the silent execute_request that loads the helper. The archive is passed as the file
+ * `source`, so that it stays out of the user's namespace and history. `cache` may be ''.
  */
 export function injection(program: HelperProgram, source: string, cache: string): string {
   const given = JSON.stringify({ source, digest: program.digest, cache });
@@ -63,8 +63,8 @@ export function injection(program: HelperProgram, source: string, cache: string)
 }
 
 /**
- * Folder of compiled helpers beside the directories of kernels, '' when it is not this user's
- * alone: what lies in it is run.
+ * Cache directory for the compiled helper. Returns '' unless the directory is private to this user,
+ * because its contents are executed.
  */
 export async function compiledCache(directory: string): Promise<string> {
   const cache = join(dirname(directory), '.compiled');

@@ -4,14 +4,14 @@ import { startTime } from './os-process.ts';
 import { removeTree } from './remove-tree.ts';
 
 /**
- * Ends the kernel processes that an agent left behind when it was killed, and removes their
- * folders. `root` holds one directory a kernel process. Their state is in the log; a cell that ran
- * in one has been decided by others or will be aborted. Returns the pids that were ended.
+ * Kills the kernel processes that a killed agent left behind, removes their directories under
+ * `root`, and returns their pids. Their state is in the log, and a cell that was running has been
+ * decided by other members or will be aborted.
  */
 export async function endLeftovers(root: string): Promise<number[]> {
   const names = await readdir(root).catch(() => []);
   const ended: number[] = [];
-  // What begins with a dot is no kernel's.
+  // Names that begin with a dot are not kernel directories.
   for (const name of names.filter((each) => !each.startsWith('.'))) {
     const directory = join(root, name);
     const pid = await livingPid(directory);
@@ -26,7 +26,7 @@ async function livingPid(directory: string): Promise<number | undefined> {
   if (text === '') return undefined;
   try {
     const { pid, startedAt } = JSON.parse(text) as { pid: number; startedAt: string };
-    // Without a start time, the number may be that of any other program by now.
+    // Compare start times, because the pid may have been reused.
     return startedAt !== '' && (await startTime(pid)) === startedAt ? pid : undefined;
   } catch {
     return undefined;

@@ -6,8 +6,9 @@ const FIRST_MS = 150;
 const MOST_MS = 5_000;
 
 /**
- * Asks a process while it runs a cell what that has loaded: libraries load parts of themselves only
- * when they are used. Standbys load them too, before the cell ends. Returns what ends the asking.
+ * Polls a process for the modules that its running cell has loaded, since libraries import parts of
+ * themselves lazily. Standbys can then load them before the cell ends. Returns a function that
+ * stops the polling.
  */
 export function tellLoaded(
   kernel: BareKernel,

@@ -8,23 +8,23 @@ import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file
 
 export type { NumberedOutput } from './output-file.ts';
 
-/** An output on its way: of this executor nothing lies between it and number `after`. */
+/** An output to send. This executor has no output between number `after` and this one. */
 export interface SentOutput extends NumberedOutput {
   readonly after: number;
 }
 
-/** What a message in memory costs beside its bytes. */
+/** Memory overhead per message. */
 const OVERHEAD_BYTES = 400;
 const SEGMENT_BYTES = 1024 * 1024;
 
-/** Outputs `first` … `last`, in memory, on their way to a file, or in it. */
+/** The outputs numbered `first` to `last`, in memory or spilled to a file. */
 interface Segment {
   first: number;
   last: number;
   bytes: number;
   /** highest cell that has an output in it, -1 for none */
   cell: number;
-  /** header of the request that the last of them belongs to: a note of their loss goes there */
+  /** Parent header of the last output. A note about lost outputs uses it. */
   parent: Uint8Array;
   /** undefined once they are in the file */
   outputs: NumberedOutput[] | undefined;
@@ -33,9 +33,9 @@ interface Segment {
 }
 
 /**
- * The outputs of one kernel on its executor's host, numbered in the order in which they came. They
- * are kept until the gateway has passed them on and their cell is decided, so that a gateway
- * without memory gets those of the running cell again from the first.
+ * Numbers and buffers a kernel's outputs on its executor's host. Outputs are kept until the gateway
+ * has delivered them and their cell is decided, so that a restarted gateway can fetch all outputs
+ * of the running cell.
  */
 export class KernelOutputs {
   readonly #directory: string;
@@ -49,13 +49,13 @@ export class KernelOutputs {
   #decided = -1;
   #lastLost = -1;
   #lostParent: Uint8Array = bytesOf('{}');
-  /** of segments that are in memory and not on their way to a file */
+  /** Size of the segments in memory that are not being written to a file. */
   #memoryBytes = 0;
   #writes: Promise<void> = Promise.resolve();
   #closed = false;
 
   /**
-   * `directory`: for spilled outputs; what is in it is removed. `next`: number of the first output,
+   * `directory` holds spilled outputs, and is emptied first. `next` is the first output's number,
    * above all that earlier executors have used.
    */
   constructor(directory: string, next: number, limits: Partial<OutputLimits> = {}) {
@@ -65,7 +65,6 @@ export class KernelOutputs {
     rmSync(directory, { recursive: true, force: true });
   }
 
-  /** Number of the next output. */
   get next(): number {
     return this.#next;
   }
@@ -75,14 +74,12 @@ export class KernelOutputs {
     return this.#segments.find((segment) => !segment.lost)?.first ?? this.#next;
   }
 
-  /** What `outputs-seen` said last. */
+  /** Highest output number that the gateway has acknowledged with `outputs-seen`. */
   get seen(): number {
     return this.#seen;
   }
 
-  /**
-   * Goes on numbering from `next` when that is higher: another executor has used the numbers below.
-   */
+  /** Skips ahead to `next`, because another executor has used the numbers below it. */
   advanceTo(next: number): void {
     if (next <= this.#next) return;
     this.#next = next;
@@ -141,7 +138,7 @@ export class KernelOutputs {
     return wanted.map((output, at) => ({ ...output, after: wanted[at - 1]?.seq ?? from - 1 }));
   }
 
-  /** Resolves when what has to go to files is there. */
+  /** Resolves when pending file writes have finished. */
   async settled(): Promise<void> {
     await this.#writes;
   }
@@ -161,7 +158,7 @@ export class KernelOutputs {
     return { seq: this.#lastLost, cell: this.#decided + 1, attempt: 0, message };
   }
 
-  /** Lets go of the oldest segments that nobody will ask for. */
+  /** Discards the oldest segments once they are acknowledged and their cells are decided. */
   #forget(): void {
     while (this.#segments.length > 0) {
       const [oldest] = this.#segments;
@@ -179,7 +176,7 @@ export class KernelOutputs {
       );
   }
 
-  /** Sends the oldest outputs in memory to files. */
+  /** Writes the oldest segments to files until memory use is within the limit. */
   #spill(): void {
     for (const segment of this.#segments) {
       if (this.#memoryBytes <= this.#limits.memoryBytes) return;
@@ -213,7 +210,7 @@ export class KernelOutputs {
     return bytes === undefined ? undefined : decodeOutputs(bytes);
   }
 
-  /** Gives up a segment and, since a gap is said once, all before it. */
+  /** Drops a segment and all earlier ones, so that there is a single gap to report. */
   #lose(segment: Segment): void {
     this.#lostParent = segment.parent;
     this.#lastLost = Math.max(this.#lastLost, segment.last);

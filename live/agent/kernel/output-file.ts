@@ -1,6 +1,6 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
-/** A message on iopub with its number among all of its kernel. */
+/** An iopub message with its sequence number within the kernel. */
 export interface NumberedOutput {
   readonly seq: number;
   readonly cell: number;
@@ -8,10 +8,10 @@ export interface NumberedOutput {
   readonly message: JupyterMessage;
 }
 
-/** Numbers before the frames of an output: seq, cell, attempt as float64, count of frames. */
+/** Header of an output: seq, cell and attempt as float64, then the frame count as uint32. */
 const HEAD_BYTES = 3 * 8 + 4;
 
-/** Outputs as the content of a file: for each its numbers, the lengths of its frames, the frames. */
+/** Serializes outputs for a file: for each, its header, its frame lengths and its frames. */
 export function encodeOutputs(outputs: readonly NumberedOutput[]): Buffer {
   const parts: Uint8Array[] = [];
   for (const { seq, cell, attempt, message } of outputs) {
@@ -30,7 +30,7 @@ export function encodeOutputs(outputs: readonly NumberedOutput[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The outputs in such a file; undefined when it is cut or damaged. */
+/** Inverse of `encodeOutputs`. Undefined if the data is truncated or damaged. */
 export function decodeOutputs(bytes: Buffer): NumberedOutput[] | undefined {
   const outputs: NumberedOutput[] = [];
   for (let at = 0; at < bytes.length; ) {

@@ -3,12 +3,12 @@ import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import type { KernelLimits } from './limits.ts';
 
-/** Headers are searched on the agent's loop. */
+/** Headers are scanned on the agent's event loop, so they must be small. */
 const MOST_HEADER_BYTES = 2 ** 20;
 
 /**
- * A kernel's message, or a small message that tells the user why it was left out. All kernels of a
- * host share its loop and its link to the gateway. Undefined when even the headers are too large.
+ * Replaces an oversized kernel message by a small one that explains why. All kernels of a host
+ * share its event loop and its link to the gateway. Undefined if even the headers are too large.
  */
 export function withinLimits(
   channel: Channel,

@@ -1,23 +1,23 @@
-/** Files of a place for packages; see packages.ts. */
+/** Contents of the files in a package environment; see packages.ts. */
 
 /** `pip` on the PATH, the same as `%pip`. */
 export const PIP = `#!/bin/sh
 exec "\${0%/*}/python" -m pip "$@"
 `;
 
-/** The same for an environment that is not ours to write into. */
+/** `pip` for an environment that NotebookOS must not write to. */
 export const PIP_OF_ENVIRONMENT = `#!/bin/sh
 exec "$VIRTUAL_ENV/bin/python" -m pip "$@"
 `;
 
-/** Run at each start of the interpreter, so it looks before it loads anything. */
+/** A .pth line. It runs at every interpreter start, so it imports the lock module only for pip. */
 export const LOCK_STARTER =
   'import sys; "pip" in "".join(getattr(sys, "orig_argv", ())[1:3]) and ' +
   '__import__("_nbos_packages")\n';
 
 /**
- * A pip holds the lock \`.lock\` of its environment to its end: two at once would mix their files,
- * and a kernel that loads packages meanwhile would find half of one (it waits for the lock too).
+ * Makes pip hold its environment's `.lock` until it exits. Two pips at once would mix their files,
+ * and a kernel could import half a package, so kernels wait for the lock too.
  */
 export const LOCK_MODULE = `"""One pip at a time in this environment, and no kernel that loads packages meanwhile."""
 

@@ -10,16 +10,16 @@ import type { UserPlace } from './user-place.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** What an interpreter says of itself. */
+/** An interpreter's properties, as printed by PROBE. */
 interface Base {
-  /** 3.11 */
+  /** For example 3.11. */
   version: string;
   prefix: string;
-  /** the interpreter that is in no virtual environment */
+  /** The base interpreter, outside any virtual environment. */
   executable: string;
-  /** site-packages of the virtual environment that it is in, none outside of one */
+  /** site-packages of the interpreter's virtual environment, if it is in one. */
   sites: string[];
-  /** whether packages of the system, and of the user, are seen */
+  /** Whether system and user site packages are visible. */
   system: boolean;
   userSite: string;
 }
@@ -47,11 +47,10 @@ const PYTHON = /^python(\d+(\.\d+)?)?$/;
 const known = new Map<string, Promise<PackagePlace | undefined>>();
 
 /**
- * The place for packages of a user's kernels that `program` runs: an environment of its own in the
- * workspace, on top of the interpreter's, so that what a kernel installs is there for all replicas
- * and nothing outside of the user's packages changes. An interpreter that lies in the user's own
- * folder is taken as it is. Made when it is not there; undefined for what is no Python 3. Rejects
- * when the workspace cannot be written to.
+ * Returns the package environment for a user's kernels that run `program`, creating it if needed.
+ * It is a virtual environment in the workspace, layered on the interpreter's, so installed packages
+ * reach all replicas and affect no other user. An interpreter in the user's own directory is used
+ * as is. Undefined if `program` is not Python 3. Rejects if the workspace is not writable.
  */
 export function packagePlace(
   program: string,
@@ -63,7 +62,7 @@ export function packagePlace(
   if (place === undefined) {
     place = makePlace(program, user, outer);
     known.set(key, place);
-    // Another try may find the disk free again, or the program repaired.
+    // Do not cache failures: the disk or the program may be fixed later.
     place.then(
       (found) => found ?? known.delete(key),
       () => known.delete(key),
@@ -99,7 +98,7 @@ function sitePackages(prefix: string, { version }: Base): string {
   return join(prefix, 'lib', `python${version}`, 'site-packages');
 }
 
-/** One for each interpreter: what is built for one may not run in another. */
+/** Each interpreter gets its own environment: packages built for one may not run in another. */
 function nameOf({ version, prefix }: Base): string {
   return `${version}-${createHash('sha256').update(prefix).digest('hex').slice(0, 8)}`;
 }
@@ -109,7 +108,7 @@ async function liesIn(folder: string, own: string): Promise<boolean> {
   return inner.startsWith(outer + sep);
 }
 
-/** Written file by file, each whole or not there: hosts may do the same at the same time. */
+/** Writes each file atomically, because several hosts may do this at the same time. */
 async function writePlace(prefix: string, base: Base): Promise<void> {
   const { version, executable, system, sites, userSite } = base;
   const packages = sitePackages(prefix, base);
@@ -144,12 +143,12 @@ const GIT_IGNORE = `# Made by NotebookOS: packages that notebooks of this folder
 *
 `;
 
-/** Keeps what lies in a workspace for us out of the user's version control. */
+/** Keeps our files in the workspace out of the user's version control. */
 function writeIgnored(folder: string): Promise<void> {
   return writeOnce(join(folder, '.gitignore'), GIT_IGNORE);
 }
 
-/** For environments without a pip program, where another one's would come next on the PATH. */
+/** Provides `pip` for environments without one, where PATH would find another environment's. */
 async function pipBeside(packages: string): Promise<string> {
   const bin = join(packages, 'bin');
   await mkdir(bin, { recursive: true });
@@ -160,7 +159,7 @@ async function pipBeside(packages: string): Promise<string> {
 
 async function writeOnce(path: string, text: string, mode = 0o644): Promise<void> {
   const before = await readFile(path, 'utf8').catch(() => undefined);
-  // A pip that has upgraded itself has a program of its own here.
+  // Keep the script that pip installs when it upgrades itself.
   if (before === text || (before !== undefined && text === PIP)) return;
   await writeWhole(path, text, { mode, durable: false });
 }

@@ -9,19 +9,19 @@ type Variables = Readonly<Record<string, string | undefined>>;
 /** A Python that can run kernels. */
 export interface Interpreter {
   path: string;
-  /** 3.11.7 */
+  /** For example 3.11.7. */
   version: string;
   prefix: string;
   /** version of its ipykernel */
   ipykernel: string;
   /** folder with the kernel's logos */
   resources: string;
-  /** where its user's packages are, '' when it does not look there */
+  /** The user site directory, or '' if it is disabled or missing. */
   userSite: string;
 }
 
 export interface PythonSearch {
-  /** of --python: this one and no other; '' for a search */
+  /** The interpreter from --python, or '' to search for one. */
   python: string;
   outer: Variables;
   /** where `nbos up` was started: virtual environments are looked for here */
@@ -46,13 +46,13 @@ except Exception:
 print(json.dumps(found))
 `;
 const OLDEST_MINOR = 9;
-/** Folders of a workspace that are virtual environments by custom. */
+/** Conventional names of virtual environments in a workspace. */
 const ENVIRONMENTS = ['.venv', 'venv'];
 
 /**
- * The interpreter that runs Python kernels: the one of --python, else the first that has ipykernel
- * of the active virtual environment, the active conda environment, .venv and venv here, and the
- * PATH. Throws `python-missing`, which says what each candidate lacks and how to get it.
+ * Finds the interpreter for Python kernels: --python if given, else the first with ipykernel among
+ * the active virtual environment, the active conda environment, .venv, venv and the PATH. Throws
+ * `python-missing`, which says what each candidate lacks and how to get it.
  */
 export async function findPython(search: PythonSearch): Promise<Interpreter> {
   const lacks: string[] = [];
@@ -79,13 +79,13 @@ export async function findPython(search: PythonSearch): Promise<Interpreter> {
   );
 }
 
-/** Virtual environments in the workspace, and what keeps one from running kernels. */
+/** The usable virtual environments in the workspace, and the problems of the others. */
 export interface Beside {
   pythons: Interpreter[];
   problems: string[];
 }
 
-/** The virtual environments .venv and venv of a workspace whose kernels can be offered. */
+/** Probes the virtual environments .venv and venv of a workspace. */
 export async function pythonsBeside(workspace: string, outer: Variables): Promise<Beside> {
   const beside: Beside = { pythons: [], problems: [] };
   for (const name of ENVIRONMENTS) {
@@ -142,7 +142,7 @@ async function isProgram(path: string): Promise<boolean> {
   }
 }
 
-/** What an interpreter says of itself, or why it says nothing. */
+/** Runs PROBE in an interpreter. Returns its properties, or an error text. */
 function probe(path: string, outer: Variables): Promise<Interpreter | string> {
   const options = { env: inheritedEnvironment(outer), timeout: PROBE_MS };
   return new Promise((answer) => {
@@ -150,12 +150,12 @@ function probe(path: string, outer: Variables): Promise<Interpreter | string> {
       if (error !== null) {
         const line = stderr.trim().split('\n').pop() ?? '';
         if (error.killed) return answer(`no answer within ${PROBE_MS} ms`);
-        // Node's message has the whole program of the question in it.
+        // Avoid Node's error message, which contains the whole PROBE script.
         return answer(line || `it ends with ${error.signal ?? error.code} and says nothing`);
       }
       try {
         const found = JSON.parse(stdout.trim().split('\n').pop() ?? '') as Interpreter;
-        // Its own word for where it is: what was named may be a shim that starts another one.
+        // Prefer sys.executable, because `path` may be a shim that starts another interpreter.
         answer({ ...found, path: found.path || path });
       } catch {
         answer('its answer makes no sense');

@@ -2,13 +2,13 @@ import { readdir, rename, rmdir, unlink } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { OpenFolder } from '../../open-folder.ts';
 
-/** Whoever writes on in the folder for so long is not waited for, ms. */
+/** How long to keep trying while another process writes to the directory. */
 const PATIENCE_MS = 60_000;
 
 /**
- * Removes a folder with all in it; nothing when there is none. Those who write in it may be at work
- * still: no link that they put there leads out of it, however deep it is. Nobody else may be able
- * to change the folders above it. Rejects `file-unwritable` when it does not become empty.
+ * Removes a directory recursively, if it exists. Safe while other processes write to it: links that
+ * they plant are never followed, at any depth. No other user may be able to modify the parent
+ * directories. Rejects `file-unwritable` if it does not become empty.
  */
 export async function removeTree(path: string): Promise<void> {
   const top = await OpenFolder.open(path).catch(unlessAbsent);
@@ -28,7 +28,7 @@ export async function removeTree(path: string): Promise<void> {
   }
 }
 
-/** False when somebody has put something in it just now. */
+/** False if the directory has just gained an entry. */
 async function isRemoved(path: string): Promise<boolean> {
   try {
     await rmdir(path);
@@ -40,7 +40,7 @@ async function isRemoved(path: string): Promise<boolean> {
   }
 }
 
-/** A folder is emptied by moving the folders in it to the top, so that two are open at a time. */
+/** Moves subdirectories up to `top` instead of recursing, so only two directories are open. */
 async function removeOne(top: OpenFolder, name: string, moved: number): Promise<number> {
   if (await isUnlinked(top, name)) return moved;
   const inner = await top.enter(name).catch(() => undefined);

@@ -5,13 +5,13 @@ import type { Connection } from './connection-file.ts';
 import type { KernelLimits } from './limits.ts';
 
 /**
- * ZeroMQ collects all frames of a message before it hands any over, and limits only the size of
- * each. So the sockets of a kernel that is not trusted are reached through a relay that counts
- * frames and bytes (ZMTP 3: a greeting of 64 bytes, then flags, size and body of each frame). In
- * place of a frame too many it announces a huge one, for which ZeroMQ drops message and connection.
+ * Source of a relay that limits the frames and bytes per message from an untrusted kernel. ZeroMQ
+ * buffers all frames of a message, and limits only the size of each. The relay parses ZMTP 3 (a
+ * 64-byte greeting, then flags, size and body of each frame). Over the limit it announces a huge
+ * frame, which makes ZeroMQ drop the message and the connection.
  *
- * The relay has a thread, because a kernel drops outputs that a busy agent does not read. Its
- * source is text: a file would need another loader in development than when built.
+ * The relay runs in a thread, because a kernel drops outputs that a busy agent does not read. The
+ * source is inlined because a file would need different loaders in development and in the build.
  */
 const SOURCE = `
 const { parentPort } = require('node:worker_threads');
@@ -78,7 +78,7 @@ export interface Guarded {
   close(): void;
 }
 
-/** The same kernel behind the relay. Rejects when the relay cannot listen. */
+/** Returns endpoints that reach the kernel through the relay. Rejects if it cannot listen. */
 export async function guardSockets(
   direct: Connection,
   { frameBytes, outputBuffers }: Pick<KernelLimits, 'frameBytes' | 'outputBuffers'>,

@@ -7,13 +7,13 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Blob } from '../../log/entries.ts';
 import { noteChecked } from '../blobs/checked.ts';
 
-/** Ways of a kernel's blobs. */
+/** The directories through which a kernel's blobs pass. */
 export interface BlobFolders {
-  /** where the process writes them, and user code whatever it likes */
+  /** Where the process writes blobs. User code can write anything here. */
   spool: string;
-  /** where the process reads blobs; it writes no blob again that is there */
+  /** Where the process reads blobs. It does not write a blob again that exists here. */
   shown: string;
-  /** the host's: only its agent writes here */
+  /** The host's blob directory, to which only the agent writes. */
   blobs: string;
 }
 
@@ -21,14 +21,14 @@ const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
 const BLOBS_A_TURN = 32;
 
 /**
- * Brings the blobs of a record from the spool to the host's folder. Throws `kernel-failed` when one
- * is no plain file.
+ * Moves a record's blobs from the spool to the host's directory. Throws `kernel-failed` if one is
+ * not a regular file.
  */
 export async function takeBlobs(folders: BlobFolders, blobs: readonly Blob[]): Promise<void> {
   let taken = 0;
   for (const hash of new Set(blobs.map((blob) => blob.hash))) {
     await takeBlob(folders, hash);
-    // A blob that the host has already is passed without a wait, and a record may name thousands.
+    // Yield to the event loop: known blobs are handled synchronously, and there may be thousands.
     if (++taken % BLOBS_A_TURN === 0) await new Promise(setImmediate);
   }
 }
@@ -37,14 +37,14 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
   const [from, target] = [join(folders.spool, hash), join(folders.blobs, hash)];
   const part = `${target}.${randomUUID().slice(0, 8)}.part`;
   try {
-    // A second name, and not a move: a folder gets none, and what a link leads to is not touched.
+    // Hard-link instead of renaming: that fails for directories and does not follow symlinks.
     linkSync(from, part);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT') return takeAgain(folders, hash);
     await copyFile(from, part);
   }
-  // Only now it has a name that the process cannot give to another thing.
+  // Check the type only now, under a name that the process cannot replace.
   const found = lstatSync(part);
   const isFile = found.isFile();
   // The helper has just hashed it. Code that forges a blob spoils only its own kernel's state.
@@ -55,7 +55,10 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
   if (!isFile) throw noFile(from);
 }
 
-/** What an earlier record has brought; or the host's folder has gone since, or the blob in it. */
+/**
+ * Handles a failed link: an earlier record moved the blob, or the host has since deleted the blob
+ * or its directory.
+ */
 async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
   const { spool, shown, blobs } = folders;
   const target = join(blobs, hash);
@@ -67,7 +70,7 @@ async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
   linkSync(join(shown, hash), target);
 }
 
-/** Where files cannot have second names, or not on another disk. */
+/** Fallback for when a hard link is impossible, as across file systems. */
 async function copyFile(from: string, to: string): Promise<void> {
   const source = await open(from, O_RDONLY | O_NOFOLLOW | O_NONBLOCK).catch(() => {
     throw noFile(from);
@@ -76,7 +79,7 @@ async function copyFile(from: string, to: string): Promise<void> {
     const found = await source.stat();
     if (!found.isFile()) throw noFile(from);
     const target = await open(to, 'wx', 0o600);
-    // The process may write on: no more is read than was there.
+    // The process may keep writing, so stop at the size seen above.
     const reading = source.createReadStream({ autoClose: false, start: 0, end: found.size });
     await pipeline(reading, target.createWriteStream());
   } catch (error) {

@@ -6,10 +6,10 @@ import type { StateUpdate } from './runtime.ts';
 
 /** More inline state than this goes to the process as files, not as one message. */
 const INLINE_TOTAL_BYTES = 512 * 1024;
-/** The process hashes a smaller file in about the time that a look at it would take here. */
+/** The process hashes a smaller file about as fast as the agent could look it up. */
 const CHECKED_FROM_BYTES = 128 * 1024;
 
-/** The same state; when much of it is inline, that goes to files of `blobs` first. */
+/** Moves inline blobs to files in `blobs` if their total size is too large for one message. */
 export async function withoutMuchInline(state: StateUpdate, blobs: string): Promise<StateUpdate> {
   const all = state.units.flatMap((unit) => [unit.skeleton, ...unit.buffers]);
   const inline = all.reduce((sum, blob) => sum + (blob.inline?.length ?? 0), 0);
@@ -30,7 +30,7 @@ async function outside(blob: Blob, blobs: string): Promise<Blob> {
   return { hash: blob.hash, bytes: blob.bytes, mac: blob.mac };
 }
 
-/** The same state, with the files in `shown` marked that the process need not hash again. */
+/** Marks the blobs whose hash the agent has just verified, so that the process skips hashing. */
 export async function withChecks(state: StateUpdate, shown: string): Promise<StateUpdate> {
   const units = [];
   for (const unit of state.units) {

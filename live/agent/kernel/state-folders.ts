@@ -5,8 +5,8 @@ import type { StateFolders } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 
 /**
- * A process of this user reads the host's blobs themselves. Its spool lies beside them: renaming
- * works within one file system only, and a cleaner of /tmp may remove the directory of its sockets.
+ * StateFolders for a process of the agent's user, which reads the host's blobs directly. The spool
+ * is beside them: renames need one file system, and a /tmp cleaner may delete the socket directory.
  */
 export async function ownFolders(blobs: string): Promise<StateFolders> {
   const home = join(dirname(blobs), '..', 'spool', randomUUID());

@@ -6,14 +6,14 @@ const MOST_IDS = 1_000;
 const MOST_ID_CHARS = 100;
 
 /**
- * The subshells that one process has created. JupyterLab sends the messages of widgets to a
- * subshell and keeps its id, also when the kernel has another process after a sleep or a move. That
- * process would drop them, so they go to its main shell.
+ * Tracks the subshells that one process has created. JupyterLab sends widget messages to a
+ * subshell, and keeps its id even after hibernation or migration has replaced the process. The new
+ * process would drop those messages, so they are redirected to its main shell.
  */
 export class Subshells {
   readonly #ids = new Set<string>();
 
-  /** Takes an answer on the control channel. */
+  /** Records the subshell id from a create_subshell_reply. */
   learn({ header, content }: JupyterMessage): void {
     if (readField(header, 'msg_type') !== 'create_subshell_reply') return;
     const id = readField(content, 'subshell_id');
@@ -22,7 +22,7 @@ export class Subshells {
     if (this.#ids.size > MOST_IDS) this.#ids.delete(this.#ids.keys().next().value!);
   }
 
-  /** A client's message as this process can take it. */
+  /** Redirects a message for an unknown subshell to the main shell. */
   addressed(message: JupyterMessage): JupyterMessage {
     const id = readField(message.header, 'subshell_id');
     if (id === undefined || this.#ids.has(id)) return message;

@@ -1,17 +1,17 @@
 /**
- * Faults on everything that an agent says or hears: nothing passes, or all of it late. What passes
- * keeps its order.
+ * Fault injection for an agent's links: drops or delays all messages in both directions. Delivered
+ * messages keep their order.
  */
 export class LinkFaults {
   #cutUntil = 0;
   #slowUntil = 0;
   #delayMs = 0;
-  /** deliveries that are late */
+  /** Delayed deliveries. */
   #late: (() => void)[] = [];
   #closed = false;
   readonly #onError: (error: unknown) => void;
 
-  /** `onError` is told what a late delivery threw; one in time throws at its caller. */
+  /** `onError` receives errors from delayed deliveries. An immediate one throws to its caller. */
   constructor(onError: (error: unknown) => void) {
     this.#onError = onError;
   }
@@ -30,7 +30,7 @@ export class LinkFaults {
     return performance.now() < this.#cutUntil;
   }
 
-  /** Whether messages pass as usual; if not, hand them to `pass`. The common case costs nothing. */
+  /** True if no fault is active, so that callers can skip `pass`. */
   get none(): boolean {
     return this.#cutUntil === 0 && this.#slowUntil === 0;
   }

@@ -27,8 +27,8 @@ type Memory = z.infer<typeof MEMORY>;
 const NOTHING: Memory = { v: 1, claimed: 0, ...NO_STATE, sealed: '' };
 
 /**
- * What this host does for a system with two gateways: it follows one of them at a time, and keeps
- * for them what neither may lose.
+ * This host's role as a voter for a pair of gateways: it follows one gateway at a time, and keeps a
+ * durable copy of their state.
  */
 export class Following {
   readonly #path: string;
@@ -36,7 +36,9 @@ export class Following {
   readonly #startedAt: number;
   #memory: Memory;
   #by = '';
-  /** until then it follows `by` only; undefined: it has promised nothing since it started */
+  /**
+   * End of the promise to follow only `#by`. Undefined if none was made since the agent started.
+   */
   #until: number | undefined;
   readonly #inTurn = pLimit(1);
 
@@ -66,7 +68,7 @@ export class Following {
 
   follow({ by, forMs }: Ask): FollowAnswer {
     const now = this.#now();
-    // Before it was started again, this host may have promised somebody else to follow.
+    // Before its restart, this agent may have promised to follow another gateway.
     const until = this.#until ?? this.#startedAt + forMs;
     const follows = by === this.#by || now >= until;
     if (follows) {
@@ -77,13 +79,15 @@ export class Following {
     return { follows, kept: { term, change }, claimed };
   }
 
-  /** What the host keeps for its gateways. */
   kept(): KeptState {
     const { term, change, sealed } = this.#memory;
     return { term, change, sealed };
   }
 
-  /** Resolves once it is on disk. @throws NbosError change-refused for a term that is claimed */
+  /**
+   * Resolves once the claim is on disk.
+   * @throws NbosError change-refused if the term is already claimed
+   */
   claim(term: number): Promise<void> {
     return this.#change((memory) => {
       if (term > memory.claimed) return { ...memory, claimed: term };
@@ -98,7 +102,7 @@ export class Following {
     );
   }
 
-  /** One change after the other. */
+  /** Applies and persists changes one at a time. */
   #change(change: (memory: Memory) => Memory): Promise<void> {
     return this.#inTurn(async () => {
       const next = change(this.#memory);

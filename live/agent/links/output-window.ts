@@ -1,4 +1,4 @@
-/** What a message costs the gateway beside its bytes, so that many small ones count too. */
+/** Overhead charged per message, so that many small messages fill the window too. */
 const MESSAGE_BYTES = 500;
 const MARKS_A_WINDOW = 4;
 
@@ -41,7 +41,7 @@ export class OutputWindow {
     this.#mark(this.#sent);
   }
 
-  /** A mark can get lost, so a full window asks again with each beat. */
+  /** Called on each heartbeat. A mark can get lost, so a full window sends another. */
   beat(): void {
     if (this.#isFull) this.mark();
   }

@@ -28,15 +28,15 @@ import type { GroupMachine, GroupOptions } from './options.ts';
 import { Proposals, type ProposalsOf } from './proposals.ts';
 import { memoryOf, packed, stoppedError, updateOf } from './storage.ts';
 
-/** The lowest first member stands at once; its peers may be there a little later. */
+/** In a new group the lowest member campaigns for this many ticks, as its peers may start later. */
 const FRESH_TICKS = 40;
 const FRESH_EVERY_TICKS = 2;
-/** Work on one group's entries that may be done in one turn of the agent's loop. */
+/** How long one group may process entries before yielding to the event loop. */
 const TURN_MS = 4;
 
 /**
- * One kernel's Raft member on this host: drives its node, keeps its log durable, carries its
- * messages and applies what is committed. When anything fails for good it stops alone.
+ * One kernel's Raft member on this host: drives the RaftNode, persists its log, sends its messages
+ * and applies committed entries. A fatal error stops only this group.
  */
 export class Group {
   readonly kernel: string;
@@ -48,7 +48,9 @@ export class Group {
   readonly #proposals: Proposals;
   readonly #of: ProposalsOf;
   readonly #addresses = new Map<number, string>();
-  /** last index of the log when this host opened it: what it applied before may be run already */
+  /**
+   * The log's last index when this host opened it. Cells started up to there may already have run.
+   */
   readonly lastAtOpen: number;
   #applied: number;
   #entriesSinceSnapshot = 0;
@@ -92,7 +94,7 @@ export class Group {
     for (const entry of stored.entries) this.#learn(entry);
   }
 
-  /** Begins: brings the machine to the snapshot; stands for election where none can be before. */
+  /** Restores the machine from the snapshot. Campaigns at once in a new or single-member group. */
   start(data: SnapshotData | undefined): void {
     this.#restore(this.#storage.snapshot(), data);
     if (this.#freshTicks > 0 || isAlone(this.node, this.member)) this.node.campaign();
@@ -124,12 +126,12 @@ export class Group {
     return this.members.map(({ host }) => host);
   }
 
-  /** Hosts of the voters: what a quorum is counted over. */
+  /** Hosts of the voters, over which a quorum is counted. */
   get voterHosts(): string[] {
     return this.node.config.voters.map((member) => this.#addresses.get(member) ?? '');
   }
 
-  /** A member that came while this one was away is first heard of by its messages. */
+  /** Also learns the hosts of members that joined while this one was down. */
   step(messages: readonly Message[], from: string): void {
     this.#guard(() => {
       for (const message of messages) {
@@ -165,7 +167,7 @@ export class Group {
     this.#toldLostQuorum = starving;
   }
 
-  /** `host` is known gone: no lease of a leader there holds, and one member stands at once. */
+  /** Reports a host as down. If it had the leader, drops that lease, and one member campaigns. */
   hostGone(host: string): void {
     this.#guard(() => {
       const { node } = this;
@@ -191,11 +193,11 @@ export class Group {
     await new MemberChange(this.#of, this.#proposals).run(add, remove);
   }
 
-  /** Hands the leadership over if this member has it; the target may refuse by staying silent. */
+  /** Transfers leadership if this member has it. The transfer lapses if the target is silent. */
   transferTo(member: number): void {
     if (this.node.role !== 'leader' || member === this.member) return;
     this.#guard(() => {
-      // It has something to do: it must hear of it before the next heartbeat.
+      // The target has a cell to run, so it must learn of the commit before the next heartbeat.
       this.node.announceCommit();
       this.node.transferTo(member);
     });
@@ -206,7 +208,7 @@ export class Group {
     if (this.#stopped) throw stoppedError(this.kernel, 'its log takes no entries any more');
   }
 
-  /** Ends all work; the log stays. Resolves when no write is on its way any more. */
+  /** Stops the group and keeps its log. Resolves when no write is pending. */
   async stop(): Promise<void> {
     if (!this.#stopped && !this.#pumping && this.#commitTicks > 0) this.#writeCommit();
     this.#end(stoppedError(this.kernel, 'it was stopped'));
@@ -241,7 +243,7 @@ export class Group {
     void this.#loop();
   }
 
-  /** Runs in the caller's turn up to the first write. Never rejects. */
+  /** Handles Readys, synchronously up to the first write. Never rejects. */
   async #loop(): Promise<void> {
     const { now } = this.#options;
     let turn = now();
@@ -263,7 +265,7 @@ export class Group {
     }
   }
 
-  /** True when it has waited for the disk. */
+  /** Handles one Ready. Returns true if it waited for the disk. */
   async #handle(ready: Ready): Promise<boolean> {
     this.#send(ready.early);
     for (const entry of ready.entries) this.#learn(entry);
@@ -294,7 +296,7 @@ export class Group {
     return this.#write;
   }
 
-  /** The commit index alone: losing it costs a moment after a restart, so it is not synced. */
+  /** Writes only the commit index, without a sync: losing it just delays a restart briefly. */
   #writeCommit(): void {
     if (this.#pumping) {
       this.#commitTicks = 1;
@@ -324,7 +326,7 @@ export class Group {
     for (const [host, sent] of byHost) peers.sendRaft(host, this.kernel, sent);
   }
 
-  /** A change of members holds from its place in the log on, so its address is needed from there. */
+  /** Learns a new member's address. Membership changes apply when appended, before they commit. */
   #learn({ kind, data }: Entry): void {
     if (kind !== 'config') return;
     const add = addressOf(data);
@@ -350,7 +352,7 @@ export class Group {
     this.#proposals.onRestored(snapshot.index);
   }
 
-  /** A large state is written again only after a good part of it came as entries since. */
+  /** A large snapshot is rewritten only once the new entries amount to a good part of its size. */
   get #snapshotIsDue(): boolean {
     const { snapshotEntries, snapshotBytes } = this.#options.limits;
     const entries = this.#entriesSinceSnapshot;

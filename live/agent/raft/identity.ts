@@ -14,14 +14,14 @@ import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
 
-/** What a host keeps of a group beside its log, and what snapshots and changes of members carry. */
+/** Format version of group identities, snapshot data and membership changes. */
 
 const FORMAT = 1;
 
 export interface GroupIdentity {
   readonly member: MemberId;
   readonly meta: KernelMeta;
-  /** hosts of all members that were ever heard of and not removed */
+  /** Hosts of all known members that have not been removed. */
   readonly members: readonly MemberAddress[];
 }
 
@@ -38,7 +38,7 @@ export function parseIdentity(kernel: string, text: string): GroupIdentity {
   return { member, meta, members: members as unknown as MemberAddress[] };
 }
 
-/** A group's first state on a host: its first members, or nothing yet for one that joins. */
+/** A new group's initial state. A joining member starts with an empty configuration. */
 function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
   const voters = joins ? [] : identity.members.map(({ member }) => member);
   const snapshot: Snapshot = {
@@ -52,13 +52,13 @@ function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
   return { identity: encodeIdentity(identity), hardState, snapshot, entries: [] };
 }
 
-/** Where a kernel's group is kept. */
+/** Identifies a kernel's group in a LogStore. */
 interface GroupPlace {
   readonly kernel: string;
   readonly store: LogStore;
 }
 
-/** What a host has of a group. */
+/** A group as loaded from, or created in, this host's LogStore. */
 export interface FoundGroup {
   readonly identity: GroupIdentity;
   readonly stored: StoredGroup;
@@ -66,7 +66,7 @@ export interface FoundGroup {
   readonly snapshot: SnapshotData | undefined;
 }
 
-/** A new member's group, durable once it resolves. */
+/** Creates a new member's group. Durable when it resolves. */
 export async function createGroup(
   { kernel, store }: GroupPlace,
   identity: GroupIdentity,
@@ -77,7 +77,7 @@ export async function createGroup(
   return { identity, stored, snapshot: undefined };
 }
 
-/** A group that this host has. Undefined when it has none; throws `log-corrupt`. */
+/** Loads a group. Undefined if this host does not have it; throws `log-corrupt`. */
 export async function loadGroup({ kernel, store }: GroupPlace): Promise<FoundGroup | undefined> {
   const stored = await store.load(kernel);
   if (stored === undefined) return undefined;
@@ -87,7 +87,7 @@ export async function loadGroup({ kernel, store }: GroupPlace): Promise<FoundGro
 
 export interface SnapshotData {
   readonly members: readonly MemberAddress[];
-  /** state of the kernel's log, not looked into here */
+  /** The KernelLog's state, which is opaque here. */
   readonly state: unknown;
 }
 
@@ -108,12 +108,12 @@ export async function parseSnapshot(
   return { members: members as unknown as MemberAddress[], state };
 }
 
-/** What travels with a change of members: where the one that comes is. */
+/** The payload of a membership change: the address of the added member, if any. */
 export function encodeChange(add: MemberAddress | undefined): string {
   return add === undefined ? '' : JSON.stringify({ v: FORMAT, add });
 }
 
-/** Address of the member that comes with this change, undefined when none does. */
+/** Inverse of `encodeChange`. */
 export function addressOf(data: Payload): MemberAddress | undefined {
   if (data.length === 0) return undefined;
   const { add } = parse(textOf(data), 'a change of members');

@@ -24,7 +24,7 @@ export function keysOf(kernel: string): GroupKeys {
   };
 }
 
-/** All entries of a kernel, in order. */
+/** The key range of all entries of a kernel. */
 export function rangeOf(kernel: string): { gte: string; lt: string } {
   return { gte: `e/${kernel}/`, lt: `e/${kernel}0` };
 }
@@ -69,7 +69,7 @@ export function decodeJson<Value>(value: Buffer | undefined, where: string): Val
 }
 
 interface Line {
-  /** of the payload, in bytes */
+  /** Payload length in bytes. */
   size: number;
   /** the payload is text */
   text: boolean;
@@ -89,12 +89,11 @@ function parse<Value>(value: Buffer, where: string): Value {
     if (size === payload.byteLength)
       return { ...head, data: text ? payload.toString() : new Uint8Array(payload) } as Value;
   } catch {
-    // Told below, as what is too short.
+    // Falls through to the same error as a truncated value.
   }
   throw corrupt(where, 'a value in it is cut off or not ours');
 }
 
-/** An error that names the place. */
 export function corrupt(where: string, what: string): NbosError {
   return new NbosError(
     'log-corrupt',

@@ -21,12 +21,12 @@ type Operation = { type: 'put'; key: string; value: Buffer } | { type: 'del'; ke
 
 const CHAINED_VALUE_BYTES = 4096;
 
-/** What is on disk of a group, so that writes need no reads. */
+/** The terms of a group's entries on disk, cached so that writes need no reads. */
 interface Known {
   /** index of terms[0] */
   first: number;
   terms: number[];
-  /** a write failed: nothing is taken until it is loaded anew */
+  /** A write has failed. Further writes are refused until the group is reloaded. */
   broken: boolean;
 }
 
@@ -37,8 +37,8 @@ interface Waiting {
 }
 
 /**
- * Logs of all groups of a host in one LevelDB. Writes of one turn of the loop, and those that come
- * while the disk is busy, share a batch and a sync.
+ * Stores the logs of all groups of a host in one LevelDB. Writes from one event loop turn, and
+ * those that arrive while the disk is busy, share a batch and a sync.
  */
 export class LevelStore implements LogStore {
   readonly #folder: string;
@@ -50,11 +50,11 @@ export class LevelStore implements LogStore {
   #sync = false;
   /** a batch is due or being written */
   #busy = false;
-  /** a write has failed: LevelDB takes no other before it is opened anew */
+  /** A write has failed. LevelDB refuses further writes until it is reopened. */
   #failed = false;
   #opening: Promise<void> | undefined;
   #full = false;
-  /** fsyncs so far, for figures */
+  /** Number of fsyncs so far, for metrics. */
   syncs = 0;
   #longestMs = 0;
 
@@ -95,7 +95,7 @@ export class LevelStore implements LogStore {
       if (found[at]!.index !== found[at - 1]!.index + 1 || found[at]!.term < found[at - 1]!.term)
         throw corrupt(where, `entry ${found[at - 1]!.index + 1} is missing`);
     for (const { v } of base === undefined ? found : [...found, base]) assertReadable(v, where);
-    // What a snapshot stands for was kept for slow members only; a restart does without it.
+    // Entries covered by the snapshot were kept only for lagging members. Skip them on load.
     const entries = found.filter(({ index }) => index > (base?.index ?? 0));
     const first = (base?.index ?? 0) + 1;
     if (entries.length > 0 && entries[0]!.index !== first)
@@ -130,7 +130,7 @@ export class LevelStore implements LogStore {
     if (known === undefined || known.broken)
       return Promise.reject(failed(`the log of kernel ${kernel} was closed by a failed write`));
     this.#queue(kernel, known, update);
-    // A commit index alone may be lost: it goes along with what is written next.
+    // A commit index alone may be lost safely, so it waits for the next batch.
     if (!update.mustSync && onlyHardState(update)) return Promise.resolve();
     if (update.mustSync) this.#sync = true;
     return this.#wait(known);
@@ -149,14 +149,14 @@ export class LevelStore implements LogStore {
     await this.#wait(known);
   }
 
-  /** Of a write that waited for the disk, since it was asked last, ms. */
+  /** Duration in ms of the longest synced write since the last call. */
   longestSync(): number {
     const longest = this.#longestMs;
     this.#longestMs = 0;
     return longest;
   }
 
-  /** Every write fails from now on, as on a full disk; or no more. */
+  /** Turns the simulation of a full disk on or off. */
   setFull(full: boolean): void {
     this.#full = full;
   }
@@ -177,7 +177,7 @@ export class LevelStore implements LogStore {
     if (identity !== undefined) put(keys.identity, Buffer.from(identity));
     if (snapshot !== undefined) {
       put(keys.snapshot, encodeSnapshot(snapshot));
-      // The leader's replaces the log; the member's own stands for a part of it.
+      // A snapshot from the leader replaces the whole log. A local one covers only a prefix.
       if (restored === true || known.terms[snapshot.index - known.first] !== snapshot.term) {
         this.#dropEntries(kernel, known, known.first);
         known.first = snapshot.index + 1;
@@ -240,12 +240,12 @@ export class LevelStore implements LogStore {
     this.#busy = false;
   }
 
-  /** Nobody knows what of a failed batch is on disk: all its groups stop, and are loaded anew. */
+  /** A failed batch may be partly on disk, so all its groups stop until they are reloaded. */
   #fail(waiting: readonly Waiting[], error: Error): void {
     const reason = error instanceof NbosError ? error : failed(error.message);
     this.#log.error({ err: error, groups: waiting.length }, 'the log could not be written');
     this.#failed = true;
-    // What was queued meanwhile may build on what was lost.
+    // Also fail the writes queued since, which may depend on the lost ones.
     for (const { known, reject } of [...waiting, ...this.#waiting]) {
       known.broken = true;
       reject(reason);
@@ -254,7 +254,7 @@ export class LevelStore implements LogStore {
     this.#waiting = [];
   }
 
-  /** After a failed write all who need the database wait for the same opening of it. */
+  /** Reopens the database after a failed write. Concurrent callers share one attempt. */
   async #usable(): Promise<void> {
     if (!this.#failed) return;
     this.#opening ??= this.#openAnew().finally(() => {
@@ -274,7 +274,7 @@ export class LevelStore implements LogStore {
   }
 }
 
-/** A chained batch is quicker, but holds a copy of its values until the garbage collector comes. */
+/** A chained batch is faster, but holds a copy of its values until garbage collection. */
 function writeBatch(db: Database, operations: Operation[], sync: boolean): Promise<void> {
   if (operations.some((each) => each.type === 'put' && each.value.length > CHAINED_VALUE_BYTES))
     return db.batch(operations, { sync });

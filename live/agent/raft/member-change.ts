@@ -11,12 +11,12 @@ import type { MemberAddress } from '../../wire/messages.ts';
 import { encodeChange } from './identity.ts';
 import { type Proposals, type ProposalsOf, passes } from './proposals.ts';
 
-/** Nobody else is to be heard before it may lead. */
+/** Whether `member` is the group's only member, and so needs no votes to lead. */
 export function isAlone({ config }: RaftNode, member: number): boolean {
   return membersOf(config).length === 1 && config.voters[0] === member;
 }
 
-/** One change of a group's members, step by step; each step may be done already. */
+/** Changes a group's membership in steps, skipping those that are already done. */
 export class MemberChange {
   readonly #of: ProposalsOf;
   readonly #proposals: Proposals;
@@ -29,8 +29,8 @@ export class MemberChange {
   }
 
   /**
-   * Adds a learner, promotes it once it has caught up, then removes. Asked again after a failure it
-   * goes on where it stopped. Rejects `not-leader` (naming who leads), `change-refused`.
+   * Adds `add` as a learner, promotes it once it has caught up, then removes `remove`. A retry
+   * continues where it stopped. Rejects `not-leader` (naming the leader), `change-refused`.
    */
   async run(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
     const { node } = this.#of;

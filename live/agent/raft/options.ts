@@ -3,7 +3,7 @@ import { defaultsOf, optionsOf } from '../../limits.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { LogStore, Peers } from '../ports.ts';
 
-/** Where background work says what went wrong; pino fits. */
+/** The subset of pino's logger that is needed here. */
 export interface Logger {
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
@@ -26,7 +26,7 @@ const DEFAULTS = defaultsOf(LOG);
 export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
 export const GROUP_OPTIONS = optionsOf('kernel', LOG);
 
-/** The limits of a kernel's log: the defaults, but for those that are given. */
+/** The default limits of a kernel's log, overridden by `given`. */
 export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
   const limits = { ...DEFAULTS, ...given };
   const raft = {
@@ -43,15 +43,15 @@ export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
 
 export const GROUP_LIMITS = groupLimits();
 
-/** What a group is run for. All calls are made from the group's loop, in the order of the log. */
+/** The state machine that a Group drives. The group's loop makes all calls, in log order. */
 export interface GroupMachine {
   apply(index: number, entry: LogEntry): void;
   /** Plain data of everything applied so far. */
   snapshot(): unknown;
-  /** Goes on from what `snapshot` gave on some member; undefined for the beginning. */
+  /** Restores the result of `snapshot` from any member. Undefined means the initial state. */
   restore(state: unknown): void;
   onRole(status: RoleStatus): void;
-  /** Nothing could be committed for `lostQuorumMs` while something was asked. */
+  /** Proposals have been pending for `lostQuorumMs` without any commit. */
   onLostQuorum(): void;
   /** The group has stopped for good. */
   onFailed(error: unknown): void;
@@ -63,7 +63,7 @@ export interface GroupOptions {
   readonly peers: Peers;
   /** 0 ≤ x < 1 */
   readonly random: () => number;
-  /** ms that never run backwards */
+  /** Monotonic clock, in ms. */
   readonly now: () => number;
   readonly log: Logger;
   readonly limits: GroupLimits;

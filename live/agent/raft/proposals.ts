@@ -7,7 +7,7 @@ import { isLarge } from '../../log/json-in-turns.ts';
 import type { ForwardAnswer, Peers } from '../ports.ts';
 import type { GroupLimits } from './options.ts';
 
-/** What proposals need of the group they belong to. */
+/** The parts of a Group that Proposals uses. */
 export interface ProposalsOf {
   readonly kernel: string;
   readonly node: RaftNode;
@@ -16,11 +16,11 @@ export interface ProposalsOf {
   readonly limits: GroupLimits;
   /** host of a member, undefined when not known */
   hostOf(member: number): string | undefined;
-  /** Handles what the node has to do now. */
+  /** Processes the node's pending work. */
   pump(): void;
 }
 
-/** What became of entries that were put into the own log. */
+/** The outcome of entries that this member has appended as leader. */
 type Fate = 'committed' | 'lost' | 'late';
 
 interface Waiter {
@@ -30,7 +30,7 @@ interface Waiter {
   readonly settle: (fate: Fate) => void;
 }
 
-/** Refusals that pass; what else is refused, is so for good. */
+/** Transient refusals, which are retried. All others are final. */
 const PASSING: ReadonlySet<string> = new Set<Refusal | 'unknown-kernel' | 'no-quorum'>([
   'not-leader',
   'not-ready',
@@ -42,20 +42,20 @@ const PASSING: ReadonlySet<string> = new Set<Refusal | 'unknown-kernel' | 'no-qu
   'no-quorum',
 ]);
 
-/** How many calls may wait at once; the gateway queues cells, so this is never met. */
+/** Most concurrent proposals. The gateway queues cells, so this is not normally reached. */
 const MOST_CALLS = 4096;
 
 /**
- * Proposals of one group until their fate is known: put into the log where this member leads,
- * forwarded where another does, and tried again where the fate is unknown. Entries bear that: one
- * that is there twice counts once.
+ * Sees a group's proposals through to commit: appends them if this member leads, forwards them
+ * otherwise, and retries when the outcome is unknown. Retries are safe because duplicate entries
+ * are ignored.
  */
 export class Proposals {
   readonly #of: ProposalsOf;
   #waiters: Waiter[] = [];
   #paused: (() => void)[] = [];
   #calls = 0;
-  /** since when something is asked without anything being committed; undefined: nothing is */
+  /** Since when proposals have been pending without a commit. Undefined if none is pending. */
   #starvingSince: number | undefined;
   #stopped: NbosError | undefined;
 
@@ -90,7 +90,7 @@ export class Proposals {
     }
   }
 
-  /** Why not, undefined when committed. */
+  /** Makes one attempt. Returns the reason for failure, or undefined once committed. */
   async #attempt(
     entries: readonly LogEntry[],
     payloads: readonly string[],
@@ -107,11 +107,11 @@ export class Proposals {
     try {
       const answer = await peers.forward(host, kernel, entries);
       if (answer.ok) return undefined;
-      // Its group has stopped there: no lease of it holds.
+      // The leader's replica has stopped, so its lease no longer holds.
       if (answer.code === 'unknown-kernel') node.forgetLeader();
       return answer.code;
     } catch {
-      // A leader that rests may be gone unnoticed: wait for it with a clock from now on.
+      // An idle group would not notice a dead leader, so start the election timer.
       node.wake();
       return 'not-leader';
     }
@@ -142,7 +142,7 @@ export class Proposals {
     const leader = this.#of.hostOf(node.leader) ?? '';
     if (this.#stopped !== undefined) return { ok: false, code: 'unknown-kernel', leader: '' };
     if (node.role !== 'leader') {
-      // Whoever asks may have lost the leader: a group at rest would not notice.
+      // The sender may have lost the leader, which an idle group would not notice.
       node.wake();
       return { ok: false, code: 'not-leader', leader };
     }
@@ -153,20 +153,19 @@ export class Proposals {
     return { ok: reason === undefined, code: reason ?? '', leader };
   }
 
-  /** Resolves once it is known what became of the entry of `term` at `last`. */
+  /** Resolves with the outcome of the entry at index `last` in `term`. */
   fateOf(last: number, term: number, deadline: number): Promise<Fate> {
     return new Promise((settle) => {
       this.#waiters.push({ last, term, deadline, settle });
     });
   }
 
-  /** Until something changed in the group, or the next tick. */
+  /** Waits for a role change or the next tick. */
   pause(): Promise<void> {
     if (this.#stopped !== undefined) return Promise.resolve();
     return new Promise((resume) => this.#paused.push(resume));
   }
 
-  /** An entry was applied here. */
   onApplied(index: number, term: number): void {
     if (this.#starvingSince !== undefined) this.#starvingSince = this.#of.now();
     if (this.#waiters.length === 0) return;
@@ -176,12 +175,12 @@ export class Proposals {
     });
   }
 
-  /** Everything up to `index` came as a snapshot: what stood there is not known here. */
+  /** A snapshot hides which entries committed up to `index`, so their proposals count as lost. */
   onRestored(index: number): void {
     this.#settleWhere(({ last }) => (last <= index ? 'lost' : undefined));
   }
 
-  /** Role, leader or term changed: those that wait for a leader go on, those cut away are lost. */
+  /** On a change of role, leader or term: fails overwritten entries, and wakes paused retries. */
   onRole(): void {
     const { node } = this.#of;
     this.#settleWhere(({ last, term }) => (node.termAt(last) === term ? undefined : 'lost'));
@@ -198,7 +197,7 @@ export class Proposals {
     this.#resume();
   }
 
-  /** ms for which something was asked and nothing committed. */
+  /** How long proposals have been pending without a commit. */
   get starvingMs(): number {
     return this.#starvingSince === undefined ? 0 : this.#of.now() - this.#starvingSince;
   }
@@ -254,7 +253,7 @@ export class Proposals {
   }
 }
 
-/** Whether a refusal passes by itself. */
+/** Whether a refusal is transient. */
 export function passes(reason: Refusal): boolean {
   return PASSING.has(reason);
 }

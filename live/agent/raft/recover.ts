@@ -7,14 +7,14 @@ import type { KernelLogState } from '../../log/log-state.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
 import { encodeIdentity, encodeSnapshot, parseIdentity, parseSnapshot } from './identity.ts';
 
-/** So far beyond its log a recovered group begins: its reports are newer than any of the old one. */
+/** A recovered group skips this many indexes, so that its reports outrank any of the old group. */
 export const BEYOND = 1_000_000;
 
 /**
- * Makes what this host has of a kernel's log the whole of it: a group of one member, `as`, a
- * number that none had before, so that no message of the old group reaches it. Entries that no
- * majority had are taken as well; a cell that ran is aborted. The replica must have been stopped.
- * Durable when it resolves. Rejects `kernel-unknown`, `log-corrupt`.
+ * Rebuilds a kernel's group from this host's log alone, with `as` as its only member. That id must
+ * be new, so that no message of the old group reaches it. Uncommitted entries are applied too, and
+ * a running cell is aborted. The replica must be stopped. Durable when it resolves. Rejects
+ * `kernel-unknown`, `log-corrupt`.
  */
 export async function recoverGroup(
   store: LogStore,
@@ -42,14 +42,14 @@ export interface AloneGroup {
   meta: KernelMeta;
   member: number;
   host: string;
-  /** index and term in which its log begins */
+  /** Index and term of the initial snapshot. */
   index: number;
   term: number;
-  /** term that its first election is held beyond */
+  /** The initial current term. The first election uses a higher one. */
   nextTerm: number;
 }
 
-/** A group of one member whose log begins with this state. Durable when it resolves. */
+/** Creates a single-member group whose log starts with `state`. Durable when it resolves. */
 export async function beginAlone(
   store: LogStore,
   { meta, member, host, index, term, nextTerm }: AloneGroup,
@@ -70,7 +70,7 @@ export async function beginAlone(
   });
 }
 
-/** Everything that this host's log has, committed or not. */
+/** Applies all entries of this host's log, committed or not. */
 async function logOf(kernel: string, { snapshot, entries }: StoredGroup): Promise<KernelLog> {
   if (snapshot === undefined)
     throw new NbosError('log-corrupt', `the log of kernel ${kernel} has no beginning`);

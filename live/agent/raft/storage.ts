@@ -8,7 +8,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { StoredGroup, StoredUpdate } from '../ports.ts';
 
-/** What of a Ready goes to disk. */
+/** The part of a Ready that must be persisted. */
 export function updateOf(ready: Ready, hardState: HardState): StoredUpdate {
   const { snapshot, entries } = ready;
   return {
@@ -19,7 +19,7 @@ export function updateOf(ready: Ready, hardState: HardState): StoredUpdate {
   };
 }
 
-/** The readable half of a stored log. Entries that its snapshot stands for are left out. */
+/** Builds the in-memory copy of a stored log, without the entries that its snapshot covers. */
 export function memoryOf(
   kernel: string,
   { snapshot, entries, hardState }: StoredGroup,
@@ -36,13 +36,13 @@ export function memoryOf(
   return storage;
 }
 
-/** Packing a larger snapshot would hold up the agent's loop. */
+/** Compressing a larger snapshot would block the event loop. */
 const MOST_PACKED = 512 * 1024;
 
-/** The same snapshot in less memory: its data is needed only for a member that lags far behind. */
+/** Compresses a snapshot in memory. Its data is needed only for a member that lags far behind. */
 export function packed({ data, ...head }: Snapshot): Snapshot {
   if (data.length === 0 || data.length > MOST_PACKED) return { ...head, data };
-  // A copy: zlib returns a part of a larger buffer.
+  // Copy the result, because zlib returns a slice of a larger buffer.
   const bytes = new Uint8Array(deflateRawSync(data, { level: constants.Z_BEST_SPEED }));
   return {
     ...head,

@@ -27,12 +27,12 @@ export interface DeciderOf {
 }
 
 const RETRY_MS = 100;
-/** One a tick: time enough for an election. */
+/** At one round per tick, this is long enough for an election. */
 const MOST_ROUNDS = 200;
-/** Refusals that trying again does not change. */
+/** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large', 'entry-invalid']);
 
-/** Has the log decide the cells that were started on this host, whatever fails. */
+/** Commits the END, YIELD or ABORT of each cell that was started on this host, with retries. */
 export class Decider {
   readonly #of: DeciderOf;
   #abandoned: StartEntry | undefined;
@@ -42,7 +42,7 @@ export class Decider {
     this.#of = of;
   }
 
-  /** The replica leaves this host: what is undecided is found by its next life, or by others. */
+  /** Stops retrying. The reopened replica or other members decide the remaining cells. */
   stop(): void {
     this.#stopped = true;
   }
@@ -59,7 +59,7 @@ export class Decider {
     }
   }
 
-  /** Gives up a cell whose START names this replica, but that no process of this life runs. */
+  /** Aborts a cell that was started on this replica before the replica restarted. */
   abandonOld(): void {
     const { group, table } = this.#of;
     const start = table.log.running?.start;
@@ -108,7 +108,7 @@ export class Decider {
     return this.#untilDecided(start, () => this.#of.group.propose(entries));
   }
 
-  /** Tries again while the log leaves the cell to this replica. */
+  /** Retries `work` for as long as this START is current. */
   async #untilDecided(start: StartEntry, work: () => Promise<void>): Promise<void> {
     const { table, group, ticks } = this.#of;
     while (!this.#stopped && table.isInForce(start)) {
@@ -124,7 +124,7 @@ export class Decider {
     }
   }
 
-  /** The log takes nothing on this host any more: each other member is asked, until one took it. */
+  /** When the local log has failed, asks the other members to propose the ABORT until one does. */
   async #askOthers(entry: AbortEntry): Promise<void> {
     const { kernel, group, peers, ticks } = this.#of;
     for (let round = 0; round < MOST_ROUNDS; round++) {
@@ -142,9 +142,7 @@ export class Decider {
   }
 }
 
-/**
- * The log keeps replies, and a kernel may send any: of a long one only how the cell ended is kept.
- */
+/** Replies are stored in the log, so an oversized one is cut down to its status and error. */
 function replyOf(
   { content, metadata }: JupyterMessage,
   mostBytes: number,
@@ -156,7 +154,7 @@ function replyOf(
   const short = (name: string): string | undefined => readField(head, name)?.slice(0, 1_000);
   const [status = 'ok', ename, evalue] = ['status', 'ename', 'evalue'].map(short);
   const error = ename === undefined ? {} : { ename, evalue: evalue ?? '', traceback: [] };
-  // Notebooks show a page under the cell, as they do for `name??`.
+  // Notebooks show a `page` payload under the cell, as they do for `name??`.
   const note = `[nbos] The reply was longer than replyBytes (${mostBytes}); its details were left out.`;
   const page = { source: 'page', data: { 'text/plain': note }, start: 0 };
   const rest = { payload: [page], user_expressions: {} };

@@ -2,17 +2,20 @@ import { type Patience, patienceMs } from '../../log/patience.ts';
 import type { Peers } from '../ports.ts';
 
 export interface FenceLimits {
-  /** how long the gateway waits for a silent host */
+  /** The gateway's grace period for an unresponsive host. */
   readonly patience: Patience;
-  /** the cell stands still so long before that: a beat, and what clocks differ */
+  /**
+   * The cell pauses this long before the grace period ends, to cover a heartbeat and clock skew.
+   */
   readonly marginMs: number;
-  /** contact must have lasted so long before the cell goes on */
+  /** Contact must last this long before the cell resumes. */
   readonly contactMs: number;
 }
 
 /**
- * Stops a cell on a host that is cut off, shortly before the gateway gives that host up: the others
- * may then start the cell's successor. The cell goes on if they have not, once there is contact.
+ * Pauses a cell on an isolated host shortly before the gateway gives that host up, after which
+ * other replicas may start the next cell. The cell resumes when contact returns, unless it was
+ * aborted.
  */
 export class Fence {
   readonly #limits: FenceLimits;
@@ -27,9 +30,7 @@ export class Fence {
     return this.#isPaused;
   }
 
-  /**
-   * `silentMs`: how long nothing was heard of those who decide; `ranMs`: how long the cell has run.
-   */
+  /** `silentMs`: see `silenceOf`. `ranMs`: how long the cell has run. */
   check(now: number, silentMs: number, ranMs: number): 'pause' | 'resume' | undefined {
     const { patience, marginMs, contactMs } = this.#limits;
     if (silentMs > patienceMs(patience, ranMs - silentMs) - marginMs) {
@@ -39,7 +40,7 @@ export class Fence {
       return 'pause';
     }
     if (!this.#isPaused) return undefined;
-    // What was decided meanwhile arrives first.
+    // Wait, so that an ABORT committed during the isolation arrives first.
     this.#backAt ??= now;
     if (now - this.#backAt < contactMs) return undefined;
     this.reset();
@@ -53,8 +54,8 @@ export class Fence {
 }
 
 /**
- * ms at `now` since those were last heard of who may decide a cell without this host: a majority of
- * `hosts`, or the gateway, where this host has the only log.
+ * Time without contact to those who can decide a cell without this host: a majority of `hosts`, or
+ * the gateway if this host has the only replica.
  */
 export function silenceOf(hosts: readonly string[], peers: Peers, now: number): number {
   if (hosts.length === 1) return peers.gatewaySilentMs();

@@ -1,6 +1,6 @@
 import type { KernelRuntime, LoadProgress } from '../kernel/runtime.ts';
 
-/** How often the process is asked, and how long a load takes before the user is told of it. */
+/** Polling interval, and the duration after which a load is reported to the user. */
 const ASK_MS = 1_000;
 /** A module name comes from the user's process, and goes into every heartbeat. */
 const MODULE_NAME = /^[\p{L}\p{N}_.-]{1,200}$/u;
@@ -16,7 +16,7 @@ export class LoadWatch {
   readonly #now: () => number;
   readonly #startedAt: number;
   #progressAt: number;
-  /** undefined while a question is unanswered */
+  /** Time of the next poll. Undefined while a poll is unanswered. */
   #askAt: number | undefined;
   #last: LoadProgress | undefined;
 
@@ -33,7 +33,7 @@ export class LoadWatch {
     return this.#now() - this.#progressAt >= this.#stallMs;
   }
 
-  /** Whether the load has taken long enough to be worth telling. */
+  /** Whether the load has taken long enough to report. */
   get isSlow(): boolean {
     return this.#now() - this.#startedAt >= ASK_MS;
   }
@@ -48,14 +48,14 @@ export class LoadWatch {
     return MODULE_NAME.test(name) ? name : '';
   }
 
-  /** What the process is doing, for people. */
+  /** What the process is doing, as text for users. */
   get activity(): string {
     const { module } = this;
     return module === '' ? 'loading variables' : `loading variables (importing ${module})`;
   }
 
   tick(): void {
-    // An extension module keeps Python from answering while it loads: the last answer stands.
+    // Python cannot answer while it loads an extension module, so assume the import continues.
     if (this.isImporting) this.#progressAt = this.#now();
     if (this.#askAt === undefined || this.#now() < this.#askAt) return;
     this.#askAt = undefined;
@@ -63,7 +63,7 @@ export class LoadWatch {
   }
 
   async #ask(): Promise<void> {
-    // No answer is no progress, which `isStalled` tells in time.
+    // An unanswered poll counts as no progress, so `isStalled` eventually becomes true.
     const progress = await this.#runtime.progress?.().catch(() => undefined);
     this.#askAt = this.#nextQuestion();
     if (progress === undefined) return;

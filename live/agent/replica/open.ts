@@ -8,10 +8,10 @@ import { type GroupLimits, groupLimits } from '../raft/options.ts';
 import { REPLICA_LIMITS, type ReplicaLimits, type ReplicaOptions } from './options.ts';
 import { KernelReplica } from './replica.ts';
 
-/** Integers below this are exact, and random enough for election times. */
+/** Within the range of `randomInt`, and fine enough for election timeouts. */
 const RANDOM_STEPS = 2 ** 47;
 
-/** How an agent makes its replicas: with the real clock. */
+/** Returns the agent's OpenReplica, which uses the real clock and randomness. */
 export function replicaOpener(
   limits: Partial<ReplicaLimits & OutputLimits & GroupLimits> = {},
 ): OpenReplica {
@@ -27,7 +27,7 @@ export function replicaOpener(
   };
 }
 
-/** A replica that is new on this host. Resolves once its Raft member is durable and runs. */
+/** Creates a new replica on this host. Resolves once its Raft member is durable and running. */
 export async function startReplica(
   options: ReplicaOptions,
   { joins, ...identity }: FreshReplica,
@@ -38,7 +38,7 @@ export async function startReplica(
   return replica;
 }
 
-/** A replica whose log is on this host. Rejects `kernel-unknown`, `log-corrupt`. */
+/** Reopens a replica from its log on this host. Rejects `kernel-unknown`, `log-corrupt`. */
 export async function reopenReplica(options: ReplicaOptions): Promise<KernelReplica> {
   const found = await loadGroup(options);
   if (found === undefined)

@@ -7,7 +7,7 @@ import type { Room, Tell } from '../ports.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Numbered, ReplicaOutputs } from './options.ts';
 
-/** Cells of this replica whose later outputs are known by their parent: threads print on. */
+/** How many recent cells are remembered for attributing late output from their threads. */
 const CELLS_KEPT = 16;
 
 export interface OutputsOf {
@@ -27,8 +27,8 @@ interface KnownCell {
 const NO_CELL: KnownCell = { cell: -1, attempt: 0 };
 
 /**
- * What the kernel prints on this host, on its way to the gateway: numbered, by cell. While the link
- * has no room, outputs are only kept, and follow in batches.
+ * Numbers a kernel's outputs, attributes them to cells, and sends them to the gateway. While the
+ * link's window is full, outputs are buffered and later sent in batches.
  */
 export class OutputGate {
   readonly #of: OutputsOf;
@@ -37,9 +37,9 @@ export class OutputGate {
   #lastOfCell = -1;
   #parent: Uint8Array = new Uint8Array();
   #parentCell = NO_CELL;
-  /** undefined while each output leaves as it comes */
+  /** Pending while buffered outputs are being sent. Otherwise outputs are sent immediately. */
   #catchingUp: Promise<void> | undefined;
-  /** number of the output that leaves next while the gate catches up */
+  /** Number of the next buffered output to send. */
   #from = 0;
 
   constructor(of: OutputsOf) {
@@ -70,7 +70,7 @@ export class OutputGate {
     else inBackground(log, 'outputs were not sent', this.sendFrom(output.after + 1), { kernel });
   }
 
-  /** Outputs of one cell come with the same parent, byte by byte. */
+  /** Caches the last lookup, since all outputs of a cell have the same parent header. */
   #cellOf(parent: Uint8Array): KnownCell {
     if (Buffer.compare(parent, this.#parent) === 0) return this.#parentCell;
     this.#parent = parent;
@@ -83,7 +83,7 @@ export class OutputGate {
     tell({ t: 'output', kernel, member, ...numbers }, framesOf(message));
   }
 
-  /** Sends the outputs from that number on, also those that come meanwhile. */
+  /** Sends the outputs from number `from` on, including those that arrive meanwhile. */
   sendFrom(from: number): Promise<void> {
     this.#from = from;
     this.#catchingUp ??= this.#catchUp();

@@ -5,7 +5,7 @@ import type { Replicas } from './replicas.ts';
 
 type Stopped = Pick<Replicas, 'stopped' | 'restartStopped'>;
 
-/** Has replicas go on that a full disk has stopped, once there is room again. */
+/** Reopens the replicas that a full disk has stopped, once there is space again. */
 export class Restarts {
   readonly #replicas: Stopped;
   readonly #folder: string;
@@ -13,7 +13,7 @@ export class Restarts {
   readonly #now: () => number;
   readonly #limits: AgentLimits;
   #waitMs: number;
-  /** undefined while none has stopped */
+  /** Time of the next attempt. Undefined while no replica is stopped. */
   #dueAt: number | undefined;
   #triedAt = Number.NEGATIVE_INFINITY;
   #trying: Promise<void> | undefined;
@@ -34,8 +34,8 @@ export class Restarts {
   }
 
   /**
-   * Called again and again; cheap while nothing has stopped. Resolves, and never rejects, when the
-   * try that is under way has ended.
+   * Call periodically; cheap while no replica is stopped. Resolves when the current attempt has
+   * ended, and never rejects.
    */
   async look(): Promise<void> {
     if (this.#trying !== undefined) return this.#trying;

@@ -3,8 +3,8 @@ import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
 /**
- * Marks the kernels whose process rests while nobody uses them, as files of a folder: a host that
- * starts again does not start the processes of all idle kernels at once.
+ * Marks hibernated kernels with one file each, so that a restarted host does not start the
+ * processes of all idle kernels at once.
  */
 export class Resting {
   readonly #folder: string;
@@ -17,7 +17,7 @@ export class Resting {
     return existsSync(join(this.#folder, kernel));
   }
 
-  /** A mark that cannot be written costs a process after the next start, nothing else. */
+  /** Ignores errors: a missing mark only costs a needless process after the next restart. */
   async add(kernel: string): Promise<void> {
     await writeFile(join(this.#folder, kernel), '', { mode: 0o600 }).catch(() => undefined);
   }

@@ -19,10 +19,10 @@ export interface SavingOf {
   readonly log: Logger;
 }
 
-/** A repair may find a second kind of loss behind the first. */
+/** Most save attempts. Repairing one loss in the store may reveal another. */
 const MOST_SAVES = 4;
 
-/** What becomes of state beyond the log: the leader's goes to the store, old files are removed. */
+/** Has the leader's state saved to the store, and garbage-collects a replica's old blobs. */
 export class ReplicaSaving implements Savable {
   readonly #of: SavingOf;
   #hasOldFiles = false;
@@ -32,15 +32,15 @@ export class ReplicaSaving implements Savable {
     this.#of = of;
   }
 
-  /** An entry has changed the log. */
+  /** Called for each entry that has changed the log. */
   follow(entry: LogEntry): void {
     const { type } = entry;
     const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
-    // Until it was saved a version that has gone was needed still.
+    // A completed save may release old blobs that it was still using.
     if (hasFiles || type === 'saved') this.#hasOldFiles = true;
     if (type === 'saved') return;
     this.#look();
-    // Else what its user has thrown away could come back.
+    // Save at once, or a restore could bring back the state that the user has discarded.
     if (type === 'reset' && this.#leads) this.#of.saver?.hurry(this.#of.kernel, this);
   }
 
@@ -49,7 +49,7 @@ export class ReplicaSaving implements Savable {
     else this.stop();
   }
 
-  /** Files may be there that no version needs. */
+  /** Schedules garbage collection of blobs. */
   outdated(): void {
     this.#hasOldFiles = true;
   }
@@ -71,7 +71,7 @@ export class ReplicaSaving implements Savable {
     this.#of.saver?.forget(this.#of.kernel);
   }
 
-  /** For the beats of the agent; nothing where another member sees to it. */
+  /** Saving progress for heartbeats. Empty unless this member leads and there is a store. */
   standing(): Pick<KernelPosition, 'store'> {
     const { saver, kernel } = this.#of;
     return saver === undefined || !this.#leads ? {} : { store: saver.standing(kernel) };
@@ -125,7 +125,7 @@ export class ReplicaSaving implements Savable {
     return this.#of.group.propose([{ v: 1, type: 'saved', index, ...claimed }]);
   }
 
-  /** The gateway has the kernel go on from here: the store is this group's, whoever claimed it. */
+  /** Reclaims the kernel in the store from any other group, when the gateway resumes it here. */
   takeBack(): void {
     const { saver, kernel, table, log } = this.#of;
     const asked = saver?.takeBack(kernel, this, table.log.generation);

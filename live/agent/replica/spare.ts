@@ -4,7 +4,7 @@ import type { KernelTable } from './state-table.ts';
 
 /** The unit in which the helper lists the modules that cells have imported. */
 export const IMPORTS = 'ambient:imports';
-/** What the name of a module takes in that list, on average. */
+/** Average bytes per module in that list. */
 const BYTES_A_MODULE = 28;
 
 /**
@@ -23,13 +23,13 @@ export class Spare {
     this.#heavyBytes = spareModules * BYTES_A_MODULE;
   }
 
-  /** Whether a process that has loaded this list of imports is to load nothing now. */
+  /** Whether a process with this list of imports should postpone loading. */
   putsOff(loaded: Unit | undefined): boolean {
     const { units, running } = this.#table.log;
     const wanted = units.get(IMPORTS);
     if (!this.is || this.#heavyBytes === 0 || wanted === undefined) return false;
     if (wanted.version === loaded?.version || this.#isHeavy(loaded)) return false;
-    // A running cell announces its imports before anybody knows what they will bring.
+    // A running cell announces its imports before their final size is known.
     return running !== undefined || this.#isHeavy(wanted);
   }
 

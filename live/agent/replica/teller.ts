@@ -9,15 +9,15 @@ export interface TellerOf {
   readonly now: () => number;
 }
 
-/** Whoever was asked by the gateway speaks for so long, ms: it may not hear the others. */
+/** A member reports for this long after a gateway's request: the others may be unreachable. */
 const ASKED_MS = 10_000;
-/** A leader that is lost is missed sooner than this, ms. */
+/** How long followers buffer notices. A lost leader is detected sooner than this. */
 const KEPT_MS = 10_000;
 
 /**
- * Tells the gateway what the log has accepted and decided. The leader does so; the other members
- * keep it for a while, and tell it when the leader is lost, or its host does not hear the gateway.
- * The gateway passes over what it knows.
+ * Reports applied entries to the gateway. Normally only the leader sends them. Followers buffer
+ * them for a while, and send them if the leader is lost or cannot reach the gateway. The gateway
+ * ignores duplicates.
  */
 export class Teller {
   readonly #of: TellerOf;
@@ -35,7 +35,7 @@ export class Teller {
   }
 
   applied(notice: AgentNotice): void {
-    // What was kept goes first: the gateway passes over what is older than it knows.
+    // Queue behind the buffered notices, because the gateway ignores older ones after a newer one.
     this.#kept.push({ at: this.#of.now(), notice });
     this.tick();
   }

@@ -15,18 +15,18 @@ import { type CheckDepth, type Expected, lossIn } from './store-check.ts';
 import { SavingFence } from './store-claim.ts';
 
 export interface SaverLimits {
-  /** ms after a change, for more of them to come */
+  /** Delay after a change, to batch it with further changes. */
   settleMs: number;
-  /** after a save of t ms a kernel rests for so many t */
+  /** After a save that took t ms, the kernel's next save waits for `restRatio` × t ms. */
   restRatio: number;
-  /** kernels of a host that are saved at a time */
+  /** Kernels that one host saves concurrently. */
   atOnce: number;
-  /** ms until a store that failed is tried again, doubled each time up to the other */
+  /** Backoff after a failure of the store. Doubles each time, up to `maxRetryMs`. */
   retryMs: number;
   maxRetryMs: number;
-  /** ms for which objects stay that no table needs, for who reads an older one */
+  /** How long unreferenced objects are kept, for readers of an older table. */
   graceMs: number;
-  /** bytes of such objects above which, and above the live ones, they do not stay so long */
+  /** The grace period ends early when garbage exceeds both this size and the live data. */
   garbageBytes: number;
   /** ms between checks that the store still has a kernel that is saved */
   checkMs: number;
@@ -34,15 +34,15 @@ export interface SaverLimits {
 
 /** What the saver needs of a replica. */
 export interface Savable {
-  /** What is to be saved now; undefined when all is, or when another member sees to it. */
+  /** The table to save. Undefined if everything is saved, or another member leads. */
   unsaved(): (SavedTable & { readonly hosts: readonly string[] }) | undefined;
   /** What the store must have now; undefined while something is unsaved, or another member leads. */
   expected(): Expected | undefined;
   /** Whether the store has this change, as the log says. */
   isSaved(changedAt: number): boolean;
   /**
-   * The table of this index and its blobs are in the store: tells the log; and of a generation that
-   * was claimed.
+   * Records in the log that the table at `index` and its blobs are in the store, and any newly
+   * claimed `generation`.
    */
   saved(index: number, generation?: number): Promise<void>;
 }
@@ -50,9 +50,9 @@ export interface Savable {
 /** How far a kernel's state in the store is behind. */
 export interface Standing {
   saved: boolean;
-  /** ms since the epoch at which it fell behind, 0 when it is not */
+  /** When the store fell behind, in ms since the epoch, or 0. */
   since: number;
-  /** of files that are on their way or wait to be */
+  /** Size of the blobs that remain to be uploaded. */
   bytes: number;
 }
 
@@ -63,52 +63,52 @@ export interface SaverOf {
     info(fields: object, message: string): void;
     warn(fields: object, message: string): void;
   };
-  /** ms, of a clock that never goes back */
+  /** Monotonic clock, in ms. */
   now(): number;
   limits?: Partial<SaverLimits>;
 }
 
-/** An object of the store, as it is remembered. */
+/** A blob known to be in the store. */
 interface Kept {
   readonly key: string;
   readonly hash: string;
   readonly bytes: number;
-  /** of the saver's clock, when the last table that needs it was replaced; 0 while one does */
+  /** When the last table that needed the blob was replaced (saver's clock), or 0 while in use. */
   unusedSince: number;
 }
 
 type Unsaved = NonNullable<ReturnType<Savable['unsaved']>>;
 
-/** One kernel's way to the store, while this host leads it. */
+/** Saves one kernel to the store, checks it and collects its garbage, while this host leads it. */
 export class SavedKernel {
   readonly kernel: string;
   readonly savable: Savable;
   pinned: ReadonlySet<string> = new Set();
-  /** settles as the latest save: once the log says that it is done */
+  /** Settles when the log has recorded the latest save, or that save has failed. */
   written: Promise<void> = Promise.resolve();
-  /** once it is over, with what it removed */
+  /** Resolves when the latest operation has ended, including garbage collection. */
   ended: Promise<void> = Promise.resolve();
   readonly #of: SaverOf;
   readonly #limits: SaverLimits;
-  /** ms of the saver's clock; undefined when all is saved */
+  /** When the next save is due, on the saver's clock. Undefined if none is scheduled. */
   #dueAt: number | undefined;
   #since = 0;
   #bytes = 0;
   #running = false;
-  /** what it runs for is not saved yet */
+  /** The running save is not yet recorded in the log. */
   #writing = false;
-  /** another change came while it ran */
+  /** Another change arrived during the running operation. */
   #again = false;
   #notBefore = 0;
   /** when the store is checked next, on the saver's clock */
   #checkAt: number;
   #abandoned = false;
-  /** in a row */
+  /** Consecutive failures. */
   #failures = 0;
   readonly #fence: SavingFence;
-  /** blobs in the store by hash that may be relied on; undefined until it was asked */
+  /** Reusable blobs in the store, by hash. Undefined until the store has been listed. */
   #blobs: Map<string, Kept> | undefined;
-  /** that no table needs which counts: those of older generations may be on their way out */
+  /** Blobs that no valid table needs. Never reused: an older generation may be deleting them. */
   #strays: Kept[] = [];
   #claims: readonly Claim[] = [];
   /** keys of tables in the store, oldest first */
@@ -137,7 +137,7 @@ export class SavedKernel {
     this.#dueAt = Math.max(now + this.#limits.settleMs, this.#notBefore);
   }
 
-  /** What the store has is wrong by now: it does not wait for more changes. */
+  /** Makes a scheduled save due now, because the stored state has become invalid. */
   hurry(now: number): void {
     this.#notBefore = now;
     if (this.#dueAt !== undefined) this.#dueAt = now;
@@ -147,7 +147,7 @@ export class SavedKernel {
     return this.#running;
   }
 
-  /** It is not this host's any more: what is under way ends soon. */
+  /** Call when this host no longer leads the kernel. A running save stops soon. */
   abandon(): void {
     this.#abandoned = true;
   }
@@ -185,7 +185,7 @@ export class SavedKernel {
     const { kernel } = this;
     const lost = await lossIn(store, kernel, expected, depth);
     if (lost === '') return 'whole';
-    // Nothing is lost if the kernel has begun anew elsewhere.
+    // Nothing is lost if another host has restored the kernel; the fence then throws.
     await this.#fence.check(expected.generation);
     this.#checkWanted();
     log.warn({ kernel, store: store.name, lost }, 'the store has lost state; it is saved again');
@@ -196,7 +196,7 @@ export class SavedKernel {
     return 'lost';
   }
 
-  /** Rejects when the store, a host or the log fails; it is due still then, see `failed`. */
+  /** Rejects if the store, a host or the log fails. Call `failed` then, to schedule a retry. */
   save(): Promise<void> {
     const table = this.savable.unsaved();
     this.#dueAt = undefined;
@@ -213,15 +213,15 @@ export class SavedKernel {
     const whole = this.written
       .then(() => this.#collect(this.pinned, table.state))
       .finally(() => this.#rest());
-    // Who waits for both hears of failures by one of them.
+    // A caller that awaits only one of the two promises must not cause an unhandled rejection.
     this.written.catch(() => undefined);
     this.ended = whole.catch(() => undefined);
     return whole;
   }
 
   /**
-   * The kernel is this group's, says the gateway, whoever has claimed it meanwhile: what it saves
-   * counts again. Resolves once its log says so.
+   * Reclaims the kernel for this group on the gateway's order, even if another has claimed it
+   * since, so that this group's saves count again. Resolves once the log records that.
    */
   async takeBack(generation: number): Promise<void> {
     while (this.#running) await this.ended;
@@ -275,10 +275,10 @@ export class SavedKernel {
 
   failed(error: unknown, now: number): void {
     const { retryMs, maxRetryMs } = this.#limits;
-    // Another host may have changed what is there.
+    // Another host may have changed the stored objects.
     this.#blobs = undefined;
     const code = error instanceof NbosError ? error.code : '';
-    // The saver tells of outages and when they are over; who leads changes now and then.
+    // Do not log these: the Saver reports outages, and leader changes are normal.
     if (QUIET.has(code)) {
       this.#dueAt = now + retryMs;
       return;
@@ -290,8 +290,8 @@ export class SavedKernel {
   }
 
   /**
-   * What is there is a later generation's only where its newest table needs it: the rest may be on
-   * the way out still, by those who saved before.
+   * Lists the reusable blobs. A restored generation reuses only those that its newest table needs,
+   * because earlier savers may still be deleting the rest.
    */
   async #known(generation: number): Promise<Map<string, Kept>> {
     if (this.#blobs !== undefined) return this.#blobs;
@@ -307,7 +307,7 @@ export class SavedKernel {
     const now = this.#of.now();
     for (const { key, hash, bytes } of blobs) {
       const kept = { key, hash, bytes, unusedSince: now };
-      // Of two, the one with a generation of its own comes later.
+      // Among blobs with the same hash, the newest generation is listed last and wins.
       const before = known.get(hash);
       if (needed?.has(hash) === false) this.#strays.push(kept);
       else known.set(hash, kept);
@@ -340,7 +340,7 @@ export class SavedKernel {
     const { store, blobs } = this.#of;
     const missing = files.filter(({ hash, bytes }) => known.get(hash)?.bytes !== bytes);
     this.#bytes = missing.reduce((sum, { bytes }) => sum + bytes, 0);
-    // A leader need not be among those that had to have them.
+    // The leader need not be in the majority that received the blobs.
     await blobs.ensure(this.kernel, missing, hosts);
     for (const blob of missing) {
       this.#checkWanted();
@@ -355,8 +355,8 @@ export class SavedKernel {
   }
 
   /**
-   * Removes what neither this table nor the one before needs: after a while, or at once when it
-   * has become more than what is in use. Objects whose removal fails are tried again next time.
+   * Deletes objects that neither this table nor the previous one needs: after `graceMs`, or at once
+   * if there is too much garbage. Failed deletions are retried next time.
    */
   async #collect(used: ReadonlySet<string>, { generation = 0 }: KernelLogState): Promise<void> {
     const { graceMs, garbageBytes } = this.#limits;
@@ -398,7 +398,7 @@ export class SavedKernel {
   }
 }
 
-/** The newest, and the one before for whom it cannot be read. */
+/** The newest table, and the previous one as a fallback if the newest is unreadable. */
 const TABLES_KEPT = 2;
 
 const QUIET: ReadonlySet<string> = new Set([

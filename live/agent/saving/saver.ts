@@ -21,17 +21,16 @@ const SAVER_LIMITS: SaverLimits = {
 };
 
 interface Removal {
-  /** may still be saving the kernel */
+  /** May still be saving the kernel, in which case the removal waits. */
   readonly saving: SavedKernel | undefined;
   readonly failures: number;
-  /** ms of the saver's clock */
+  /** Earliest time of the next attempt, on the saver's clock. */
   readonly notBefore: number;
 }
 
 /**
- * Brings the state of the kernels that are led from here to the store, behind their backs: nothing
- * waits for it. A kernel is in the queue at most once, and what is saved is its newest table, so an
- * outage costs no more than the tables that came and went meanwhile.
+ * Saves the kernels that this host leads to the store, in the background. Each kernel is queued at
+ * most once and only its newest table is saved, so an outage builds up no backlog.
  */
 export class Saver {
   readonly #of: SaverOf;
@@ -41,7 +40,7 @@ export class Saver {
   readonly #ended = new Map<string, Removal>();
   #running = 0;
   #losses = 0;
-  /** of the store: what it said, and when it is tried again */
+  /** The current outage of the store, if any. `until` is the time of the next attempt. */
   #outage: { since: number; tries: number; until: number } | undefined;
   #closed = false;
 
@@ -54,17 +53,17 @@ export class Saver {
     return this.#of.store.name;
   }
 
-  /** Whether anything is on its way to the store. */
+  /** Whether a store operation is running. */
   get isBusy(): boolean {
     return this.#running > 0;
   }
 
-  /** How often the store was found to have lost something of a kernel. */
+  /** How often the store was found to have lost kernel state. */
   get losses(): number {
     return this.#losses;
   }
 
-  /** This member leads the kernel, and checks from time to time that the store still has it. */
+  /** Registers a kernel that this host leads, for periodic checks that the store still has it. */
   watch(kernel: string, savable: Savable): void {
     if (this.#closed) return;
     this.#ended.delete(kernel);
@@ -72,15 +71,15 @@ export class Saver {
       this.#kernels.set(kernel, new SavedKernel(kernel, savable, this.#of, this.#limits));
   }
 
-  /** Something of the kernel is to be saved, soon. */
+  /** Schedules a save of the kernel. */
   changed(kernel: string, savable: Savable): void {
     this.watch(kernel, savable);
     this.#kernels.get(kernel)?.due(this.#of.now());
   }
 
   /**
-   * What is to be saved is saved now, ahead of all others; one save that is under way is joined.
-   * Resolves once the log says that this change is in the store; rejects as the store says.
+   * Saves the kernel now, bypassing the queue, or joins a running save. Resolves once the log
+   * records that the change at `changedAt` is saved. Rejects with the store's error.
    */
   async save(kernel: string, savable: Savable, changedAt: number): Promise<void> {
     if (this.#kernels.get(kernel)?.savable !== savable) this.changed(kernel, savable);
@@ -97,8 +96,8 @@ export class Saver {
   }
 
   /**
-   * Whether the store has all that the log calls saved. False when something has to be saved
-   * first, because it is new or the store has lost it. Rejects as the store says.
+   * Whether the store has everything that the log records as saved. False if a save is needed
+   * first, for new changes or lost objects. Rejects with the store's error.
    */
   async isWhole(kernel: string, savable: Savable, depth: CheckDepth): Promise<boolean> {
     this.watch(kernel, savable);
@@ -113,7 +112,7 @@ export class Saver {
     return found === 'whole';
   }
 
-  /** The kernel's state is another all at once: it is saved as soon as may be. */
+  /** Schedules a save without the usual delay, as after a kernel restart. */
   hurry(kernel: string, savable: Savable): void {
     this.changed(kernel, savable);
     this.#kernels.get(kernel)?.hurry(this.#of.now());
@@ -125,20 +124,20 @@ export class Saver {
     await this.#kernels.get(kernel)?.takeBack(generation);
   }
 
-  /** Another member leads it now, or it is gone from here. */
+  /** Stops saving a kernel that this host no longer leads. */
   forget(kernel: string): void {
     this.#kernels.get(kernel)?.abandon();
     this.#kernels.delete(kernel);
   }
 
-  /** The kernel is no more, on any host. */
+  /** Schedules the removal of a closed kernel from the store. */
   ended(kernel: string): void {
     const known = this.#kernels.get(kernel);
     this.forget(kernel);
     this.#ended.set(kernel, { saving: known, failures: 0, notBefore: 0 });
   }
 
-  /** Files that are on their way to the store: they stay until they are there. */
+  /** Hashes of the blobs of the running save, which garbage collection must keep. */
   pinned(kernel: string): ReadonlySet<string> {
     return this.#kernels.get(kernel)?.pinned ?? NOTHING;
   }
@@ -147,16 +146,16 @@ export class Saver {
     return this.#kernels.get(kernel)?.standing ?? { saved: true, since: 0, bytes: 0 };
   }
 
-  /** Starts what is due; cheap when nothing is. */
+  /** Starts the saves, removals and checks that are due. Cheap when there are none. */
   tick(): void {
     const now = this.#of.now();
     if (this.#closed || (this.#outage !== undefined && now < this.#outage.until)) return;
-    // While the store is out, one try at a time is enough.
+    // During an outage, one attempt at a time is enough.
     const most = this.#outage === undefined ? this.#limits.atOnce : 1;
     for (const [id, kernel] of this.#kernels) {
       if (this.#running >= most) return;
       if (!kernel.isDue(now)) continue;
-      // The others come before it is its turn again.
+      // Move the kernel to the back of the queue, for fairness.
       this.#kernels.delete(id);
       this.#kernels.set(id, kernel);
       this.#save(kernel);
@@ -176,7 +175,7 @@ export class Saver {
     }
   }
 
-  /** A store may refuse removals and take all else, so a failure here holds up no save. */
+  /** A store may refuse deletions yet accept writes, so a failure here does not delay saves. */
   #remove(kernel: string, { failures }: Removal): void {
     this.#ended.delete(kernel);
     this.#running++;
@@ -203,7 +202,7 @@ export class Saver {
     );
   }
 
-  /** Fetches a file's bytes for a host that found it nowhere else. False: not there. */
+  /** Streams a blob from the store. False if it is missing. */
   read(
     kernel: string,
     blob: { hash: string; bytes: number },
@@ -260,5 +259,5 @@ export class Saver {
 const NOTHING: ReadonlySet<string> = new Set();
 const OF_STORE: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied', 'disk-full']);
 const MOST_DOUBLINGS = 20;
-/** Saves that one waits for: one that had begun before, and its own. */
+/** Most saves that `save` waits for. The first may have begun before the change. */
 const MOST_JOINED = 3;

@@ -14,8 +14,8 @@ export interface Expected {
 export type CheckDepth = 'listed' | 'read-back';
 
 /**
- * Says in words what the store has lost of a kernel; '' for nothing. Removes blobs that it finds
- * damaged, because a save skips the blobs that the store lists. Rejects when the store fails.
+ * Describes what the store has lost of a kernel, or returns ''. Deletes damaged blobs, because a
+ * save skips the blobs that the store lists. Rejects when the store fails.
  */
 export async function lossIn(
   store: KernelStore,

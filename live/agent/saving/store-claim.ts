@@ -2,10 +2,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { counting, type KernelStore } from '../../stores/kernel-store.ts';
 import { readable } from './store-check.ts';
 
-/** A claim whose claimant has said nothing for so long is given up in its stead, ms. */
+/** A claim that stays unsettled for this long is given up on its claimant's behalf. */
 const PENDING_MS = 60_000;
 
-/** Whether what this host saves of a kernel is the kernel's still; see Claims. */
+/** Stops this host from saving a kernel once a newer generation owns it; see Claims. */
 export class SavingFence {
   readonly #kernel: string;
   readonly #store: KernelStore;
@@ -16,14 +16,14 @@ export class SavingFence {
     this.#store = store;
   }
 
-  /** Another group has begun in its place: nothing of this one is saved any more. */
+  /** Whether a newer generation has begun, so that this group saves nothing more. */
   get isSuperseded(): boolean {
     return this.#superseded > 0;
   }
 
   /**
-   * What was written under this generation before it was asked is of use. Rejects
-   * `replica-stopped` for good, `not-leader` while another host tries to begin in its place.
+   * Confirms that what `generation` wrote before this call is valid. Rejects `replica-stopped` if a
+   * newer generation has begun, and `not-leader` while another host's claim is pending.
    */
   async check(generation: number): Promise<void> {
     if (this.isSuperseded) throw this.#stopped();
@@ -42,8 +42,8 @@ export class SavingFence {
   }
 
   /**
-   * The kernel is this group's again, which saved under `generation` before: under which it saves
-   * from now on. Undefined when nobody else had claimed it, or somebody just has again.
+   * Reclaims the kernel for the group that saved as `generation`, and returns its new generation.
+   * Undefined if nobody else had claimed the kernel, or another claim wins the race.
    */
   async takeBack(generation: number): Promise<number | undefined> {
     const { claims } = this.#store;
@@ -53,7 +53,7 @@ export class SavingFence {
     const own = found.claims.filter((claim) => claim.generation <= generation);
     const begun = await claims.begun(this.#kernel, own);
     const from = counting(found.tables, begun).at(-1)?.key ?? '';
-    // Once only: a claim that comes in between is newer than what was asked of us.
+    // Do not retry: a competing claim is newer than the gateway's order to reclaim.
     if (!(await claims.claimThis(this.#kernel, newest + 1))) return undefined;
     if (!(await claims.begin(this.#kernel, newest + 1, from))) return undefined;
     this.#superseded = 0;

@@ -6,12 +6,12 @@ export interface RateChange {
   readonly rate: number;
 }
 
-/** Timers take no more. */
+/** The longest delay that setTimeout accepts. */
 const LONGEST_MS = 2 ** 31 - 1;
 
 /**
- * The time of a workload, in ms since its start. It can run faster than real time, change its speed
- * and stand still; whoever waits for a moment follows each change.
+ * A workload's time, in ms since its start. It can run faster than real time, change speed and
+ * pause. Pending waits adjust to each change.
  */
 export class WorkloadClock {
   /** enough to turn real times into workload times later */
@@ -24,7 +24,7 @@ export class WorkloadClock {
   #since = performance.now();
   readonly #waiting = new Set<() => void>();
 
-  /** It stands still until `start`. */
+  /** The clock is stopped until `start`. */
   constructor(speed: number) {
     this.#speed = speed;
   }
@@ -57,7 +57,7 @@ export class WorkloadClock {
     });
   }
 
-  /** Waits for a moment, and for the end of a pause. False when `signal` has ended the wait. */
+  /** Waits until the clock is running and has reached `atMs`. Returns false if `signal` aborts. */
   until(atMs: number, signal: AbortSignal): Promise<boolean> {
     return new Promise((resolve) => {
       let timer: NodeJS.Timeout | undefined;

@@ -1,8 +1,8 @@
-/** What a live run left: enough to write its run folder. */
+/** The results of a live run, from which its run folder is written. */
 export interface LiveRun {
   /** becomes the run folder */
   folder: string;
-  /** take the place of a finished run there */
+  /** overwrite a finished run in that folder */
   replace: boolean;
   /** the exported journal, NDJSON */
   journal: string;
@@ -13,8 +13,8 @@ export interface LiveRun {
 }
 
 /**
- * Writes journal.ndjson and the reports of a live run, with the simulator's columns. Given to the
- * commands from outside: reports of a replayed journal are made by what lies above live and sim.
+ * Writes journal.ndjson and the reports of a live run, with the simulator's columns. Injected,
+ * because the code that makes reports from a journal is in a layer above live and sim.
  */
 export type WriteRun = (run: LiveRun) => Promise<{
   /** the row of summary.csv */

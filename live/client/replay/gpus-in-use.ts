@@ -12,7 +12,7 @@ export class Usage {
     this.#columns = columns;
   }
 
-  /** From `atMs` on so many GPUs are in use. What comes after the last column is left out. */
+  /** Records that `gpus` GPUs are in use from `atMs` on. Ignores time after the last column. */
   set(atMs: number, gpus: number): void {
     const last = Math.min(this.#columns - 1, this.#columnOf(atMs));
     for (let column = this.#columnOf(this.#atMs); column <= last; column++) {
@@ -24,7 +24,7 @@ export class Usage {
     this.#gpus = gpus;
   }
 
-  /** Columns span twice the time from now on, so that there is room for as much again. */
+  /** Doubles the time that each column spans, to make room for a longer run. */
   widen(): void {
     this.#areas = merged(this.#areas, (a, b = 0) => a + b);
     this.#columnMs *= 2;
@@ -43,7 +43,7 @@ export class Usage {
   }
 }
 
-/** One element for each two; `b` is undefined after an odd number of them. */
+/** Merges adjacent pairs. `b` is undefined for an unpaired last element. */
 export function merged<T>(all: readonly T[], merge: (a: T, b: T | undefined) => T): T[] {
   const firsts = all.filter((_, index) => index % 2 === 0);
   return firsts.map((first, index) => merge(first, all[2 * index + 1]));

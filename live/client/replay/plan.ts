@@ -2,10 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Trace } from '../../../traces/native/trace.ts';
 import type { PlayedCell, PlayedSession } from './session-player.ts';
 
-/**
- * The sessions of a trace, whose users think after each reply as long as in the trace. Only the
- * first `most` sessions.
- */
+/** The first `most` sessions of a trace, with submission times converted to think times. */
 export function playedSessions(trace: Trace, most: number): PlayedSession[] {
   const { sessions, cells, shapes } = trace;
   const gpusOf = (shape: number): number => shapes[shape]!.gpuMillis / 1000;

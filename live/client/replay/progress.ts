@@ -3,11 +3,11 @@ import type { WorkloadClock } from './clock.ts';
 import { merged, Usage } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
-/** More rows than this nobody looks at. */
+/** Most session rows that are reported. */
 const MOST_ROWS = 200;
 /** Charts go on a little beyond the trace: a live run ends later. */
 const SPARE = 1.05;
-/** Where a session did several things within one column, the last of these is shown. */
+/** If a session has several states within one column, the latest in this order is shown. */
 const ORDER = Object.values(LETTERS).join('');
 
 interface Row {
@@ -50,7 +50,7 @@ export class Progress {
     this.#rows.get(id)!.row.kernel = kernel;
   }
 
-  /** The session does something else from now on. */
+  /** Records a change of the session's state. */
   change({ id }: PlayedSession, state: UserState, cell?: PlayedCell, reason = ''): void {
     const atMs = this.#now();
     const known = this.#rows.get(id)!;
@@ -84,7 +84,7 @@ export class Progress {
     return this.#usage.values();
   }
 
-  /** The first sessions as they are now. */
+  /** The current rows of the first MOST_ROWS sessions. */
   rows(): [id: string, row: SessionRow][] {
     const shown = [...this.#rows].slice(0, MOST_ROWS);
     const atMs = this.#now();
@@ -94,7 +94,7 @@ export class Progress {
     });
   }
 
-  /** The time of the workload. Charts get room for it: a live run may take longer than its trace. */
+  /** The workload's time. Widens the charts if the run has outlasted them. */
   #now(): number {
     const atMs = this.#clock.at();
     while (atMs > this.endMs) {
@@ -107,7 +107,7 @@ export class Progress {
     return atMs;
   }
 
-  /** Goes on with the letter of the present state until `atMs`. */
+  /** Extends the row with its current state's letter up to `atMs`. */
   #draw({ row, letter }: Row, atMs: number): void {
     const last = Math.min(CHART_COLUMNS - 1, Math.floor((atMs / this.endMs) * CHART_COLUMNS));
     if (row.letters.length <= last) row.letters = row.letters.padEnd(last + 1, letter);
@@ -115,7 +115,7 @@ export class Progress {
   }
 }
 
-/** Of two letters of one column the one that is shown. */
+/** The letter that is shown when two fall into one column. */
 function upper(a: string, b: string): string {
   return ORDER.indexOf(a) > ORDER.indexOf(b) ? a : b;
 }

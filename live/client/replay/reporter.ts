@@ -12,17 +12,17 @@ const AWAY_MS = 60_000;
 
 export interface ReporterOptions {
   client: AdminClient;
-  /** of the workload */
+  /** name of the workload */
   name: string;
   /** name of the trace */
   trace: string;
   clock: WorkloadClock;
   progress: Progress;
-  /** The workload is to end, for this reason. */
+  /** Called when the workload must stop, with the reason. */
   onStop: (error: NbosError) => void;
 }
 
-/** Tells the gateway each second how a workload goes, and does to its clock what is wanted. */
+/** Reports a workload's progress to the gateway every second, and applies the orders it gets. */
 export class Reporter {
   readonly #options: ReporterOptions;
   readonly #end = new AbortController();
@@ -38,18 +38,21 @@ export class Reporter {
     return this.#options.name;
   }
 
-  /** Asks for the name. @throws NbosError change-refused when a workload of this name runs */
+  /**
+   * Claims the workload's name.
+   * @throws NbosError change-refused if one with this name is running
+   */
   register(): Promise<PlayerOrders> {
     return this.#report({ isFirst: true });
   }
 
-  /** The workload begins. Reports until `end`. */
+  /** Applies the first orders, and keeps reporting until `end`. */
   follow(orders: PlayerOrders): void {
     this.#obey(orders);
     this.#running = this.#repeat();
   }
 
-  /** The last report. A gateway that does not take it finds out by itself. */
+  /** Sends the final report. If that fails, the gateway notices the player's end by itself. */
   async end(outcome: PlayerReport['outcome']): Promise<void> {
     this.#end.abort();
     await this.#running;
@@ -89,7 +92,7 @@ export class Reporter {
     const path = `/nbos/workloads/${encodeURIComponent(name)}/report`;
     const orders = await client.json<PlayerOrders>(path, { method: 'POST', body });
     for (const [id, row] of changed) this.#sent.set(id, text(row));
-    // It has started again: it gets all rows with the next report.
+    // The gateway has restarted, so send all rows with the next report.
     if (orders.rows < this.#sent.size) this.#sent.clear();
     for (const [id, host] of Object.entries(orders.hosts)) progress.ranOn(id, host);
     return orders;

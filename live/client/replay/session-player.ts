@@ -10,7 +10,7 @@ import type { WorkloadClock } from './clock.ts';
 export interface PlayedCell {
   /** number in its session, from 0 */
   readonly index: number;
-  /** from the session's opening, or from the reply before, until it is submitted */
+  /** delay before it is submitted, from the session's opening or the previous reply */
   readonly thinkMs: number;
   readonly durationMs: number;
   readonly gpus: number;
@@ -26,7 +26,7 @@ export interface PlayedSession {
   readonly gpus: number;
 }
 
-/** The kernel of a session, as `RemoteKernel` is one. */
+/** The part of `RemoteKernel` that a played session needs. */
 export interface PlayedKernel {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
@@ -38,11 +38,11 @@ export type UserState = 'away' | 'thinking' | 'waiting' | 'running';
 
 export interface Player {
   readonly clock: WorkloadClock;
-  /** Opens a session, with a kernel that subscribes to so many GPUs. */
+  /** Opens a session, with a kernel that subscribes to the session's GPUs. */
   open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
   /** ends everything: Ctrl-C or the limit of time */
   readonly signal: AbortSignal;
-  /** real time that a reply may take beyond the cell's own, ms */
+  /** how long a reply may take beyond the cell's duration, in real ms */
   readonly patienceMs: number;
   onCell(outcome: 'ok' | 'error' | 'lost'): void;
   /** `reason`: why its cell waits, '' when that is not known or it does not wait */
@@ -50,7 +50,7 @@ export interface Player {
   onNote(text: string): void;
 }
 
-/** Lives one user's session: opens it, thinks, runs cells one after the other, closes it. */
+/** Plays one user's session: opens it, alternates think times and cells, and closes it. */
 export async function playSession(session: PlayedSession, player: Player): Promise<void> {
   const { signal, clock } = player;
   // Notebooks that are open from the start on are opened before the clock runs.
@@ -103,7 +103,7 @@ async function runCell(
   { signal, patienceMs, clock, onState }: Player,
 ): Promise<'ok' | 'error' | 'lost'> {
   const header = newHeader('execute_request', kernel.session);
-  // A cell that runs keeps its time, whatever the speed becomes.
+  // The duration is fixed now: a later change of speed does not affect a running cell.
   const realMs = cell.durationMs / clock.speed;
   const content = {
     code: cellCode(cell.index, realMs),
@@ -149,6 +149,6 @@ function waitReason(message: JupyterMessage): string {
   };
   if (!String(transient?.display_id).startsWith('nbos-wait-')) return '';
   const text = String(data?.['text/plain']);
-  // The last one says how long it took.
+  // The final notice only says how long the cell waited.
   return / after \d+ s/.test(text) ? '' : text.replace(/^NotebookOS: /, '');
 }

@@ -6,7 +6,7 @@ import { type Check, ok, problem, warning } from '../finding.ts';
 
 const SOON_MS = 14 * 86_400_000;
 
-/** That clients will accept the gateway's certificate. */
+/** Checks that clients will accept the gateway's certificate. */
 export const CERTIFICATE: Check = {
   name: 'tls',
   applies: ({ certificate }) => certificate !== undefined,

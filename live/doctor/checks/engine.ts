@@ -15,7 +15,7 @@ const VERSION = z.object({ Version: z.string(), ApiVersion: z.string() });
 
 const withEngine = ({ engine }: Subject): boolean => engine !== undefined;
 
-/** That there is an engine, who may use it, and which version it is. */
+/** Checks that the container engine is reachable, new enough, and not open to everybody. */
 export const ENGINE: Check = {
   name: 'engine',
   applies: withEngine,
@@ -65,7 +65,7 @@ async function opennessTold(place: string): Promise<Told[]> {
   ];
 }
 
-/** Whether version a, numbers with points, is older than b. */
+/** Whether the dotted version `a` is older than `b`. */
 export function isOlder(a: string, b: string): boolean {
   const [left, right] = [a, b].map((text) => text.split('.').map(Number));
   for (let at = 0; at < right!.length; at++) {
@@ -75,7 +75,7 @@ export function isOlder(a: string, b: string): boolean {
   return false;
 }
 
-/** What the version of cgroups means for keeping kernels from devices. */
+/** Checks whether this cgroup version can block a kernel's access to GPUs. */
 export const CGROUPS: Check = {
   name: 'cgroups',
   after: 'engine',

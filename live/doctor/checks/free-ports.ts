@@ -1,7 +1,7 @@
 import { createServer } from 'node:net';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 
-/** That the ports of --port are free here. */
+/** Checks that the ports of --port are free. */
 export const PORTS: Check = {
   name: 'ports',
   applies: ({ ports }) => ports.length > 0,

@@ -7,7 +7,7 @@ import { AdminClient } from '../../client/admin-client.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';
 
-/** The gateway and the hosts that it knows. */
+/** Checks that the gateway answers, and that its hosts are up. */
 export const GATEWAY: Check = {
   name: 'gateway',
   applies: ({ gateway }) => gateway !== undefined,
@@ -41,7 +41,7 @@ export const GATEWAY: Check = {
   },
 };
 
-/** That all hosts of the gateway see what is put into the workspace here. */
+/** Checks that all hosts see a file that this machine writes into the workspace. */
 export const SAME_WORKSPACE: Check = {
   name: 'same files',
   after: 'gateway',
@@ -53,7 +53,7 @@ export const SAME_WORKSPACE: Check = {
       await writeFile(file, '', { flag: 'wx' });
     } catch (error) {
       if (grants?.accounts === undefined) throw unwritable(file, error);
-      // As where NFS squashes root.
+      // Not a problem with accounts: NFS may squash root.
       return [
         warning(`no mark can be written in ${workspace}`, 'Compare the mounts of hosts by hand.'),
       ];
@@ -67,7 +67,7 @@ export const SAME_WORKSPACE: Check = {
   },
 };
 
-/** What the hosts see of a workspace. */
+/** Converts the hosts' answers about the marker file to findings. */
 function sightsTold(workspace: string, sights: readonly HostSight[]): Told[] {
   const [yes, no, unknown] = (['yes', 'no', 'unknown'] as const).map((wanted) =>
     sights.filter(({ sees }) => sees === wanted).map(({ host }) => host),

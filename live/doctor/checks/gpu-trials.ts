@@ -13,11 +13,11 @@ import {
   tryParking,
 } from '../gpu/trials.ts';
 
-/** Tries on idle cards what agents do with them, and measures it for the simulator. */
+/** Tests leasing, parking and moving on idle GPUs, and measures timings for the simulator. */
 export const GPU_TRIALS: Check = {
   name: 'gpu trials',
   after: ['engine', 'python', 'gpus', 'image'],
-  // Each step has a limit of its own.
+  // Each step has its own, shorter timeout.
   limitMs: 600_000,
   applies: ({ triesGpus }) => triesGpus === true,
   async look(subject) {
@@ -26,7 +26,7 @@ export const GPU_TRIALS: Check = {
     const { gpus } = inventory;
     if (gpus.length === 0) return [problem('there is no card to try', 'Leave --gpu out.')];
     const inUse = await cardsInUse(nvidia);
-    // The last card first: numbering that is wrong is still right for card 0.
+    // Try the last GPU first: a numbering bug would go unnoticed on GPU 0.
     const idle = [...gpus.keys()].filter((card) => !inUse.has(gpus[card]!.uuid)).reverse();
     if (idle.length === 0)
       return [problem('every card is in use', 'Drain this host, or end what runs on one card.')];

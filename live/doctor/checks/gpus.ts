@@ -43,7 +43,7 @@ function cureOf(why: string): string {
   return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${card} -mig 0` : 'Reboot.';
 }
 
-/** As the agent decides it; see `creation` of HostGpuAccess. */
+/** Whether containers can get the GPUs. Mirrors `creation` of HostGpuAccess. */
 async function reachTold(
   found: string,
   gpus: readonly Gpu[],
@@ -53,7 +53,7 @@ async function reachTold(
   if (cdiNames(gpus, await cdiDevices(info))) return ok(`${found}, given to containers by CDI`);
   if ('nvidia' in (info.Runtimes ?? {}))
     return ok(`${found}, given to containers by runtime nvidia`);
-  // The engine needs no more than this program. Our PATH stands in for the engine's.
+  // The hook alone is enough. Assume that the engine's PATH is like ours.
   if (path.split(delimiter).some((folder) => existsSync(join(folder, HOOK))))
     return ok(`${found}, given to containers by ${HOOK}`);
   const cdi = info.CDISpecDirs?.length

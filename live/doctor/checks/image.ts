@@ -4,10 +4,10 @@ import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 import { lackIn, type Probed, probedIn, probeTold } from '../python-probe.ts';
 
-/** What is in the image, as a kernel in a container would find it. */
+/** Checks the kernel image by running the probe in a container. */
 export const IMAGE: Check = {
   name: 'image',
-  // A container with a volume that is not there would make it.
+  // After `volume`, because starting a container would create a missing volume.
   after: ['engine', 'volume'],
   applies: ({ docker }) => docker !== undefined,
   async look(subject) {
@@ -35,7 +35,7 @@ export const IMAGE: Check = {
   },
 };
 
-/** Kernels and agent meet at sockets in a folder that both see. */
+/** Agent and kernels communicate through Unix sockets, in a folder that both must see. */
 function socketTold({ socket }: Probed, socketSeen: boolean): Told[] {
   if (socket !== '')
     return [

@@ -7,7 +7,7 @@ import { type Check, ok, problem, type Told } from '../finding.ts';
 
 const REACH_MS = 5_000;
 
-/** The file with which this host joins. */
+/** Checks this host's key file. */
 export const KEYS: Check = {
   name: 'keys',
   applies: ({ keys }) => keys !== '',
@@ -18,7 +18,7 @@ export const KEYS: Check = {
   },
 };
 
-/** That the gateway can be reached, and lets this host's key in. */
+/** Checks that the gateway is reachable and accepts this host's key. */
 export const JOIN: Check = {
   name: 'join',
   after: 'keys',
@@ -56,7 +56,7 @@ function unreached(host: string, port: number): Promise<string> {
   });
 }
 
-/** The handshake of a link, without a word after it: an agent that is joined is not disturbed. */
+/** Does only the link's handshake and sends no hello, so a connected agent is not disturbed. */
 async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<Told> {
   const socket = new Dealer({
     ...{ linger: 0, ipv6: await needsIpv6(endpoint), curveServerKey: gateway },

@@ -2,11 +2,11 @@ import { readFile } from 'node:fs/promises';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import { isOlder } from './engine.ts';
 
-/** One kernel needs about twenty; a host holds dozens, and each client a connection. */
+/** A kernel needs about 20 descriptors, a host has dozens of kernels, and each client adds one. */
 const FEW_FILES = 4096;
 const TOO_FEW_FILES = 1024;
 
-/** Node, and the native parts that a host cannot do without. */
+/** Checks Node's version, and that the required native modules load. */
 export const NODE: Check = {
   name: 'node',
   applies: () => true,
@@ -45,7 +45,7 @@ export const OPEN_FILES: Check = {
   },
 };
 
-/** What a limit of open files means. */
+/** Rates the limit on open files. */
 export function openFilesTold(limit: number) {
   const found = `a process may open ${Number.isFinite(limit) ? limit : 'any number of'} files`;
   const todo = `Raise it: ulimit -n 65536, or LimitNOFILE=65536 in the service's unit.`;

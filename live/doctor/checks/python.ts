@@ -2,7 +2,7 @@ import { findPython } from '../../agent/kernel/python.ts';
 import { type Check, ok } from '../finding.ts';
 import { localProbe, probeTold } from '../python-probe.ts';
 
-/** The Python of kernels that are plain processes, and what they can do here. */
+/** Checks the Python of kernels that run as plain processes, and runs the probe with it. */
 export const PYTHON: Check = {
   name: 'python',
   applies: ({ engine }) => engine === undefined,

@@ -1,12 +1,12 @@
 import { ok, problem, type Told, warning } from '../finding.ts';
 
-/** Dates in HTTP and in file systems are of whole seconds. */
+/** Tolerated skew: HTTP and file system dates have a resolution of whole seconds. */
 const GRAIN_MS = 3_000;
-/** Beyond this S3 and TLS refuse. */
+/** Skew beyond which S3 and TLS refuse requests. */
 const REFUSED_MS = 300_000;
 const TODO = 'Set the clocks by NTP (timedatectl set-ntp true) on both.';
 
-/** What a difference of clocks means; `ms` is how far the other one is ahead. */
+/** Rates a clock skew. `ms` is how far the other clock is ahead. */
 export function skewTold(clock: string, ms: number): Told {
   const size = Math.abs(ms);
   if (size <= GRAIN_MS) return ok(`${clock} agrees with ours`);

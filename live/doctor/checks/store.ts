@@ -8,7 +8,7 @@ import { skewTold } from './skew.ts';
 
 const LIMITS = { tries: 1, stallMs: 10_000 };
 
-/** That an object can be put into the store, read back and removed. */
+/** Checks that an object can be written to the store, read back and removed. */
 export const STORE: Check = {
   name: 'store',
   applies: ({ store }) => store !== '',
@@ -53,7 +53,7 @@ async function triedOut(store: CheckedStore, key: string): Promise<Told[]> {
   }
 }
 
-/** Refusals, said plainly. */
+/** Adds specific advice to common `store-denied` errors. */
 export function deniedTold({ code, message, hint }: NbosError): Told {
   const found = `${code}: ${message}`;
   if (/expired/i.test(message))

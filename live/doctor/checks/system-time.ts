@@ -5,10 +5,10 @@ import { skewTold } from './skew.ts';
 
 const ANSWER_MS = 10_000;
 const HALF_SECOND_MS = 500;
-/** No clock that is right is before this: 2024. */
+/** A date before 2024 means that the clock is wrong. */
 const EARLIEST = Date.UTC(2024);
 
-/** This machine's clock against those of the gateway and the engine. */
+/** Compares this machine's clock with those of the gateway and the engine. */
 export const CLOCK: Check = {
   name: 'clock',
   applies: () => true,
@@ -31,7 +31,7 @@ async function engineSkew({ engine }: Subject): Promise<number | undefined> {
   return Number.isNaN(at) ? undefined : at - (began + Date.now()) / 2;
 }
 
-/** By the date of its answers; undefined where it gives none, which the gateway's check tells of. */
+/** Uses the Date header. Undefined if there is no response, which the gateway check reports. */
 async function gatewaySkew({ gateway }: Subject): Promise<number | undefined> {
   if (gateway === undefined) return undefined;
   const began = Date.now();

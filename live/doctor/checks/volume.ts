@@ -6,7 +6,7 @@ function nameOf({ docker }: Subject): string {
   return /^volume:(.+)$/.exec(docker?.mount ?? '')?.[1] ?? '';
 }
 
-/** A workspace that is a named volume of the engine. */
+/** Checks a workspace that is a named volume of the container engine. */
 export const VOLUME: Check = {
   name: 'volume',
   after: 'engine',

@@ -8,19 +8,19 @@ import { NbosError } from '../../../core/errors.ts';
 import { helperProgram } from '../../agent/kernel/injection.ts';
 import { within } from '../../within.ts';
 
-/** A driver that hangs in a checkpoint never answers. */
+/** Timeout of a step: a driver that hangs in a checkpoint never answers. */
 const STEP_MS = 60_000;
 const SOCKET = 'trial.sock';
 /** The files of the helper's `gpu` package that the trial consists of. */
 const MODULES = ['driver', 'trial'];
 
-/** A Python process, made as a kernel's is. */
+/** A Python process that was started like a kernel's. */
 export interface Started {
   /** on the host */
   readonly pid: number;
-  /** Resolves with its last words when it has ended. */
+  /** Resolves with its last output when it has ended. */
   readonly ended: Promise<string>;
-  /** Resolves once it has ended and nothing of it is left. */
+  /** Kills the process, and resolves once it is cleaned up. */
   kill(): Promise<void>;
 }
 
@@ -40,7 +40,7 @@ interface Steps {
 
 export interface TrialProcess {
   readonly pid: number;
-  /** Rejects with what the driver said, and when the process ends or does not answer. */
+  /** Runs a step. Rejects with the driver's error, or if the process ends or times out. */
   ask<Step extends keyof Steps>(
     step: Step,
     ...given: Parameters<Steps[Step]>
@@ -79,7 +79,7 @@ async function writeModules(folder: string): Promise<void> {
 
 function processAt(link: Socket, started: Started): TrialProcess {
   const lines = createInterface({ input: link });
-  // A broken link means that the process has ended, which `inTime` tells.
+  // A socket error means that the process has ended, which `inTime` reports.
   lines.on('error', () => undefined);
   return {
     pid: started.pid,

@@ -19,7 +19,7 @@ export interface Outcome {
   readonly options: Readonly<Record<string, number | boolean>>;
 }
 
-/** The memory with which speeds are measured: a quarter of the card, within these bounds. */
+/** Bounds of the memory used to measure speeds, which is otherwise a quarter of the GPU's. */
 const [LEAST_MB, MOST_MB] = [16, 1_024];
 /** How long the driver may go on listing a process that has left its card. */
 const FREE_MS = 10_000;
@@ -58,7 +58,7 @@ export async function tryLease(host: TrialHost, card: number): Promise<Outcome> 
   });
 }
 
-/** State is copied off the card, and threads of the user go on, when the lease has ended. */
+/** Tests GPU access after the lease has ended, which saving state and user threads need. */
 async function afterLease(host: TrialHost, process: TrialProcess, card: number): Promise<Told> {
   await host.access.end(userOf(process), [card]);
   try {
@@ -73,7 +73,7 @@ async function afterLease(host: TrialHost, process: TrialProcess, card: number):
   }
 }
 
-/** Parks a process twice, without and with memory, to tell the fixed time from the speed. */
+/** Parks a process twice, without and with data, to separate fixed cost from throughput. */
 export async function tryParking(host: TrialHost, card: number): Promise<Outcome> {
   const [{ uuid }, mb] = [host.gpus[card]!, trialMb(host.gpus[card]!)];
   const trial = withTrialProcess(host.start, async (process) => {
@@ -108,7 +108,7 @@ export async function tryParking(host: TrialHost, card: number): Promise<Outcome
   }));
 }
 
-/** As with `parkedMoves`: the process sees all cards, its own first, and two change places. */
+/** Tests `parkedMoves`: the process sees all GPUs, its own first, and two are swapped. */
 export async function tryMove(host: TrialHost, from: number, to: number): Promise<Outcome> {
   const { gpus, access } = host;
   const [source, target] = [gpus[from]!.uuid, gpus[to]!.uuid];
@@ -142,7 +142,7 @@ export async function cardsInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<
   return new Set([...(await nvidiaUsers(nvidia)).values()].flat());
 }
 
-/** Behind a cgroup CUDA counts only the cards that it may open. */
+/** With enforced leases, CUDA sees only the leased GPU, as number 0. */
 async function startOn({ access }: TrialHost, process: TrialProcess, card: number) {
   await access.lease(userOf(process), [card]);
   const number = access.enforced === 'none' ? access.numbers[card]! : 0;
@@ -170,7 +170,7 @@ function trialMb({ memoryMb }: Gpu): number {
   return Math.max(LEAST_MB, Math.min(MOST_MB, Math.floor(memoryMb / 4 / LEAST_MB) * LEAST_MB));
 }
 
-/** As the simulator counts: MB for each ms. */
+/** In the simulator's convention, 1 GB/s is 1 MB per ms. */
 function gbPerS(mb: number, ms: number): number {
   return Number((mb / ms).toPrecision(3));
 }

@@ -2,7 +2,7 @@ import { within } from '../../within.ts';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 import type { KernelModel } from '../kernels/service.ts';
 
-/** Aborted when the client of this request leaves before it has its answer. */
+/** A signal that aborts if the client disconnects before the response is sent. */
 export function clientGone({ env }: ApiContext): AbortSignal {
   const { outgoing } = env;
   const gone = new AbortController();
@@ -13,9 +13,9 @@ export function clientGone({ env }: ApiContext): AbortSignal {
 }
 
 /**
- * A kernel for those who wait for it. When they have left, or were told that it takes too long, it
- * would belong to no notebook: then `make` is told to give it up.
- * @throws Refusal 504 when it takes longer than `ms`
+ * Creates a kernel with `make`, and aborts it if the client disconnects or `ms` elapses: the kernel
+ * would then belong to no notebook.
+ * @throws Refusal 504 after `ms`
  */
 export function kernelFor(
   gone: AbortSignal,

@@ -16,23 +16,20 @@ administrator gave you:
 ADDRESS/?token=TOKEN shows in a browser what runs. VS Code takes it as an existing Jupyter server.
 `;
 
-/** For those who open an old link. */
+/** Shown for a link whose token is no longer valid. */
 const REFUSED = `The token in this address is not valid here, or not any more. An administrator
 makes new ones with "npx nbos token add NAME".
 
 `;
 
-/**
- * What people see who open the gateway's address in a browser. It holds no secret: without a token
- * they are refused, and read the same.
- */
+/** Plain-text instructions for connecting. Has no secrets: it is also the body of a 403. */
 export function frontPage(context: ApiContext, status: 200 | 403): Response {
   context.set('route', '/');
   const isRefused = status === 403 && context.req.query('token') !== undefined;
   return context.text(isRefused ? REFUSED + TEXT : TEXT, status);
 }
 
-/** The address as `nbos up` prints it, with a token or without. */
+/** Whether this is the URL that `nbos up` prints, with or without its token. */
 export function isFrontDoor(url: URL): boolean {
   return url.pathname === '/' && [...url.searchParams.keys()].every((name) => name === 'token');
 }

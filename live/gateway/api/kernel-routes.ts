@@ -10,13 +10,13 @@ import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const MOST_ENV = 200;
-/** Every report of a host repeats the variables of all its kernels. */
+/** Limits the total size, because each host report repeats the environment of all its kernels. */
 const ENV_CHARS = 131_072;
 
-/** The notebook's path, as Jupyter's own server tells it to kernels. */
+/** The variable in which Jupyter Server passes the notebook's path to kernels. */
 const NOTEBOOK = 'JPY_SESSION_NAME';
 
-/** KERNEL_* of a request, and its notebook; everything else in `env` is not ours to take. */
+/** Keeps only KERNEL_* and the notebook's path from a request's `env`. */
 const ENV = z
   .record(z.string(), z.unknown())
   .transform((env) =>
@@ -51,7 +51,7 @@ export interface KernelParts {
   service: KernelService;
   workspace: WorkspaceSettings;
   limits: HttpLimits;
-  /** @throws Refusal 503 while no new kernels are taken */
+  /** @throws Refusal 503 while the gateway accepts no new kernels */
   takesWork: () => void;
 }
 
@@ -113,7 +113,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       handle: async (context) => {
         const restarting = service.restart(own(context));
         const { createMs } = limits;
-        // A restart goes on after this request, so a late one is answered as pending.
+        // The restart outlives this request, so on timeout return the kernel's current state.
         const pending = () =>
           service.get(context.req.param('id') ?? '', context.get('user')) ??
           tooLate('restart', createMs);
@@ -131,12 +131,15 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
   ];
 }
 
-/** Clients that send a path count it from the top of the workspace. */
+/** Makes a path inside the workspace relative to it, like the paths that clients send. */
 function pathInside(path: string, folder: string): string {
   return isAbsolute(path) && isIn(path, folder) ? relative(folder, path) : path;
 }
 
-/** @throws Refusal 404, also for the kernel of another user */
+/**
+ * The kernel named in the URL.
+ * @throws Refusal 404, also for another user's kernel
+ */
 export function ownKernel(service: KernelService, context: ApiContext): KernelModel {
   const id = context.req.param('id') ?? '';
   const model = service.get(id, context.get('user'));

@@ -4,14 +4,14 @@ import { isPageOpened } from '../http/admission.ts';
 import { Refusal, type Route } from '../http/responses.ts';
 import { frontPage } from './front-page.ts';
 
-/** `npm run build` puts the page there. */
+/** Where `npm run build` puts the dashboard's bundle. */
 const FOLDER = new URL('../../../web/bundle/', import.meta.url);
 const TYPES = {
   'page.js': 'text/javascript',
   'worker.js': 'text/javascript',
   'page.css': 'text/css',
 } as const;
-/** Figures that cells made come as data, with the other outputs. */
+/** Allows data: images, because that is how figures in cell outputs arrive. */
 const POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'";
 const HTML = `<!doctype html>
 <html lang="en">
@@ -25,7 +25,7 @@ const HTML = `<!doctype html>
 </html>
 `;
 
-/** The page that shows the system, for browsers; programs get the text on how to connect. */
+/** Serves the dashboard to browsers, and connection instructions to other clients. */
 export function pageRoutes(): Route[] {
   const files = Object.entries(TYPES).map(
     ([name, type]): Route => ({
@@ -50,7 +50,7 @@ export function pageRoutes(): Route[] {
       return context.html(HTML);
     },
   };
-  // Browsers ask for it by themselves.
+  // Browsers request the icon on their own.
   const icon: Route = {
     method: 'GET',
     path: '/favicon.ico',

@@ -5,8 +5,8 @@ import { Refusal, type Route } from '../http/responses.ts';
 import type { Parts } from '../record/parts.ts';
 
 /**
- * The scheduler's policy as code for browsers, where it is a file of the operator's own: the page
- * decides again what the gateway has decided.
+ * Serves the operator's custom policy file as a browser bundle. The dashboard needs it to replay
+ * the scheduler's decisions.
  */
 export function policyRoute(parts: () => Parts): Route {
   const bundles = new Map<string, Promise<Uint8Array>>();

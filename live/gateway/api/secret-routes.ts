@@ -6,7 +6,7 @@ import { Refusal, type Route } from '../http/responses.ts';
 
 export const SECRET = z.strictObject({ value: z.string() });
 
-/** /nbos/secrets: each user's own. No route gives a value back, not even to an administrator. */
+/** /nbos/secrets: the caller's secrets. No route returns a value, not even to an administrator. */
 export function secretRoutes(secrets: Secrets | undefined, limits: HttpLimits): Route[] {
   if (secrets === undefined) return [];
   return [

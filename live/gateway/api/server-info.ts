@@ -3,10 +3,10 @@ import type { AdminService } from '../admin.ts';
 import { Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
 
-/** Version of jupyter_server whose API this is; clients look at it. */
+/** The jupyter_server version whose API the gateway implements. Clients check it. */
 const JUPYTER_API = '2.21.0';
 
-/** Of metrics that name users, which only an administrator sees. */
+/** Matches the lines of per-user metrics, which only administrators may see. */
 const USERS_LINES = /^(# [A-Z]+ )?nbos_user_.*\n/gm;
 
 /** /api, /api/status, /api/me and /metrics. */
@@ -70,19 +70,19 @@ export function serverRoutes(
   ];
 }
 
-/** Whoever has a token may all that is asked about. */
+/** Grants every permission that /api/me is asked about: any valid token has them all. */
 function asked(permissions: string | undefined): unknown {
   if (permissions === undefined) return {};
   try {
     const parsed = JSON.parse(permissions) as unknown;
     if (typeof parsed === 'object' && parsed !== null) return parsed;
   } catch {
-    // Said below.
+    // Reported below.
   }
   throw new Refusal(400, 'permissions should be a JSON dict of {"resource": ["action",]}');
 }
 
-/** Answer of /healthz, for whoever asks. */
+/** The response of /healthz, which needs no token. */
 export function healthOf(admin: AdminService): { status: 200 | 503; body: object } {
   const { ready, draining, reason } = admin.health();
   if (ready && !draining) return { status: 200, body: { status: 'ok' } };

@@ -43,7 +43,7 @@ interface Session {
   kernel: KernelModel;
 }
 
-/** A session that is being made, and those who wait for it. */
+/** A session that is being created, and the number of clients waiting for it. */
 interface Making {
   readonly made: Promise<object>;
   readonly stop: AbortController;
@@ -51,17 +51,19 @@ interface Making {
 }
 
 /**
- * Jupyter sessions: a kernel with a notebook's path. A kernel's first session is kept with it and
- * lives as long; further ones (a console on a notebook's kernel) live as long as this server.
- * Clients look for a notebook's session by its path. So nobody is shown the sessions of others, not
- * even an administrator, whose notebook would else run in the kernel of somebody else's.
+ * Jupyter sessions, each a kernel plus a notebook's path. A kernel's first session is stored with
+ * the kernel and lives as long. Further sessions (a console on a notebook's kernel) are kept only
+ * in this server's memory.
+ *
+ * Clients look up sessions by path, so even an administrator sees only their own. Otherwise their
+ * notebook could attach to another user's kernel.
  */
 class Sessions {
   readonly #mostFurther: number;
   readonly #service: KernelService;
   /** further sessions by id */
   readonly #further = new Map<string, { kernel: string; fields: SessionFields }>();
-  /** paths for which a session is being made, by user */
+  /** sessions being created, by user and path */
   readonly #making = new Map<string, Making>();
 
   constructor(service: KernelService, mostFurther: number) {
@@ -80,8 +82,8 @@ class Sessions {
   }
 
   /**
-   * One path has one session of a user, however many ask for it at once. `make` is told when all of
-   * them are `gone` before it is there.
+   * Returns the user's session for `path`, or creates it. Concurrent requests share one `make`,
+   * whose signal aborts once all of their clients are `gone`.
    */
   async getOrMake(
     user: User,
@@ -107,7 +109,7 @@ class Sessions {
     return shared.made;
   }
 
-  /** Gives the fields to the kernel, or keeps them here when it has another session. */
+  /** Stores the session with the kernel, or in memory if the kernel has another session. */
   async store(kernel: string, fields: SessionFields): Promise<void> {
     const has = this.#service.sessionOf(kernel).id;
     if (has === '' || has === fields.id) {
@@ -126,14 +128,14 @@ class Sessions {
     this.#further.delete(id);
   }
 
-  /** Sessions whose kernels are gone go too. */
+  /** Drops the sessions whose kernels no longer exist. */
   prune(): void {
     for (const [id, { kernel }] of this.#further)
       if (this.#service.get(kernel, EVERYONE) === undefined) this.#further.delete(id);
   }
 }
 
-/** /api/sessions: what JupyterLab, VS Code and others use that connect directly. */
+/** /api/sessions: used by clients that connect directly, such as JupyterLab and VS Code. */
 export function sessionRoutes(parts: KernelParts): Route[] {
   const { service, limits } = parts;
   const sessions = new Sessions(service, limits.kernelSessions);
@@ -191,12 +193,12 @@ export function sessionRoutes(parts: KernelParts): Route[] {
   ];
 }
 
-/** Who asks, as somebody who sees their own kernels only. */
+/** The caller without admin rights, so that lookups find only the caller's own kernels. */
 function ownerOf(context: ApiContext): User {
   return { ...context.get('user'), admin: false };
 }
 
-/** To look whether a kernel exists at all. */
+/** A pseudo-admin, for checking whether a kernel exists regardless of its owner. */
 const EVERYONE: User = { id: '', admin: true };
 
 async function post(
@@ -230,7 +232,7 @@ async function post(
   return context.json(model, 201, { location: `/api/sessions/${id}` });
 }
 
-/** The kernel that a session is to have: another by id, a new one by name, or the one it has. */
+/** The kernel for a PATCH: an existing one by id, a new one by spec name, or the current one. */
 async function otherKernel(
   parts: KernelParts,
   context: ApiContext,
@@ -269,7 +271,7 @@ async function makeKernel(
   }
 }
 
-/** No new kernel can have this id: it is no UUID, another user's, or that of one that has ended. */
+/** For an id that a new kernel cannot take: not a UUID, another user's, or an ended kernel's. */
 function notThere(id: string): Refusal {
   return new Refusal(501, `Kernel does not exist: ${id}`);
 }
@@ -281,7 +283,10 @@ function noKernel(name: string): Refusal {
   return new Refusal(501, message, { extra: { short_message: `${name} not found` } });
 }
 
-/** @throws Refusal 404 */
+/**
+ * The session named in the URL.
+ * @throws Refusal 404
+ */
 function named(sessions: Sessions, context: ApiContext): Session {
   const id = context.req.param('session') ?? '';
   const session = sessions.list(ownerOf(context)).findLast(({ fields }) => fields.id === id);

@@ -12,14 +12,14 @@ const START = '{"t":"start"';
 const NAMED = '\n{"t":"session"';
 
 /**
- * The journal as server-sent events, for pages: the end of it from a position on, and earlier parts
- * whole. Nobody is behind in memory: a slow reader reads on in the files.
+ * Serves the journal to dashboards: its tail as server-sent events, and earlier parts whole.
+ * Nothing is buffered for slow readers, which continue from the files.
  */
 export class Streams {
   readonly #parts: () => Parts;
   readonly #limits: HttpLimits;
   readonly #open = new Map<SSEStreamingApi, string>();
-  /** it is the journal of a run that has ended: nothing follows */
+  /** the journal belongs to a finished run and will not grow */
   readonly #isOver: boolean;
   #isClosed = false;
   /** the latest frame, kept because most readers are at the same position and need it too */
@@ -46,7 +46,7 @@ export class Streams {
     ];
   }
 
-  /** Ends the streams of one user, or all for good. */
+  /** Closes one user's streams. Without a user, closes all streams and refuses new ones. */
   drop(user?: string): void {
     this.#isClosed ||= user === undefined;
     for (const [stream, owner] of this.#open)
@@ -65,7 +65,7 @@ export class Streams {
     const told = context.req.header('last-event-id') ?? context.req.query('from') ?? '';
     const [, part = '', offset] = POSITION.exec(told) ?? [];
     const from = part === '' ? undefined : { part, offset: Number(offset) };
-    // Proxies such as nginx would hold events back.
+    // Stops proxies such as nginx from buffering events.
     context.header('x-accel-buffering', 'no');
     return streamSSE(context, async (stream) => {
       this.#open.set(stream, user.id);
@@ -80,7 +80,7 @@ export class Streams {
   async #send(stream: SSEStreamingApi, user: User, from: Position | undefined): Promise<void> {
     const { streamBeatMs } = this.#limits;
     const parts = this.#parts();
-    // Who was away for long is there sooner from the last snapshot than from where it was.
+    // A reader that is far behind catches up faster from the latest snapshot.
     const isNear = parts
       .list()
       .slice(-2)
@@ -88,7 +88,7 @@ export class Streams {
     let at = isNear ? from : undefined;
     let isBehind = true;
     while (!stream.aborted) {
-      // Asked for before reading: what is written meanwhile must wake this reader.
+      // Subscribe before reading, so that a write in between still wakes this reader.
       const written = parts.whenWritten(streamBeatMs);
       at ??= parts.latest();
       const piece = at && (await parts.read(at));
@@ -100,7 +100,7 @@ export class Streams {
       if (this.#isOver) await stream.writeSSE({ event: 'end', data: '' });
       const before = performance.now();
       if (!isBehind) await written;
-      // A page shows nothing before it is up to date, and connects again when it hears nothing.
+      // The dashboard renders only after the first beat, and reconnects if beats stop.
       if (isBehind || performance.now() - before >= streamBeatMs - 1)
         await stream.writeSSE({ event: 'beat', data: String(Date.now()) });
       isBehind = false;
@@ -139,13 +139,13 @@ async function* linesOf(parts: Parts, part: string, user: User): AsyncGenerator<
   }
 }
 
-/** The lines as one event, a JSON array; its id is where the next one begins. */
+/** Formats lines as one event with a JSON array. Its id is the position of the next event. */
 function eventOf(lines: string, { part, offset }: Position): Uint8Array {
   const data = lines.trimEnd().replaceAll('\n', ',');
   return Buffer.from(`id: ${part}:${offset}\ndata: [${data}]\n\n`);
 }
 
-/** Lines without the names of other people's notebooks, and without folders of this machine. */
+/** For non-admins, removes other users' session lines and the directory of the policy file. */
 function visible(lines: string, user: User): string {
   if (user.admin) return lines;
   const all = lines.split('\n').filter((line) => {

@@ -4,7 +4,7 @@ import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Cell } from '../kernels/cell.ts';
 
-/** Parts of the time since `execute`, which add up to it. */
+/** Splits the time since core's `execute` effect into phases that sum to it. */
 export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   let left = Math.max(0, now - cell.executedAt);
   const take = (ms: number): number => {
@@ -14,7 +14,7 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   };
   const electionMs = take(cell.startedAt - cell.executedAt);
   const { cards } = timings;
-  // Freeing cards and putting a process back on them is all that such a cell prepares.
+  // With `cards`, the preparation consists only of freeing GPUs and loading the process onto them.
   const deviceLoadMs = take(cards === undefined ? 0 : timings.prepareMs);
   const stateReadMs = take(cards === undefined ? timings.prepareMs : 0);
   const runMs = take(timings.runMs - timings.captureMs);
@@ -23,25 +23,25 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   return cards === undefined ? steps : { ...steps, cards };
 }
 
-/** The cell's run in core's books; undefined when core counts on none. */
+/** Core's record of the cell's run; undefined if core has none with the cell's ticket. */
 export function executionOf(loop: CoreLoop, { execution, ticket }: Cell): Execution | undefined {
   const booked = loop.core.state.executions.slots[execution];
   return ticket !== 0 && booked?.ticket === ticket ? booked : undefined;
 }
 
-/** Whether the cell's code stands still, or is being stopped or restored. */
+/** Whether the cell is suspended, or is being suspended or resumed. */
 export function isSuspended(loop: CoreLoop, cell: Cell | undefined): boolean {
   const turn = cell && executionOf(loop, cell)?.turn;
   return turn !== undefined && turn.stoppedAt !== -1;
 }
 
-/** When a cell that a host reports was started, on core's clock; now where the log does not say. */
+/** A reported cell's start time on core's clock, or now if the log has no start time. */
 export function startedAtOf(loop: CoreLoop, { startedAt }: OpenCell): number {
   const now = loop.now();
   return startedAt === undefined ? now : Math.min(now, startedAt - loop.epochMs);
 }
 
-/** On core's clock, and never in its future, whatever the clock of the day did since. */
+/** The submission time on core's clock. Never in the future, even if the wall clock has jumped. */
 export function submittedAtOf(loop: CoreLoop, { receivedAt, submit }: Cell): number {
   return receivedAt === -1 ? Math.min(loop.now(), submit.submittedAt - loop.epochMs) : receivedAt;
 }

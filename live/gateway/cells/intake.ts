@@ -28,12 +28,12 @@ export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 
   refusals: Refusals;
 }
 
-/** An idle kernel always takes a request of this size, whatever its user's other kernels hold. */
+/** An idle kernel accepts a request up to this size even if its user's queue limit is reached. */
 const SMALL_BYTES = 8_192;
 const NO_TURNS = 'this cell runs like any other: background cells need the policy fair.';
 const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';
 
-/** Takes execute_requests in: who they are from, what they need, whether they were here before. */
+/** Admits execute_requests: deduplicates them, checks limits and works out their GPU need. */
 export class Intake {
   readonly #options: IntakeOptions;
 
@@ -50,7 +50,7 @@ export class Intake {
     }
     const session = readField(message.header, 'session') ?? '';
     const msgId = readField(message.header, 'msg_id') ?? '';
-    // A client that asks again wants the answer, not another run.
+    // A repeated request gets the original's reply, and does not run again.
     if (answerAgain(delivery, kernel, { session, msgId }, link)) return;
     const unfit = this.#whyNot(kernel, message);
     if (unfit !== '') {
@@ -82,7 +82,7 @@ export class Intake {
     cells.step(kernel, cell, { kind: 'received' });
   }
 
-  /** Said at once, because the cell may wait for the GPU that its hint was meant to avoid. */
+  /** Shows notes on hints at once: the cell may wait for the GPU that a hint was meant to avoid. */
   #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus, background }: Hints): void {
     const { delivery, allowance } = this.#options;
     const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
@@ -93,7 +93,7 @@ export class Intake {
     delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
   }
 
-  /** Why a request is not even read; '' when it is. */
+  /** Why a request is refused before it is parsed; '' if it is not. */
   #whyNot(kernel: LiveKernel, message: JupyterMessage): string {
     const { kernelQueue, kernelQueueBytes } = this.#options.limits;
     if (kernel.cells.size >= kernelQueue)
@@ -112,7 +112,7 @@ export class Intake {
     let all = bytes;
     for (const each of this.#options.table)
       if (each.meta.userId === meta.userId) all += openBytes(each);
-    // A kernelQueueBytes that was raised above the user's limit still holds.
+    // If kernelQueueBytes was raised above the user's limit, it takes precedence.
     const { userQueueBytes, kernelQueueBytes } = this.#options.limits;
     return all > Math.max(userQueueBytes, kernelQueueBytes);
   }

@@ -9,29 +9,28 @@ export type ProposalOptions = Uses<'links' | 'log' | 'limits' | 'isUp' | 'isHear
 
 interface Pending {
   entry: LogEntry;
-  /** it is not to be sent any more */
+  /** true if the entry must no longer be sent */
   dropped: boolean;
   refused: (error: NbosError) => void;
   committed: () => void;
 }
 
 interface Queue {
-  /** While there are any, `#run` is at work. */
+  /** `#run` is active as long as this is not empty. */
   pending: Pending[];
-  /** ends its pause before the next try */
+  /** cuts the current backoff short */
   isWoken: boolean;
 }
 
-/** Refusals that no other agent and no later moment changes. */
+/** Errors that retrying, on any agent, cannot fix. */
 const FINAL = new Set(['entry-too-large', 'entry-invalid', 'request-invalid']);
 const FIRST_BACKOFF_MS = 20;
 const MAX_BACKOFF_MS = 500;
 const MAX_BATCH = 256;
 
 /**
- * Entries on their way into the logs of kernels: in order, one batch at a time for each kernel,
- * asked again of another agent until they are committed. Entries are made so that one which is
- * committed twice counts once.
+ * Proposes entries to kernels' Raft logs: in order, one batch at a time per kernel, retrying on
+ * other agents until committed. Entries are idempotent, so committing one twice is harmless.
  */
 export class Proposals {
   readonly #options: ProposalOptions;
@@ -43,8 +42,8 @@ export class Proposals {
   }
 
   /**
-   * Resolves once committed. Rejects with the refusal, or `kernel-unknown` when it is closed. What
-   * is proposed in one turn of the loop is one batch, with one commit.
+   * Resolves once the entry is committed. Rejects with a final error, or with `kernel-unknown` if
+   * the kernel is shut down. Entries proposed in the same tick are committed as one batch.
    */
   commit(kernel: LiveKernel, entry: LogEntry): Promise<void> {
     const queue = this.#queues.get(kernel) ?? { pending: [], isWoken: false };
@@ -55,34 +54,34 @@ export class Proposals {
     });
   }
 
-  /** The same when nobody waits for the entry. */
+  /** Like `commit`, but does not wait, and logs a failure. */
   propose(kernel: LiveKernel, entry: LogEntry): void {
     this.commit(kernel, entry).catch((error) =>
       this.#options.log.error({ err: error, kernel: kernel.id }, 'an entry was refused'),
     );
   }
 
-  /** Its log can be reached now: what waits for that is tried at once. */
+  /** Retries pending entries at once, because the kernel's log has become reachable. */
   wake(kernel: LiveKernel): void {
     const queue = this.#queues.get(kernel);
     if (queue !== undefined) queue.isWoken = true;
     this.#pauses.changed();
   }
 
-  /** Another log begins, where all requests are proposed anew, in their order. */
+  /** Drops pending SUBMITs when a new log begins. The caller proposes them again, in order. */
   dropRequests(kernel: LiveKernel): void {
     for (const each of this.#queues.get(kernel)?.pending ?? [])
       if (each.entry.type === 'submit') each.dropped = true;
   }
 
-  /** Never rejects: entries behind one that fails must go on. */
+  /** Never rejects: a failed entry must not block those behind it. */
   async #run(kernel: LiveKernel, queue: Queue): Promise<void> {
     let size = MAX_BATCH;
     while (queue.pending.length > 0) {
       const batch = queue.pending.slice(0, size);
       const refusal = await this.#send(kernel, queue, batch);
       if (refusal !== undefined && batch.length > 1) {
-        // One of them is bad: alone, each finds out whether it is the one.
+        // One entry is invalid: send them one by one to find it.
         size = 1;
         continue;
       }
@@ -93,7 +92,7 @@ export class Proposals {
     }
   }
 
-  /** The refusal, or nothing once they are committed. */
+  /** Retries until the batch is committed (undefined) or fails for good (the error). */
   async #send(
     kernel: LiveKernel,
     queue: Queue,
@@ -123,7 +122,7 @@ export class Proposals {
     }
   }
 
-  /** First the executor of a START, then the leader, then the others in turn; silent hosts last. */
+  /** Tries the executor first, then the leader, then the others in turn; silent hosts last. */
   #hostFor(kernel: LiveKernel, entries: readonly LogEntry[], attempt: number): string | undefined {
     if (kernel.moving) return undefined;
     const start = entries.findLast((entry) => entry.type === 'start');

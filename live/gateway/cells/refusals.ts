@@ -4,7 +4,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
 
-/** The requests of Run All follow each other more closely than this. */
+/** The requests of one Run All arrive less than this far apart. */
 const QUIET_MS = 250;
 const LONGEST_MS = 5_000;
 
@@ -15,9 +15,9 @@ interface Held {
 }
 
 /**
- * Answers requests that never reach a kernel's log. A refusal must stop Run All, whose later cells
- * are still on their way. So its reply is held until the client pauses, and the cells that come
- * meanwhile are aborted. A client that waits for each reply never loses a cell to that.
+ * Answers requests that are refused before they reach a kernel's log. A refusal must stop Run All,
+ * whose later cells are still in flight. So the reply is held until the client pauses, and cells
+ * that arrive meanwhile are aborted. A client that waits for each reply loses no cell.
  */
 export class Refusals {
   readonly #delivery: Delivery;
@@ -31,7 +31,7 @@ export class Refusals {
     for (const { release } of this.#held.values()) release();
   }
 
-  /** `stops`: the cells behind this one are not to run. */
+  /** Replies with an error. With `stops`, the cells that follow are aborted. */
   refuse(
     kernel: LiveKernel,
     link: ClientLink,
@@ -60,7 +60,7 @@ export class Refusals {
     });
   }
 
-  /** Whether what this client sends now is behind a refused cell. */
+  /** Whether this client's requests are being aborted after a refused cell. */
   isStopping(link: ClientLink): boolean {
     return this.#held.has(link);
   }

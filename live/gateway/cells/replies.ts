@@ -5,7 +5,7 @@ import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
 import { cellKey, DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
 import { requestBytes } from '../kernels/request.ts';
 
-/** Reply, then idle. */
+/** Sends a decided cell's execute_reply, followed by the idle status. */
 export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): void {
   const { submit, decision } = cell;
   const header = headerOf(cell);
@@ -29,7 +29,9 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
   delivery.status(kernel, 'idle', header, cell.cell);
 }
 
-/** True when the request is known: who asks it again gets its answer, now or once there is one. */
+/**
+ * Returns true for a repeated request, whose reply then goes to `link`, now or when it is ready.
+ */
 export function answerAgain(
   delivery: Delivery,
   kernel: LiveKernel,
@@ -43,13 +45,13 @@ export function answerAgain(
   return true;
 }
 
-/** A cell that was decided long ago, as far as is known. */
+/** Records a cell that was already decided as answered, without sending a reply. */
 export function rememberAs(kernel: LiveKernel, cell: Cell, decision: DecidedEntry): void {
   Object.assign(cell, { state: 'answered', decision });
   remember(kernel, cell);
 }
 
-/** Keeps an answered cell for those who ask again, and forgets the oldest. */
+/** Caches an answered cell for repeated requests, and evicts the oldest. */
 export function remember(kernel: LiveKernel, cell: Cell): void {
   kernel.decided.set(cell.cell, cell);
   kernel.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);

@@ -11,31 +11,29 @@ import {
 import { isCounted, isFailure, stopsOnError } from '../kernels/request.ts';
 import { stepsOf } from './core-terms.ts';
 
-/** What happens to a cell. */
+/** Inputs of a cell's state machine. */
 export type CellEvent =
-  /** A client asks for the cell. */
+  /** A client has sent the execute_request. */
   | { kind: 'received' }
-  /** The log had accepted the cell for a gateway before this one. */
+  /** The log had accepted the cell under an earlier gateway. */
   | { kind: 'taken-over' }
   /** Core has bound GPUs for the cell. */
   | { kind: 'bound'; execution: number; ticket: number }
   /** The kernel is ready to run the cell as this member; 0 when that replica was lost meanwhile. */
   | { kind: 'placed'; member: number; devices: readonly number[]; hasLog: boolean }
-  /** Core has given the run up, with its host. `isAlone`: no other host has the kernel's log. */
+  /** Core has aborted the run: its host is lost. `isAlone`: no other host has the kernel's log. */
   | { kind: 'host-lost'; message: string; isAlone: boolean }
-  /** Core has done with this execution. `refusal`: why core never ran it, '' when core did. */
+  /** Core is finished with this execution. `refusal`: why core never ran it; '' if it ran. */
   | { kind: 'dismissed'; execution: number; refusal: string; hasLog: boolean }
-  /**
-   * Nobody wants the cell any more. Where there is no log to decide that, the cell ends at once.
-   */
+  /** The cell is cancelled. Without a log to commit that, it ends at once. */
   | ({ kind: 'withdrawn'; hasLog: boolean } & Ending)
   /** The user interrupts the kernel. */
   | { kind: 'interrupted' }
-  /** The log has the SUBMIT. `isRepeated`: it had the same request before, as another cell. */
+  /** The SUBMIT is committed. `isRepeated`: the log already had this request, as another cell. */
   | { kind: 'submitted'; isRepeated: boolean }
   /**
-   * The log has accepted the START; `at`: when, if not now. `isAway`: the kernel has left that
-   * host.
+   * The log has accepted the START, at `at` (default: now). `isAway`: the kernel has since left the
+   * executor's host.
    */
   | {
       kind: 'started';
@@ -45,46 +43,46 @@ export type CellEvent =
       at?: number;
       isAway: boolean;
     }
-  /** The log has refused the START, because the cell `running` runs where that is given. */
+  /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
   | { kind: 'not-started'; attempt: number; running: number | undefined }
   /** The executor could not take the cell, and ran nothing of it. It may `need` more GPUs. */
   | { kind: 'yielded'; attempt: number; need?: SubmitEntry['need']; refusal?: string }
-  /** The log has accepted an END or ABORT. `hasOutputs`: all outputs of the cell came before. */
+  /** The log has accepted an END or ABORT. `hasOutputs`: all of the cell's outputs have arrived. */
   | { kind: 'decided'; entry: DecidedEntry; at: number; hasOutputs: boolean }
-  /** The store has what the cell did, or the user was told that it does not. */
+  /** The cell's changes are in the store, or the user was told that saving failed. */
   | { kind: 'saved' }
   /** Clients have the outputs of the cell. */
   | { kind: 'shown' }
-  /** The log has the user's restart of the kernel. */
+  /** The log has committed a restart of the kernel. */
   | { kind: 'reset' }
   /** The log that had accepted the cell is lost, and another one begins. */
   | { kind: 'log-begun' }
   /** There is no log that could decide the cell. */
   | ({ kind: 'given-up' } & Ending)
-  /** A report of the log shows whether another cell still runs. */
+  /** A report has arrived: start the deferred cell if no other is running. */
   | { kind: 'free' };
 
-/** What must be done for a cell. */
+/** Outputs of a cell's state machine, which `Cells` performs. */
 export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
-  /** Core shall find a place for the cell. */
+  /** Submits the cell to core for placement. */
   | { kind: 'schedule' }
   | { kind: 'tell-core'; event: Occurrence }
-  /** The cell runs. `hasNewExecutor`: no cell before it, or one that ran on another replica. */
+  /** The cell has started. `hasNewExecutor`: it is the first, or the last one ran elsewhere. */
   | { kind: 'tell-started'; hasNewExecutor: boolean }
   | { kind: 'interrupt' }
-  /** What the cell did goes to the store; `saved` follows. */
+  /** Saves the cell's changes to the store; `saved` follows. */
   | { kind: 'save' }
-  /** Outputs go to the clients, up to this number where it is known; `shown` follows. */
+  /** Waits until clients have the outputs, up to `lastOutput` if known; `shown` follows. */
   | { kind: 'show'; lastOutput: number | undefined }
-  /** Nothing that the cell's host says of this kernel counts any more. */
+  /** Removes the executor from the kernel, so that its later messages are ignored. */
   | { kind: 'leave-host' }
   | { kind: 'reply' }
-  /** The client gets the answer to the same request, which the log had before. */
+  /** Answers a duplicate request with the original's reply. */
   | { kind: 'reply-as-before' }
-  /** All cells that have not started are withdrawn. */
+  /** Withdraws all cells that have not started. */
   | ({ kind: 'stop-queue' } & QueueEnding)
-  /** The log holds something that the gateway does not know: a report is needed. */
+  /** Requests a report, because the log holds something that the gateway does not know. */
   | { kind: 'look' };
 
 const STOPPED: CellEffect = {
@@ -96,7 +94,7 @@ const INTERRUPTED: CellEffect = {
   ...{ first: 'interrupted', behind: 'stop-on-error' },
   message: 'interrupted while it waited; nothing of it ran',
 };
-/** After an ABORT for one of these reasons the cells behind may still run. */
+/** ABORT reasons that do not stop the cells queued behind. */
 const STOPS_NOTHING: ReadonlySet<AbortReason> = new Set([
   'stop-on-error',
   'kernel-restarted',
@@ -112,9 +110,8 @@ const BEFORE_START: ReadonlySet<CellEvent['kind']> = new Set([
 type Of<K extends CellEvent['kind']> = Extract<CellEvent, { kind: K }>;
 
 /**
- * Decides what becomes of a cell when something happens at `now`, ms on core's clock. It changes
- * the cell and its line, nothing else, and returns what must be done, in order. Events that come
- * too late change nothing.
+ * The cell state machine. Applies an event at `now` (ms on core's clock) and returns the effects to
+ * perform, in order. It changes only the cell and its line, and ignores stale events.
  */
 export function step(line: Line, cell: Cell, event: CellEvent, now: number): CellEffect[] {
   if (cell.state === 'answered') return [];
@@ -139,7 +136,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       return fail(line, cell, why, event.hasLog, now);
     }
     case 'withdrawn':
-      // The log has been asked to end it already.
+      // An ABORT has already been proposed.
       if (cell.ending !== undefined && event.hasLog) return [];
       return [cancel(line, cell), ...end(line, cell, event, event.hasLog, now)];
     case 'interrupted':
@@ -178,7 +175,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
 
 function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEffect[] {
   const { execution, ticket } = event;
-  // A cell that has lost its place is now the last in core's queue: those behind it let it pass.
+  // Keep submission order: if an earlier cell was requeued, requeue this one behind it.
   const overtakes = (other: Cell): boolean => hasNoPlace(other) && other.cell < cell.cell;
   if (isUnstarted(cell) && line.waiting().some(overtakes)) {
     const failed = { kind: 'execution-failed', execution, ticket } as const;
@@ -205,7 +202,7 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
     return [release(line, cell), ...fail(line, cell, why, hasLog, now)];
   }
   Object.assign(cell, { executor: member, devices });
-  // The log starts no cell before it has decided the one before.
+  // The log refuses a START until the previous cell is decided.
   if (line.running === undefined) return [start(line, cell)];
   line.deferred = cell;
   return [];
@@ -220,12 +217,12 @@ function start(line: Line, cell: Cell): CellEffect {
   const firstOutput = line.lastOutput + 1;
   Object.assign(cell, { attempt, epoch, firstOutput });
   const entry = { cell: cell.cell, attempt, epoch, executor, count, devices };
-  // Another replica has spoken for the kernel until now, if only between cells.
+  // Another replica has numbered outputs so far, so tell the new executor where to continue.
   const first = line.executor !== executor && firstOutput > 0 ? { firstOutput } : {};
   return { kind: 'propose', entry: { v: 1, type: 'start', ...entry, ...first } };
 }
 
-/** The cell that waited for the running one may start once that is answered. */
+/** Starts the deferred cell, if no cell is running any more. */
 function startNext(line: Line): CellEffect[] {
   const next = line.deferred;
   if (next === undefined || line.running !== undefined) return [];
@@ -243,14 +240,14 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
     cell.ending = why;
     return [abort(line, cell, why)];
   }
-  // No other host can decide the cell, and what this one decides later comes too late.
+  // No other host can decide the cell, and a later decision by the lost host is ignored.
   return [{ kind: 'leave-host' }, ...giveUp(line, cell, why, now)];
 }
 
 function interrupted(cell: Cell): CellEffect[] {
   if (cell.state === 'running') return [{ kind: 'interrupt' }];
   if (!isUnstarted(cell)) return [];
-  // Nothing can stop a START that is on its way: the cell is interrupted once it runs.
+  // A proposed START cannot be cancelled, so the cell is interrupted once it runs.
   cell.interrupt = cell.attempt > 0 && cell.ticket > 0;
   return cell.interrupt ? [] : [INTERRUPTED];
 }
@@ -283,7 +280,7 @@ function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffec
   const { attempt, running } = event;
   if (cell.attempt !== attempt || cell.ticket === 0) return [];
   if (running === undefined) return [...reschedule(line, cell), { kind: 'look' }];
-  // A gateway before this one had started another cell, which ends first.
+  // An earlier gateway started another cell, which must end first.
   if (running !== cell.cell) line.deferred = cell;
   return running === line.running?.cell ? [] : [{ kind: 'look' }];
 }
@@ -297,11 +294,11 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
   }
   if (need === undefined || cell.ending !== undefined) return reschedule(line, cell);
   Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
-  // In this order: cells behind it let it pass only once core has it again.
+  // Resubmit before releasing, so that later cells cannot overtake this one.
   return [{ kind: 'schedule' }, release(line, cell)];
 }
 
-/** Nothing of the cell ran: core finds another place, also for one that it had given up. */
+/** Has core place a cell again that has not run, even if core has dropped its execution. */
 function reschedule(line: Line, cell: Cell): CellEffect[] {
   const { execution, ticket, ending } = cell;
   cell.attempt = 0;
@@ -328,7 +325,7 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
   return fails ? [STOPPED, ...after] : after;
 }
 
-/** What the cell did is safe: its GPUs are free, and its outputs leave before its reply. */
+/** The cell's changes are durable: frees its GPUs, and sends its outputs ahead of its reply. */
 function ended(cell: Cell, now: number): CellEffect[] {
   const { decision, execution, ticket } = cell;
   if (decision?.type !== 'end' || cell.endedAt > 0) return [];
@@ -356,7 +353,7 @@ function answer(line: Line, cell: Cell, now: number): CellEffect[] {
   return [reply, { kind: 'tell-core', event }, ...startNext(line)];
 }
 
-/** Asks the log to end a cell that has not started. If a START is faster, the cell runs. */
+/** Proposes an ABORT for a cell that has not started. If a START commits first, the cell runs. */
 function end(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number): CellEffect[] {
   const { reason, message } = why;
   cell.ending = { reason, message };
@@ -403,7 +400,7 @@ function release(line: Line, cell: Cell): CellEffect {
   return { kind: 'tell-core', event: { kind: 'execution-failed', execution, ticket } };
 }
 
-/** The cell does not run any more, nor is it about to. */
+/** Clears the cell's ticket, and its place as the line's running or deferred cell. */
 function leave(line: Line, cell: Cell): void {
   cell.ticket = 0;
   if (line.deferred === cell) line.deferred = undefined;

@@ -3,12 +3,12 @@ import { extname } from 'node:path';
 import { succeeds } from '../../succeeds.ts';
 import { inFolder, type Named } from './held-files.ts';
 
-/** A file has one checkpoint, in the place where Jupyter Server keeps it and finds it too. */
+/** Each file has one checkpoint, stored where Jupyter Server stores it. */
 
 export const CHECKPOINT_ID = 'checkpoint';
 const FOLDER = '.ipynb_checkpoints';
 
-/** Has `use` done at the checkpoint's place. Rejects ENOENT when its folder is missing. */
+/** Calls `use` with the checkpoint's location. Rejects with ENOENT if its folder is missing. */
 export function atCheckpoint<T>(file: Named, use: (place: Named) => Promise<T>): Promise<T> {
   const extension = extname(file.name);
   const stem = file.name.slice(0, file.name.length - extension.length);
@@ -24,7 +24,7 @@ export async function checkpointTime(file: Named): Promise<Date | undefined> {
   return found?.isFile() ? found.mtime : undefined;
 }
 
-/** With the mode of the folder above it, so that all who save there can make checkpoints. */
+/** Copies the parent folder's mode, so that all who can save there can make checkpoints. */
 export async function makeCheckpointFolder({ folder }: Named): Promise<void> {
   if (!(await succeeds(mkdir(folder.at(FOLDER), 0o700)))) return;
   const { mode } = await folder.stat();

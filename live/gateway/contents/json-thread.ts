@@ -2,8 +2,8 @@ import { Worker } from 'node:worker_threads';
 import { Refusal } from '../http/responses.ts';
 
 /**
- * Source of the thread, as text: a file of its own would need another loader in development than
- * when built. Notebooks with figures have megabytes, which would stop the gateway's loop.
+ * The worker's source, inline because a separate file would need different loaders in development
+ * and in the build. Parsing megabytes of notebook would block the gateway's event loop.
  */
 const SOURCE = `
 const { parentPort } = require('node:worker_threads');
@@ -123,7 +123,7 @@ parentPort.on('message', ({ id, task, bytes, ...how }) => {
 });
 `;
 
-/** A file's content as it stands in a model. */
+/** A file's content as it appears in a Jupyter contents model. */
 export interface ShownContent {
   format: 'json' | 'text' | 'base64';
   mimetype: string | null;
@@ -157,18 +157,24 @@ interface Waiting {
   reject(error: Error): void;
 }
 
-/** Reads and writes JSON of files off the gateway's loop; the thread starts at the first use. */
+/** Parses and serializes file contents in a worker thread, which starts on first use. */
 export class ContentsThread {
   #worker: Worker | undefined;
   #made = 0;
   readonly #waiting = new Map<number, Waiting>();
 
-  /** @throws Refusal 400 when the file is not what it is asked for as */
+  /**
+   * Converts a file for a GET.
+   * @throws Refusal 400 if it is not of the requested type or format
+   */
   show(bytes: Uint8Array, how: Showing): Promise<ShownContent> {
     return this.#ask({ task: 'show', bytes, ...how });
   }
 
-  /** `usual`: the type where the body names none. @throws Refusal 400 for a body that is no JSON */
+  /**
+   * Parses the body of a PUT. `usual` is the default type.
+   * @throws Refusal 400 for a body that is not JSON
+   */
   save(bytes: Uint8Array, usual: string): Promise<SavedContent> {
     return this.#ask({ task: 'save', bytes, usual });
   }

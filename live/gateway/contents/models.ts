@@ -5,7 +5,7 @@ import type { Entry } from './workspace.ts';
 
 export type ContentType = 'notebook' | 'file' | 'directory';
 
-/** Types of files that people edit and that hono's table of the web's types lacks. */
+/** MIME types of commonly edited files that hono's table lacks. */
 const MORE_TYPES = { py: 'text/x-python', md: 'text/markdown', tsv: 'text/tab-separated-values' };
 
 export function typeOf({ directory, name }: Pick<Entry, 'directory' | 'name'>): ContentType {
@@ -14,7 +14,7 @@ export function typeOf({ directory, name }: Pick<Entry, 'directory' | 'name'>): 
 }
 
 function mimetypeOf(name: string): string | null {
-  // To hono, .ts is a video.
+  // Hono maps .ts to a video type.
   if (name.endsWith('.ts')) return null;
   const found = getMimeType(name, MORE_TYPES) ?? getMimeType(name);
   return typeof found === 'string' ? found.split(';')[0]! : null;
@@ -40,12 +40,12 @@ export function modelOf(entry: Entry, type = typeOf(entry), hash: string | null 
 
 export type Model = ReturnType<typeof modelOf>;
 
-/** The field by which Jupyter tells of a notebook that is not valid. */
+/** The field in which Jupyter reports a notebook that fails validation. */
 export function messageOf(fault: string | undefined): { message?: string } {
   return fault ? { message: `Notebook validation failed: ${fault}` } : {};
 }
 
-/** The model with a content that is JSON already. */
+/** Responds with the model, splicing in content that is already serialized as JSON. */
 export function withContent(context: ApiContext, model: Model, shown: ShownContent): Response {
   const { format, data, fault } = shown;
   const mimetype = model.mimetype ?? shown.mimetype;

@@ -4,8 +4,8 @@ import pLimit from 'p-limit';
 import { writeWhole } from '../../write-whole.ts';
 
 /**
- * Which versions of notebooks each user trusts. Clients run the HTML and JavaScript in the outputs
- * of those only, so a notebook that somebody else has written or changed cannot act as its reader.
+ * Records which notebook versions each user trusts. Clients run HTML and JavaScript only in the
+ * outputs of those, so a notebook that someone else wrote or changed cannot act as its reader.
  */
 export class TrustedNotebooks {
   readonly #file: string | undefined;
@@ -14,7 +14,7 @@ export class TrustedNotebooks {
   readonly #marks: Promise<Set<string>>;
   readonly #inTurn = pLimit(1);
 
-  /** Without a `file`, trust ends with the gateway. */
+  /** Without a `file`, trust is not persisted. */
   constructor(file: string | undefined, most: number) {
     this.#file = file;
     this.#most = most;
@@ -22,17 +22,17 @@ export class TrustedNotebooks {
     this.#marks = text.then((lines) => new Set(lines.match(/[0-9a-f]{32}(?=\n)/g)));
   }
 
-  /** `hash`: of the notebook's file */
+  /** `hash` is the SHA-256 of the notebook's file. */
   async has(user: string, hash: string): Promise<boolean> {
     return (await this.#marks).has(markOf(user, hash));
   }
 
-  /** Never rejects: a mark that is not written only makes the user trust the notebook again. */
+  /** Never rejects: if the write fails, the user only has to trust the notebook again. */
   async add(user: string, hash: string): Promise<void> {
     const [marks, mark, file] = [await this.#marks, markOf(user, hash), this.#file];
     if (marks.has(mark)) return;
     const isFull = marks.add(mark).size > this.#most;
-    // A quarter at once, so that the file is seldom written anew.
+    // Evict a quarter at once, so that the file is rarely rewritten.
     if (isFull) for (const old of [...marks].slice(0, Math.ceil(this.#most / 4))) marks.delete(old);
     if (file === undefined) return;
     await this.#inTurn(() =>

@@ -3,8 +3,8 @@ import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 
 /**
- * A small request can ask for a large file, which then stays in memory until its client has read
- * it. So each user gets a few files at a time, and the other requests of this user wait.
+ * Limits each user's concurrent file requests, and queues the rest. A small request can load a
+ * large file, which stays in memory until the client has read it.
  */
 export class FileTurns {
   readonly #limits: Pick<HttpLimits, 'filesAtOnce' | 'filesWaiting' | 'stalledMs'>;
@@ -16,8 +16,8 @@ export class FileTurns {
   }
 
   /**
-   * Has `answer` made when it is the user's turn, which lasts until the client has all of it.
-   * @throws Refusal 429 when too many wait already
+   * Runs `answer` in one of the user's slots, which is held until the response is fully sent.
+   * @throws Refusal 429 if the user's queue is full
    */
   async take(context: ApiContext, answer: () => Promise<Response>): Promise<Response> {
     const user = context.get('user').id;
@@ -30,7 +30,7 @@ export class FileTurns {
         if (outgoing.destroyed) throw new Refusal(400, 'The client has gone');
         await answer().then(resolve, reject);
         if (outgoing.destroyed) return;
-        // Without a listener the connection of a client that reads nothing is closed then.
+        // With no timeout listener, Node closes the connection of a client that stops reading.
         outgoing.setTimeout(stalledMs);
         await new Promise((closed) => outgoing.once('close', closed));
       };

@@ -2,7 +2,7 @@ import { brokenUpload, type Chunk } from './workspace.ts';
 
 const LAST = -1;
 
-/** How far each upload in chunks has come. Jupyter numbers chunks 1, 2, … and the last one -1. */
+/** Tracks the progress of chunked uploads. Jupyter numbers chunks 1, 2, … and the last one -1. */
 export class Uploads {
   readonly #most: number;
   /** by user and path, the oldest first */
@@ -12,7 +12,10 @@ export class Uploads {
     this.#most = most;
   }
 
-  /** Has `write` done if the chunk is the next one. @throws Refusal 400 */
+  /**
+   * Calls `write` if the chunk is the next one expected.
+   * @throws Refusal 400 otherwise
+   */
   async take<T>(
     user: string,
     path: string,
@@ -22,7 +25,7 @@ export class Uploads {
     const key = `${user}\0${path}`;
     const isAlone = number === LAST && !this.#open.has(key);
     const known = number === 1 || isAlone ? { next: 1, offset: 0 } : this.#open.get(key);
-    // After a failure, or while this chunk is written, no other one is taken.
+    // Refuse further chunks while this one is being written, and after a failure.
     this.#open.delete(key);
     if (known === undefined || (number !== LAST && number !== known.next)) throw brokenUpload(path);
     const written = await write({ offset: known.offset, isLast: number === LAST, isAlone });

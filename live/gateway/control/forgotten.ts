@@ -10,17 +10,17 @@ import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 export interface ForgottenOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
-  /** undefined: the list does not outlive this gateway */
+  /** undefined: the list is not persisted */
   file: ForgottenFile | undefined;
 }
 
-/** Where the list of kernels that are in the store only is kept. */
+/** The file that lists the archived kernels. */
 export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
 
 /**
- * Kernels that nobody has used for so long that no host keeps anything of them: their logs and
- * variables are in the store. The gateway's list says which kernels these are; a kernel leaves the
- * list only when a host has its log again, so that the next gateway finds it in either place.
+ * The list of archived kernels: idle for so long that their logs and variables are only in the
+ * store. A kernel leaves the list only once a host has its log again, so the next gateway always
+ * finds it in one place or the other.
  */
 export class Forgotten {
   readonly #options: ForgottenOptions;
@@ -30,7 +30,7 @@ export class Forgotten {
     this.#options = options;
   }
 
-  /** Takes over the list of the gateway before this one, before any host has reported. */
+  /** Loads the archived kernels at startup, before any host has reported. */
   recall(): void {
     const { table, loop, file, onNamed } = this.#options;
     for (const stored of file?.read()?.kernels ?? []) {
@@ -62,7 +62,7 @@ export class Forgotten {
     this.#write(new Map(this.#kernels).set(id, changed));
   }
 
-  /** As `strike`, for a kernel that is deleted or on hosts whatever the list says. */
+  /** Like `strike`, but logs a failure. For a kernel that is deleted or back on hosts anyway. */
   remove(kernel: LiveKernel): void {
     const { log } = this.#options;
     try {
@@ -73,8 +73,8 @@ export class Forgotten {
   }
 
   /**
-   * Whether what a host has of a kernel on the list is of no use any more. A list that came from a
-   * backup may be older than the kernel's last cells: then the kernel goes on from its hosts.
+   * Whether a host's copy of an archived kernel is stale. If it is newer, as when the list came
+   * from a backup, this drops the archived kernel so that it can be adopted from its hosts.
    */
   isLeftOver(kernel: LiveKernel, { nextCell }: KernelReport): boolean {
     const stored = this.#kernels.get(kernel.id);

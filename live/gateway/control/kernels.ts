@@ -44,31 +44,31 @@ export interface KernelsOptions
   cells: Cells;
   delivery: Delivery;
   router: Router;
-  /** resolves when kernels of a gateway before this one are known */
+  /** resolves once the kernels of the previous gateway are known */
   recovered: Promise<void>;
   locate: Locate;
-  /** GPUs that a kernel subscribes to when nothing says how many */
+  /** GPUs that a kernel subscribes to by default */
   defaultGpus: number;
   replicas: number;
-  /** processes of the default kernelspec are started ahead */
+  /** whether processes of the default kernelspec are prewarmed */
   isPooled: boolean;
   quotas: Quotas;
   lifecycle: LifecycleRunner;
 }
 
-/** Where a kernel goes on elsewhere with what can be carried. */
+/** Notice for a visiting kernel in a language whose state cannot be saved. */
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
 const BACK =
   'NotebookOS: this notebook has the kernel back that it had before, with its variables. ' +
   'Restart the kernel to begin without them.\n';
-/** The client that asked for a kernel connects within this time, or has forgotten it. */
+/** How long a kernel is reserved for the client that requested it to connect. */
 const CLAIM_MS = 60_000;
 /** How long a shutdown or reopening waits for the kernel's log. */
 const NOTE_MS = 2_000;
 
-/** The kernels that clients see; what the Jupyter API asks for. */
+/** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
 
@@ -120,7 +120,7 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
-  /** Finding and claiming are one step, so that of two clients only one gets the kernel. */
+  /** Claims the kernel before the first await, so that only one of two clients gets it. */
   async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.claimedUntil = performance.now() + CLAIM_MS;
@@ -132,13 +132,13 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
-  /** Waits for a usable process. As many failures as replicas, and none that runs, are the end. */
+  /** Waits for a usable process. Gives up after as many failed starts as there are replicas. */
   async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
     const { loop, lifecycle, limits } = this.#options;
     const { hostsMs, startMs } = limits;
     const isSettled = (): boolean =>
       kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
-    // Without hosts, nobody waits for all the time that a start may take.
+    // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     if (!isEarly && !signal?.aborted && lacksHosts(loop, kernel)) throw tooFewHosts(loop, kernel);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
@@ -187,7 +187,7 @@ export class Kernels implements KernelService {
       ...place,
       need: needOfGpus(gpus),
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
-      // State of other languages cannot be carried.
+      // Only Python state can be replicated.
       replicas: language === 'python' && !isVisiting ? replicas : 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
@@ -238,7 +238,7 @@ export class Kernels implements KernelService {
       this.#options.lifecycle.step(kernel, { kind: 'shut-down', isFinal: true });
   }
 
-  /** A shutdown or reopening holds in this gateway, even if the next one cannot be told. */
+  /** Applies a shutdown or reopening. It takes effect even if it cannot be persisted. */
   async #note(kernel: LiveKernel, event: LifeEvent): Promise<void> {
     try {
       await this.#annotated(kernel, event, NOTE_MS);
@@ -247,12 +247,12 @@ export class Kernels implements KernelService {
     }
   }
 
-  /** Waits until the next gateway would know the names too, but not for a majority that is away. */
+  /** Applies a metadata change, and waits up to `ms` until it is in the kernel's log. */
   #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<unknown> {
     const { lifecycle, onNamed, isUp } = this.#options;
     lifecycle.step(kernel, event);
     if (!kernel.isDeleted) onNamed(kernel);
-    // Without a log, the names go into the one that begins next.
+    // Without a log there is nothing to wait for: the next log gets the metadata.
     const hasNoLog = kernel.restoring || (kernel.visits && !kernel.hasLog(isUp));
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
@@ -261,7 +261,7 @@ export class Kernels implements KernelService {
     this.#options.cells.interrupt(this.#known(id));
   }
 
-  /** Answers with the state `restarting` when the log has not taken the restart in time. */
+  /** Returns the state `restarting` if the log has not applied the restart in time. */
   async restart(id: string): Promise<KernelModel> {
     const kernel = this.#known(id);
     const { table, lifecycle, limits } = this.#options;

@@ -26,21 +26,21 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
   delivery: Delivery;
   withoutProcess: WithoutProcess;
   notebookRequests: NotebookRequests;
-  /** the client ends or restarts the kernel by a message */
+  /** called when a client sends a shutdown_request */
   onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
 }
 
 const ASKED_MOST = 4096;
 /** A longer kernel_info_reply is passed on unread. */
 const INFO_BYTES = 65_536;
-/** What a page asks by itself when it is opened: nobody works with the kernel yet. */
+/** Requests that clients send on their own. They do not count as kernel activity. */
 const PASSIVE: ReadonlySet<string> = new Set([
   'kernel_info_request',
   'comm_info_request',
   'interrupt_request',
 ]);
 
-/** Carries messages between clients and the process that speaks for a kernel. */
+/** Routes messages between clients and a kernel's front replica; see `LiveKernel.front`. */
 export class Router {
   readonly #options: RouterOptions;
   readonly #undelivered: Undelivered;
@@ -50,7 +50,10 @@ export class Router {
     this.#undelivered = new Undelivered(options.links);
   }
 
-  /** A client's message. @throws NbosError message-invalid */
+  /**
+   * Handles a client's message.
+   * @throws NbosError message-invalid
+   */
   receive(kernel: LiveKernel, link: ClientLink, channel: Channel, message: JupyterMessage): void {
     const type = readField(message.header, 'msg_type');
     const id = readField(message.header, 'msg_id');
@@ -81,7 +84,7 @@ export class Router {
     } else if (type === 'shutdown_request') {
       this.#shutdown(kernel, link, channel, message);
     } else if (type === 'interrupt_request' && this.#options.cells.standsStill(kernel)) {
-      // Its process has nothing to interrupt, or cannot answer.
+      // The cell is waiting or suspended, so the gateway handles the interrupt itself.
       this.#options.cells.interrupt(kernel);
       const reply = answerOf('interrupt_reply', kernel.id, message.header, '{"status":"ok"}');
       this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
@@ -92,7 +95,9 @@ export class Router {
     }
   }
 
-  /** A busy kernel could not answer before its cell has ended; what it is does not change. */
+  /**
+   * Answers kernel_info from the cache if the kernel is busy or has no process. It never changes.
+   */
   #answersInfo(
     kernel: LiveKernel,
     link: ClientLink,
@@ -132,7 +137,7 @@ export class Router {
     id: string,
     message: JupyterMessage,
   ): void {
-    // The id stays here until the answer comes, and a widget's message never gets one.
+    // Bound the size: the id is kept until the reply arrives, and comm messages never get one.
     const most = this.#options.limits.cellHeaderBytes;
     if (message.header.length > most)
       throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
@@ -162,7 +167,7 @@ export class Router {
     this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
   }
 
-  /** A replica can be spoken to: what waited for that is sent. */
+  /** Sends the held messages to a replica that has become ready. */
   ready(kernel: LiveKernel, member: Member): void {
     for (const { channel, message } of kernel.held.splice(0))
       this.#send(kernel, member, channel, message);
@@ -171,7 +176,7 @@ export class Router {
     this.#send(kernel, member, 'shell', messageOf({ header }));
   }
 
-  /** A process's answer, or its question to the user. */
+  /** Handles a process's reply, or its input request on stdin. */
   fromKernel(kernel: LiveKernel, member: number, channel: ToKernel, said: JupyterMessage): void {
     if (channel === 'stdin') {
       this.#question(kernel, member, said);
@@ -200,7 +205,7 @@ export class Router {
   }
 }
 
-/** By this feature the toolbar tells our kernels from others. */
+/** Adds the feature flag by which the toolbar recognizes NotebookOS kernels. */
 function withFeature(info: JupyterMessage): JupyterMessage {
   const fields = info.content.length > INFO_BYTES ? undefined : parseObject(info.content);
   if (fields === undefined) return info;

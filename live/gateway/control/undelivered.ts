@@ -1,14 +1,14 @@
 import type { Agents } from '../links.ts';
 
 const MARK_BYTES = 2 ** 20;
-/** A request also fails when its link ends, which frees what waited on the link. */
+/** Timeout of a marker request. It also fails when the link closes, which frees the queue. */
 const MARK_MS = 600_000;
 
-/** Bytes of each user's messages that may still wait on a link, because links never refuse any. */
+/** Counts each user's message bytes that may still be queued on links, which have no limit. */
 export class Undelivered {
   readonly #links: Agents;
   readonly #byUser = new Map<string, number>();
-  /** by host and user: sent since the last mark */
+  /** by host and user: bytes sent since the last marker request */
   readonly #unmarked = new Map<string, number>();
 
   constructor(links: Agents) {
@@ -26,7 +26,7 @@ export class Undelivered {
     if (unmarked < MARK_BYTES) return;
     this.#byUser.set(user, this.of(user) + unmarked);
     const arrived = (): void => void this.#byUser.set(user, this.of(user) - unmarked);
-    // A link keeps its order, so the answer to any request shows that all before it has arrived.
+    // Links are ordered, so the answer to this marker shows that all earlier messages arrived.
     this.#links.request(host, { t: 'list-pooled' }, MARK_MS).then(arrived, arrived);
   }
 }

@@ -8,7 +8,7 @@ import type { ClientLink } from '../kernels/service.ts';
 
 type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKernel) => object>;
 
-/** Answers of a kernel that has nothing to look at, by what is asked. */
+/** Empty replies, by request type. */
 const ANSWERS: Contents = {
   kernel_info_request: (_, { meta }) => infoOf(meta.language),
   complete_request: ({ cursor_pos: at }) => ({
@@ -27,19 +27,19 @@ const EVALUE = 'the kernel has a process while a cell runs only';
 const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback: [] };
 
 /**
- * Speaks for kernels that have a process for their cells only, while there is none: says what can
- * be said instead of waiting for a cell. What is no request, input and comm messages, is dropped.
+ * Answers requests for a visiting kernel while it has no process, instead of making clients wait
+ * for a cell. Messages that are not requests, such as comm messages, are dropped.
  */
 export class WithoutProcess {
   readonly #delivery: Delivery;
-  /** what processes have said that they are, by user and kernelspec: a user's code can forge it */
+  /** cached kernel_info replies, by user and kernelspec: a user's code can forge them */
   readonly #infos = new Map<string, JupyterMessage>();
 
   constructor(delivery: Delivery) {
     this.#delivery = delivery;
   }
 
-  /** A process of the kernel has answered a kernel_info_request. */
+  /** Caches a process's kernel_info_reply. */
   learn(kernel: LiveKernel, info: JupyterMessage): void {
     this.#infos.set(keyOf(kernel), info);
   }

@@ -2,14 +2,13 @@ import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { AbortEntry } from '../../log/entries.ts';
 
-/** Messages that the gateway itself says in a kernel's name. `session` is the kernel's id. */
+/** Messages that the gateway sends on a kernel's behalf. `session` is the kernel's id. */
 
 export type ExecutionState = 'starting' | 'busy' | 'idle' | 'restarting' | 'died' | 'dead';
 
 /**
- * "restarting" is what a server says of a kernel that died: JupyterLab then tells its user so, and
- * connects anew. That is right for a kernel that died with its variables. One that restarts because
- * a user wants it is said to start.
+ * States as sent to clients. In Jupyter, "restarting" means that the kernel died: JupyterLab alerts
+ * the user and reconnects. So a restart that the user asked for is sent as "starting".
  */
 const SAID: Partial<Record<ExecutionState, string>> = {
   restarting: 'starting',
@@ -46,7 +45,7 @@ export function answerOf(
 export interface AbortAnswer {
   /** content of the execute_reply */
   reply: Record<string, unknown>;
-  /** content of an iopub `error`, so that it stands under the cell; null when it was asked for */
+  /** content of an iopub `error` to show under the cell; null for a plain `aborted` reply */
   error: Record<string, unknown> | null;
 }
 
@@ -71,7 +70,7 @@ const NAMES: Partial<Record<AbortEntry['reason'], string>> = {
   drained: 'CellRejected',
 };
 
-/** A display that later ones with the same id replace. */
+/** A display message that later ones with the same id update in place. */
 export function notice(
   session: string,
   parent: Uint8Array,

@@ -19,13 +19,13 @@ export interface DeliveryOptions extends ReplayLimits {
   links: Agents;
   isUp: (host: string) => boolean;
   log: Logger;
-  /** ms for which missing outputs are waited for once their host has sent them again */
+  /** how long to wait for missing outputs after their host has answered a resend request */
   outputWaitMs: number;
   /** the kernel's process asks for what `nbos.status()` shows */
   onStatusAsked: (kernel: LiveKernel, message: JupyterMessage) => void;
 }
 
-/** Output of a kernel's process as an agent numbered it. */
+/** The agent's numbering of an output; see `OutputStreams.arrive`. */
 export interface NumberedOutput {
   member: number;
   seq: number;
@@ -41,13 +41,13 @@ interface Waiter {
   timer: NodeJS.Timeout | undefined;
 }
 
-/** Outputs that are missing before one that has come. */
+/** A run of missing outputs. */
 interface Gap {
-  /** number of the first */
+  /** number of the first missing output */
   readonly seq: number;
-  /** performance.now() of the last request for them */
+  /** performance.now() of the last resend request */
   asked: number;
-  /** and of its host's answer */
+  /** performance.now() of the host's first answer to one */
   answered: number;
 }
 
@@ -57,13 +57,13 @@ const RESEND_AFTER_MS = 100;
 const UNHEARD: ReadonlySet<string> = new Set(['link-lost', 'link-timeout']);
 
 /**
- * Brings what kernels say to their clients: outputs in the order of their numbers and each once, to
- * all; answers to the one who asked; to one who comes back what was missed.
+ * Delivers kernels' messages to clients: outputs to all clients, in order and exactly once, replies
+ * to the requester, and missed messages to a client that reconnects.
  */
 export class Delivery {
   readonly #options: DeliveryOptions;
   readonly #waiters = new Map<LiveKernel, Waiter[]>();
-  /** kernels with outputs that agents have not been told of as seen */
+  /** delivered outputs that are not yet acknowledged to their agents */
   readonly #unseen = new Map<LiveKernel, { member: number; upTo: number }>();
   readonly #gaps = new WeakMap<LiveKernel, Gap>();
   /** the `toldReplied` that all hosts of a kernel were told last */
@@ -77,7 +77,7 @@ export class Delivery {
     this.#budget = new ReplayBudget(options);
   }
 
-  /** The kernel is no more. */
+  /** Releases a deleted kernel's replay buffer. */
   forget({ replay }: LiveKernel): void {
     this.#budget.forget(replay);
   }
@@ -92,7 +92,7 @@ export class Delivery {
 
   output(kernel: LiveKernel, output: NumberedOutput, message: JupyterMessage): void {
     const { member, seq, after, cell } = output;
-    // Only one replica speaks for the kernel; what others print between cells is theirs.
+    // Drop what standbys print, unless a cell still waits for this replica's outputs.
     if (member !== kernel.executor && member !== kernel.front()?.member) {
       const waited = this.#waiters.get(kernel)?.some((waiter) => waiter.member === member);
       if (waited !== true) return;
@@ -103,7 +103,7 @@ export class Delivery {
       this.#gap(kernel, output);
       return;
     }
-    // A run that was given up may go on for a moment; nothing of it is shown.
+    // An aborted run may continue for a moment. Its output is not shown.
     const isGivenUp = kernel.decided.get(cell)?.decision?.type === 'abort';
     if (!isGivenUp) this.#show(kernel, message, output);
     if (isWatched(kernel)) this.#saw(kernel, member);
@@ -125,13 +125,13 @@ export class Delivery {
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
-    // The process has answered a debugger or a subshell beside the running cell.
+    // An `idle` for a debugger or subshell request must not hide that a cell is running.
     const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
     if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
       for (const link of kernel.links) sayState(kernel, link);
   }
 
-  /** Something is missing before this output: the agent has it. */
+  /** Asks the agent to resend the outputs missing before this one, and skips them on timeout. */
   #gap(kernel: LiveKernel, { member, seq, cell }: NumberedOutput): void {
     const from = kernel.streams.expected(member)!;
     const now = performance.now();
@@ -175,19 +175,19 @@ export class Delivery {
     const asked = links.request(host, { t: 'resend-outputs', kernel: kernel.id, from });
     asked.then(answered, (error: NbosError) => {
       log.debug({ err: error, kernel: kernel.id }, 'no resend');
-      // A host that refuses does not have them.
+      // Any other error is an answer: the host does not have the outputs.
       if (UNHEARD.has(error.code)) failed();
       else answered();
     });
   }
 
-  /** A new replica or a restarted agent does not know which replies a next gateway must not repeat. */
+  /** Tells a new replica or restarted agent which replies the next gateway must not repeat. */
   tellReplied({ id, toldReplied: replied }: LiveKernel, host: string): void {
     if (replied > 0)
       this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
   }
 
-  /** An agent is back: asks for the outputs that it could not send while it had no link. */
+  /** Asks a reconnected agent for the outputs that it could not send while it had no link. */
   catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
     if (kernel.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
     if (member !== kernel.executor) return;
@@ -198,7 +198,7 @@ export class Delivery {
     if (outputs.next > from) this.resend(kernel, member, from);
   }
 
-  /** To all clients on iopub; kept for those that come back. */
+  /** Sends a message to all clients on iopub, and buffers it for replay. */
   broadcast(kernel: LiveKernel, message: JupyterMessage, cell = -1, known = false): void {
     const entry = this.#budget.add(kernel.replay, {
       channel: 'iopub',
@@ -214,15 +214,16 @@ export class Delivery {
     this.broadcast(kernel, statusMessage(kernel.id, state, parent), cell);
   }
 
-  /** Ends a request that the gateway has answered itself: clients wait for its `idle`. */
+  /** Sends the `idle` that clients expect after a request that the gateway answered itself. */
   idle(kernel: LiveKernel, link: ClientLink, parent: Uint8Array): void {
     link.client.send('iopub', statusMessage(kernel.id, 'idle', parent));
     sayState(kernel, link);
   }
 
   /**
-   * An answer to one client: the connection that asked, else the same client connected anew, else,
-   * because it may be a reloaded page, all; kept for the asker.
+   * Sends a reply to the connection that asked, or else to its session's new connection. Failing
+   * that, a cell's reply goes to all clients, since one may be the reloaded page. The reply is also
+   * buffered for replay to the asker.
    */
   answer(
     kernel: LiveKernel,
@@ -286,7 +287,7 @@ export class Delivery {
     return false;
   }
 
-  /** The client has entries up to `received` for sure: it gets those after it when it comes back. */
+  /** Disconnects a client. If it reconnects, it gets the replay entries after `received`. */
   detach(kernel: LiveKernel, link: ClientLink, received = link.position): void {
     if (!link.open) return;
     link.open = false;
@@ -310,12 +311,12 @@ export class Delivery {
     const waiters = this.#waiters.get(kernel) ?? [];
     this.#waiters.set(kernel, waiters);
     waiters.push(waiter);
-    // Usually they are just behind; asked for when they are not.
+    // Outputs are usually just behind, so wait a moment before asking for a resend.
     waiter.timer = setTimeout(() => this.#ask(kernel, waiter), RESEND_AFTER_MS);
   }
 
   /**
-   * Once their host has answered, outputs come at once or never. Until then its link may be down.
+   * Requests a resend. Retries while the host is unreachable, and times out once it has answered.
    */
   #ask(kernel: LiveKernel, waiter: Waiter): void {
     if (!this.#mayCome(kernel, waiter)) {
@@ -350,7 +351,7 @@ export class Delivery {
       if (waiter.member === member && this.#has(kernel, waiter)) this.#release(kernel, waiter);
   }
 
-  /** A host is gone: what it had not sent does not come. */
+  /** Stops waiting for outputs from a lost host. */
   hostLost(kernel: LiveKernel, member: number): void {
     for (const waiter of [...(this.#waiters.get(kernel) ?? [])])
       if (waiter.member === member) this.#release(kernel, waiter);
@@ -366,7 +367,7 @@ export class Delivery {
     this.#end(kernel, waiter);
   }
 
-  /** What is missing is said in its place. */
+  /** Ends the wait, with a note under the cell if outputs are missing. */
   #end(kernel: LiveKernel, waiter: Waiter): void {
     const { cell, member, lastOutput, done } = waiter;
     if (!this.#has(kernel, waiter)) {
@@ -384,18 +385,18 @@ export class Delivery {
     this.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
   }
 
-  /** Clients have what came from this replica: its agent is told soon, many outputs at once. */
+  /** Schedules a batched acknowledgement to the agent that clients have this replica's outputs. */
   #saw(kernel: LiveKernel, member: number): void {
     const next = kernel.streams.expected(member);
     if (next === undefined) return;
-    // Counted now: when the agent is told, the clients may be gone and more may have come.
+    // Take the number now: by the flush, clients may have left and more outputs may have come.
     this.#unseen.set(kernel, { member, upTo: next - 1 });
     if (this.#flushing !== undefined) return;
     const wait = Math.max(0, this.#flushAt + SEEN_GAP_MS - performance.now());
     this.#flushing = setTimeout(() => this.#flush(), wait);
   }
 
-  /** The reply of a cell has left: told even when it had no outputs. */
+  /** Acknowledges that a cell's reply was delivered, even if the cell had no outputs. */
   replied(kernel: LiveKernel, member: number): void {
     if (!isWatched(kernel)) return;
     kernel.noteReplied();
@@ -410,7 +411,7 @@ export class Delivery {
       const isNew = replied > (this.#shared.get(kernel) ?? 0);
       this.#shared.set(kernel, replied);
       const seen = { t: 'outputs-seen' as const, kernel: id, replied };
-      // Standbys are told too: without the executor's host, a next gateway would repeat replies.
+      // Tell standbys too, or the next gateway would repeat replies if the executor's host is lost.
       for (const each of kernel.members.values())
         if (each.member === member) this.#options.links.tell(each.host, { ...seen, upTo });
         else if (isNew) this.#options.links.tell(each.host, { ...seen, upTo: -1 });
@@ -419,13 +420,13 @@ export class Delivery {
   }
 }
 
-/** Clients take the `idle` of any request for the state of the kernel, so that is said again. */
+/** Repeats the kernel's state, because clients treat the `idle` of any request as that state. */
 function sayState({ id, state, cells }: LiveKernel, { client }: ClientLink): void {
   const [first] = cells.values();
   if (state !== 'idle') client.send('iopub', statusMessage(id, state, first && headerOf(first)));
 }
 
-/** Whether a client is there that gets what the kernel says. */
+/** Whether the kernel has a connected client that is responsive. */
 function isWatched({ links }: LiveKernel): boolean {
   for (const { client } of links) if (!client.isAway) return true;
   return false;

@@ -3,19 +3,19 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 
-/** What a client that was here before has missed; for one that was not, the running cell. */
+/** The entries that a returning client has missed. A new client gets those of the running cell. */
 export function missedBy(kernel: LiveKernel, session: string): ReplayEntry[] {
   const position = session === '' ? undefined : kernel.positions.get(session);
   if (position === undefined) {
     return kernel.running === undefined ? [] : [...kernel.replay.ofCell(kernel.running.cell)];
   }
-  // It was a client of the gateway before this one, and got from it what that one told as seen.
+  // Position -1 marks a client of the previous gateway, which already has the `known` entries.
   return [...kernel.replay.after(position)].filter(
     ({ to, known }) => (to === '' || to === session) && (position !== -1 || !known),
   );
 }
 
-/** Tells a client that comes back where what it missed is not kept any more. */
+/** A note for a returning client if some of the messages that it missed were evicted. */
 export function droppedNote(kernel: LiveKernel, session: string): JupyterMessage | undefined {
   const { running, replay, positions } = kernel;
   const position = positions.get(session) ?? -1;

@@ -3,9 +3,9 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelClient } from '../kernels/service.ts';
 
 /**
- * A client that gets every message of the kernel with the same `header.session`, whichever replica
- * or gateway wrote it. JupyterLab takes another session for a restarted kernel, and then silently
- * drops widget messages that it has not handled yet.
+ * Wraps a client so that all messages have the same `header.session`, whichever replica or gateway
+ * wrote them. JupyterLab treats a new session as a restarted kernel, and silently drops the widget
+ * messages that it has not handled yet.
  */
 export function inOneSession(kernel: LiveKernel, client: KernelClient): KernelClient {
   return {
@@ -26,7 +26,7 @@ export function inOneSession(kernel: LiveKernel, client: KernelClient): KernelCl
   };
 }
 
-/** Made from what the kernel's log holds, so that the next gateway finds the same. */
+/** Derived from the kernel's log, so that the next gateway computes the same value. */
 function sessionOf({ id, resetAt }: LiveKernel): string {
   return resetAt === 0 ? id : `${id}-${resetAt}`;
 }

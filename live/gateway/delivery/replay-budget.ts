@@ -6,16 +6,16 @@ export type ReplayLimits = Pick<
   'replayBytes' | 'kernelReplayBytes' | 'kernelReplayMessages'
 >;
 
-/** Dropped at once, so that not every further message looks at all buffers. */
+/** Entries evicted in one batch, because each batch scans all buffers. */
 const ENTRIES_AT_ONCE = 256;
-/** Room is made down to this share of the budget. */
+/** Eviction stops at this share of the budget. */
 const KEPT_SHARE = 0.9;
 
-/** What the replay buffers may take, each and together. The oldest messages go first. */
+/** Enforces the replay buffers' limits, per kernel and in total. Evicts the oldest first. */
 export class ReplayBudget {
   readonly #limits: ReplayLimits;
   readonly #buffers = new Set<ReplayBuffer>();
-  /** at least what the buffers hold: they drop entries by themselves */
+  /** an upper bound on the total size, since buffers also drop entries themselves */
   #bytes = 0;
 
   constructor(limits: ReplayLimits) {

@@ -16,7 +16,7 @@ export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly Note
 /** By cell: the number of the latest cell under which its outputs were shown again. */
 const shownUnder = new WeakMap<Cell, number>();
 
-/** What `nbos.output(n)` in a running cell shows: outputs of an earlier one, in its own name. */
+/** Implements `nbos.output(n)`: an earlier cell's outputs, as outputs of the running cell. */
 export function shownAgain(
   kernel: LiveKernel,
   asked: JupyterMessage,
@@ -26,7 +26,7 @@ export function shownAgain(
   const cell = [...kernel.known.values()].find((each) => each.count === count);
   const note = (text: string): JupyterMessage => streamNote(text, asked.parent, kernel.id);
   if (cell === undefined) return [note(`NotebookOS: the output of cell ${count} is not kept.\n`)];
-  // Each call may cost the gateway's loop megabytes of work, and a cell can call in a loop.
+  // Show each only once per cell: it can mean megabytes of work, and a cell can call in a loop.
   if (by <= (shownUnder.get(cell) ?? -1))
     return [note(`NotebookOS: the output of cell ${count} is shown above.\n`)];
   shownUnder.set(cell, by);
@@ -35,7 +35,7 @@ export function shownAgain(
   return outputs.map((output) => messageFor(kernel, output, asked.parent));
 }
 
-/** A result is shown as a display: the asking cell has a result of its own. */
+/** An execute_result becomes display_data, because the asking cell has a result of its own. */
 function messageFor(
   kernel: LiveKernel,
   output: NotebookOutput,

@@ -1,6 +1,6 @@
 const SAMPLE_MS = 600_000;
 const WINDOW_MS = 86_400_000;
-/** Growth over less time says nothing of days. */
+/** Least span of samples that a forecast needs. */
 const LEAST_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 
@@ -9,11 +9,11 @@ interface Sample {
   readonly freeBytes: number;
 }
 
-/** Tells from how a disk has filled in the last day when it will be full. */
+/** Forecasts when a disk will be full, from its growth over the last day. */
 export class DiskForecast {
   readonly #samples: Sample[] = [];
 
-  /** `at` in ms of any clock that only goes on; `freeBytes` -1: not known */
+  /** `at` is in ms on a monotonic clock. `freeBytes` is -1 if unknown. */
   add(at: number, freeBytes: number): void {
     const last = this.#samples.at(-1);
     if (freeBytes < 0 || (last !== undefined && at - last.at < SAMPLE_MS)) return;
@@ -21,7 +21,7 @@ export class DiskForecast {
     while (at - this.#samples[0]!.at > WINDOW_MS) this.#samples.shift();
   }
 
-  /** Days from the last sample on; infinite when it does not fill, or nobody can tell yet. */
+  /** Days from the last sample until full; Infinity if not filling, or if samples are too few. */
   daysLeft(): number {
     const samples = this.#samples;
     const [first, last] = [samples[0], samples.at(-1)];
@@ -32,7 +32,7 @@ export class DiskForecast {
   }
 }
 
-/** Of the line with the least squares: files that come and go hardly bend it. */
+/** Least-squares slope in bytes per ms, which short-lived files hardly affect. */
 function slopeOf(samples: readonly Sample[]): number {
   const meanAt = samples.reduce((sum, { at }) => sum + at, 0) / samples.length;
   const meanFree = samples.reduce((sum, each) => sum + each.freeBytes, 0) / samples.length;

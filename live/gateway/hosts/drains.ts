@@ -9,9 +9,9 @@ const FILE = 'drained-hosts.json';
 const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()).readonly() });
 
 /**
- * Hosts that an operator has taken out of service. Core empties them and gives them back; one that
- * comes back later is taken out of service again. A host whose agent was asked to end is emptied in
- * the same way, until an agent says hello from there again.
+ * Hosts that an operator has drained. Core empties and releases them, and drains them again if they
+ * reconnect. A host whose agent is shutting down is drained too, until an agent connects from it
+ * again.
  */
 export class Drains {
   readonly #ids = new Set<string>();
@@ -28,13 +28,13 @@ export class Drains {
     return this.#ids.has(id);
   }
 
-  /** Whether it gets no work. One that has replicas yet needs a place, so that they can leave. */
+  /** Whether to keep the host out of core. A drained host with replicas is let in to be emptied. */
   keepsOut({ id, hello }: LiveHost): boolean {
     if (this.#leaving.has(id)) return true;
     return this.#ids.has(id) && (hello === undefined || hello.kernels.length === 0);
   }
 
-  /** What was so before. */
+  /** Restores the drained hosts after a gateway restart. */
   recall(ids: readonly string[]): void {
     for (const id of ids) this.#ids.add(id);
   }
@@ -51,14 +51,14 @@ export class Drains {
     this.#ask(host, false);
   }
 
-  /** Its agent was asked to end. */
+  /** Drains a host whose agent is shutting down. */
   leaves(host: LiveHost): void {
     if (this.#leaving.has(host.id)) return;
     this.#leaving.add(host.id);
     this.#ask(host, true);
   }
 
-  /** Its agent was asked to end, and replicas are on their way from it to other hosts. */
+  /** Whether the host's agent is shutting down and replicas are migrating away from it. */
   isMovedFrom({ id, number }: LiveHost): boolean {
     if (!this.#leaving.has(id)) return false;
     return this.#loop.core.state.sessions.some((session) =>
@@ -66,12 +66,12 @@ export class Drains {
     );
   }
 
-  /** An agent has started there. */
+  /** Ends the drain that `leaves` began, because an agent has connected from the host. */
   returns(host: LiveHost): void {
     if (this.#leaving.delete(host.id) && !this.#ids.has(host.id)) this.#ask(host, false);
   }
 
-  /** The host has a place in the cluster: to be emptied. */
+  /** Drains a host that has come up in core, if it is marked as drained. */
   cameUp(host: LiveHost): void {
     const { state } = this.#loop.core.state.hosts[host.number] ?? {};
     if (this.#ids.has(host.id) && state === 'up') this.#ask(host, true);
@@ -83,8 +83,8 @@ export class Drains {
 }
 
 /**
- * Keeps in a file which hosts are out of service. Without it they are all in service again. Returns
- * what is to be told of every change.
+ * Loads the drained hosts from a file. If the file is lost, all hosts return to service. Returns
+ * the function that saves each change.
  */
 export function rememberDrains(
   folder: string,

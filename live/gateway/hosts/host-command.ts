@@ -8,21 +8,21 @@ import { isOverWithin } from '../../within.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
 export interface HostCommandOptions {
-  /** absolute path of a program of the user: run as PATH up HOST, PATH down HOST */
+  /** absolute path of the operator's program, run as PATH up HOST or PATH down HOST */
   path: string;
   hosts: KnownHosts;
   log: Logger;
-  /** where the user's settings for it come from */
+  /** the gateway's environment, of which the program inherits a part */
   outer: NodeJS.ProcessEnv;
-  /** ms that one run may take */
+  /** timeout of one run */
   runMs: number;
 }
 
-/** between being asked to end and being ended */
+/** grace period between SIGTERM and SIGKILL */
 const END_MS = 2_000;
 const MOST_LINES = 200;
 const LINE_LENGTH = 500;
-/** What the command inherits: nothing that opens this system, and the user's settings for it. */
+/** Variables that the command inherits, besides NBOS_PROVISION_*. None is a NotebookOS secret. */
 const INHERITED = [
   ...['PATH', 'HOME', 'USER', 'LOGNAME', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'XDG_RUNTIME_DIR'],
   ...['SSH_AUTH_SOCK', 'DOCKER_HOST'],
@@ -30,12 +30,12 @@ const INHERITED = [
 const OWN_PREFIX = 'NBOS_PROVISION_';
 
 /**
- * A program of the user that starts and ends machines, and has an agent on them join. No shell
- * reads its arguments. A run that fails or takes too long is ended with all that it started.
+ * Provisions hosts with the operator's program, which starts or stops a machine and its agent. It
+ * runs without a shell. A run that times out or is aborted is killed with its process group.
  */
 export class HostCommand implements Provisioner {
   readonly #options: HostCommandOptions;
-  /** hosts that a run brings up right now */
+  /** hosts that are being brought up */
   readonly #coming = new Set<string>();
 
   /** @throws NbosError file-not-found */
@@ -71,7 +71,7 @@ export class HostCommand implements Provisioner {
     }
   }
 
-  /** Waits for the hello of its agent; a machine that stays silent is given back. */
+  /** Waits for the agent's hello. Takes the machine down again if none comes. */
   async #heard(host: string, signal: AbortSignal): Promise<void> {
     const { hosts, log, path } = this.#options;
     if (await hosts.until(() => hosts.isHeard(host), signal)) return;
@@ -93,7 +93,7 @@ export class HostCommand implements Provisioner {
   async #run(word: 'up' | 'down', host: string, signal: AbortSignal): Promise<void> {
     const { path, outer, runMs, log } = this.#options;
     const what = `${path} ${word} ${host}`;
-    // A group of its own, so that it can be ended with all that it started.
+    // Its own process group, so that it can be killed together with its children.
     const child = spawn(path, [word, host], {
       env: allowed(outer),
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -114,7 +114,7 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(outer).filter(([name]) => isAllowed(name)));
 }
 
-/** Tells the first lines. What it leaves behind may go on to write, and must not fail for it. */
+/** Logs the first lines, and keeps reading so that background children can still write. */
 function report(stream: Readable & { unref?: () => void }, tell: (line: string) => void): void {
   let lines = 0;
   createInterface({ input: stream }).on('line', (line) => {
@@ -124,7 +124,7 @@ function report(stream: Readable & { unref?: () => void }, tell: (line: string) 
   stream.unref?.();
 }
 
-/** 'exit 0', how else it ended, or 'late' when it had to be ended. */
+/** Returns 'exit N', a signal name, a spawn error, or 'late' if the child had to be killed. */
 async function endOf(child: ChildProcess, stop: AbortSignal): Promise<string> {
   const ended = new Promise<string>((resolve) => {
     child.once('error', (error) => resolve(error.message));
@@ -147,6 +147,6 @@ function signalGroup({ pid }: ChildProcess, signal: NodeJS.Signals): void {
   try {
     process.kill(-pid, signal);
   } catch {
-    // All of it has ended.
+    // The whole group has already exited.
   }
 }

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
-/** Hosts whose agents are there all the time: some have work, the others wait until they do. */
+/** A provisioner for hosts whose agents are always connected: spare ones wait until needed. */
 export class HostPool implements Provisioner {
   readonly #hosts: KnownHosts;
 
@@ -22,7 +22,7 @@ export class HostPool implements Provisioner {
     );
   }
 
-  /** It stays connected; nothing is left to be done on it. */
+  /** Nothing to do: the host stays connected. */
   disable(): Promise<void> {
     return Promise.resolve();
   }

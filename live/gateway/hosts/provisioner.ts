@@ -1,26 +1,25 @@
 /**
- * How hosts come and go when the scheduler asks for more or gives one back. Whatever it does, a
- * host counts as up once its agent has said hello, and it is given back only when no kernel has a
- * replica there.
+ * Starts and stops hosts when the scheduler asks for one or releases one. A host counts as up once
+ * its agent has said hello, and is stopped only when no kernel has a replica there.
  */
 export interface Provisioner {
   /**
-   * Brings one more host and resolves with its id once its agent is heard.
-   * @throws NbosError provision-failed; also, soon, when the signal says so
+   * Brings up one more host, and resolves with its id once its agent is connected.
+   * @throws NbosError provision-failed, also promptly after `signal` aborts
    */
   enable(signal: AbortSignal): Promise<{ host: string }>;
   /** The host is not needed any more. @throws NbosError provision-failed, as above */
   disable(host: string, signal: AbortSignal): Promise<void>;
 }
 
-/** What a provisioner is told of the hosts that there are. */
+/** A provisioner's view of the hosts. */
 export interface KnownHosts {
-  /** ids of hosts whose agents are heard and that have no work, so that they could take some */
+  /** ids of connected hosts that are unused and could take work */
   free(): string[];
-  /** ids of hosts that are known, not heard, and not kept out of service */
+  /** ids of hosts that are neither connected nor drained */
   silent(): string[];
   isHeard(host: string): boolean;
-  /** Resolves with true once `holds`, and with false when the signal aborts before. */
+  /** Resolves with true once `holds()` is true, or with false if the signal aborts first. */
   until(holds: () => boolean, signal: AbortSignal): Promise<boolean>;
   /** one line about each host, for messages */
   described(): string;

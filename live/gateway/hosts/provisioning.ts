@@ -8,9 +8,9 @@ import type { KnownHosts, Provisioner } from './provisioner.ts';
 export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
   hosts: Hosts;
   drains: Drains;
-  /** undefined where hosts are as many as they are: those that are wanted are waited for */
+  /** undefined if the set of hosts is fixed: the gateway then just waits for hosts to connect */
   provisioner: ((hosts: KnownHosts) => Provisioner) | undefined;
-  /** hosts at once */
+  /** most hosts at once */
   most: number;
   /** resolves when it is known which hosts have kernels */
   recovered: () => Promise<void>;
@@ -18,12 +18,12 @@ export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'li
   isDiscardingOn: (host: string) => boolean;
 }
 
-/** Has hosts come when core asks for them and go when it gives them back. */
+/** Acquires hosts when core asks for them, and stops them when core releases them. */
 export class Provisioning {
   readonly #options: ProvisioningOptions;
   readonly #provisioner: Provisioner | undefined;
   readonly #closing = new AbortController();
-  /** hosts that are on their way out */
+  /** hosts that the provisioner is stopping */
   readonly #leaving = new Set<string>();
   #failures = 0;
   #ready: Promise<void> | undefined;
@@ -53,12 +53,12 @@ export class Provisioning {
     return this.#provisioner !== undefined && !(this.#provisioner instanceof HostPool);
   }
 
-  /** Whether the host may have work. */
+  /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean {
     return !this.#leaving.has(host.id) && !this.#options.drains.keepsOut(host);
   }
 
-  /** Known hosts first; where hosts join, there may be more than are known. */
+  /** Ids of hosts that could be started: known ones first, then h1, h2, … up to `most`. */
   #silent(): string[] {
     const { hosts, drains, most } = this.#options;
     const known = hosts.all().map(({ id }) => id);
@@ -84,8 +84,8 @@ export class Provisioning {
     const { hosts, recovered, limits } = this.#options;
     const { recoveryMs, provisionMs, backoffMs, mostBackoffMs } = limits;
     const closing = { signal: this.#closing.signal };
-    // Hosts that a gateway before this one had are there already, and will say so.
-    // Agents need a moment to find the gateway, and others are waited for after the first.
+    // Provision nothing until the previous gateway's hosts have had time to reconnect: one
+    // `recoveryMs` for the first agent, and one for the others.
     this.#ready ??= Promise.race([recovered(), sleep(2 * recoveryMs, undefined, closing)]);
     await this.#ready;
     if (!hosts.isWanted(number)) return;
@@ -99,13 +99,13 @@ export class Provisioning {
     // A gateway that exits gives no host a number, so this loop would spin.
     while (hosts.isWanted(number) && !closing.signal.aborted) {
       await provisioner.enable(signal);
-      // Another number that is wanted may have got it.
+      // The host may go to another wanted number, so loop.
       hosts.match();
     }
     this.#failures = 0;
   }
 
-  /** Core gives a host back. */
+  /** Core releases a host. */
   released(number: number): void {
     const { loop, hosts, log } = this.#options;
     const host = hosts.byNumber(number);
@@ -124,12 +124,12 @@ export class Provisioning {
     const isEmpty = (): boolean => !isDiscardingOn(host.id) && this.#kernelsOn(host).length === 0;
     await waiters.until(isEmpty, releaseMs, this.#closing.signal);
     this.#closing.signal.throwIfAborted();
-    // Lost meanwhile: core knows.
+    // The host was lost meanwhile, and core has been told.
     if (host.number !== number) return;
     hosts.unbind(host);
     const kernels = this.#kernelsOn(host);
     if (kernels.length > 0) {
-      // It may be the last to have them: once it has reported, it is offered again.
+      // It may hold the only copies, so keep it running. It is offered again when it reports.
       log.warn({ host: host.id, kernels }, 'a host was not rid of its replicas in time: it stays');
       loop.post({ kind: 'host-released', host: number });
       return;
@@ -145,14 +145,14 @@ export class Provisioning {
     loop.post({ kind: 'host-released', host: number });
   }
 
-  /** ids of kernels that have a member of their log there */
+  /** Ids of the kernels that have a replica on the host. */
   #kernelsOn({ id }: LiveHost): string[] {
     return [...this.#options.table]
       .filter((kernel) => [...kernel.members.values()].some(({ host }) => host === id))
       .map((kernel) => kernel.id);
   }
 
-  /** A host is heard and core has no use for it; with kernels on it, it is offered. */
+  /** Handles a connected host that core does not use. One with kernels is offered to core. */
   idle(host: LiveHost): void {
     const { drains, hosts, loop } = this.#options;
     if (this.#provisioner === undefined || this.#leaving.has(host.id)) return;
@@ -164,7 +164,7 @@ export class Provisioning {
       host.note = 'not needed now';
   }
 
-  /** An operator wants the host to have work. */
+  /** Offers core a host that an operator has enabled. */
   enable(host: LiveHost): void {
     const { hosts, loop } = this.#options;
     hosts.match();

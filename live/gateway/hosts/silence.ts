@@ -6,9 +6,9 @@ import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
 
 /**
- * Whether any kernel still waits for a host that has fallen silent. If so, gives up the replicas
- * that have been waited for long enough: a kernel whose cell has run there for hours waits for
- * minutes, and does not make the others on that host wait as long.
+ * Whether any kernel still waits for a silent host. If so, gives up the replicas whose own grace
+ * period is over: a cell that has run for hours gets minutes, but the host's other kernels need not
+ * wait as long.
  */
 export function isAwaited(
   { loop, table, limits }: Uses<'loop' | 'table' | 'limits'>,

@@ -7,9 +7,9 @@ import type { LiveHost } from './hosts.ts';
 type Parts = Uses<'loop' | 'table' | 'log'>;
 
 /**
- * Takes GPUs that agents find unfit out of core's books, and puts them back. The books say how many
- * GPUs a cell has, and the agent chooses which. So the gateway can take any free GPU of the host
- * out of the books, and no cell is lost. Only a dead GPU that a cell has takes that cell with it.
+ * Excludes in core the GPUs that agents report as unusable, and restores those that recover. Core
+ * decides how many GPUs a cell gets and the agent chooses which, so any free device can be excluded
+ * without losing a cell. Only a dead GPU that is in use ends its cell.
  */
 export function excludeUnfit(parts: Parts, host: LiveHost, unfit: readonly UnfitGpu[]): void {
   const { loop, log } = parts;
@@ -47,20 +47,20 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
     }
   const booked = state.hosts[host];
   if (booked === undefined) return -1;
-  // Core ends a suspended cell with its card.
+  // Excluding a GPU that a suspended cell waits for would end that cell.
   const awaited = awaitedCards(state, booked);
   const spared = cause === 'dead' ? awaited & ~(1 << gpu) : awaited;
   const free = devicesIn(booked.freeDevices & ~spared);
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);
 }
 
-/** What has ended a cell when core's books lost this device of the host. */
+/** Describes the GPU failure for which this device was excluded in core, or ''. */
 export function lossOf({ id, unfit }: LiveHost, device: number): string {
   const found = [...unfit.values()].find((each) => each.device === device);
   return found === undefined ? '' : `GPU ${found.gpu} of ${id} failed (${found.reason})`;
 }
 
-/** For people who look at the host. */
+/** Describes the host's unusable GPUs, for its status. */
 export function unfitNote({ unfit }: LiveHost): string {
   return Array.from(unfit.values(), ({ gpu, device, reason }) =>
     device === -1

@@ -20,7 +20,7 @@ export function shaped<Shape extends z.ZodType>(value: unknown, shape: Shape): z
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;
   const place = issue?.path.join('.') || 'body';
-  // The words of Jupyter's server, which clients show.
+  // Same wording as Jupyter Server, because clients show it.
   const missing = issue?.code === 'invalid_type' && issue.message.endsWith('received undefined');
   throw new Refusal(
     400,

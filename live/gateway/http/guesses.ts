@@ -1,9 +1,9 @@
 import { isIPv4 } from 'node:net';
 import type { HttpLimits } from './limits.ts';
 
-/** Addresses that are remembered; beyond that the one that has been quiet longest is forgotten. */
+/** Most addresses tracked. Beyond that, the least recently seen is forgotten. */
 const MOST_ADDRESSES = 10_000;
-/** Longer ones are nobody's that could be guessed. */
+/** Secrets are truncated to this length: longer tokens cannot be guessed anyway. */
 const SECRET_CHARS = 64;
 
 interface Wrong {
@@ -13,8 +13,8 @@ interface Wrong {
 }
 
 /**
- * Wrong tokens by the address that they came from. A client that goes on with an old token is no
- * guesser: the same one counts once.
+ * Throttles token guessing by client address. A repeated wrong token counts only once, so a client
+ * that retries with an old token is not throttled.
  */
 export class Guesses {
   readonly #limits: Pick<HttpLimits, 'guesses' | 'guessesMs'>;
@@ -47,7 +47,7 @@ export class Guesses {
   }
 }
 
-/** Whoever has one IPv6 address has the 2⁶⁴ of its network. */
+/** Groups IPv6 addresses by their /64, because one client usually controls all of it. */
 function networkOf(address: string): string {
   const plain = address.replace(/^::ffff:(?=\d+\.)/i, '').replace(/%.*$/, '');
   if (isIPv4(plain) || !plain.includes(':')) return plain;

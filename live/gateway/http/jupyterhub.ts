@@ -5,7 +5,7 @@ import type { Pass, Users } from '../users.ts';
 import type { HttpLimits } from './limits.ts';
 import { forbidden, Refusal, unavailable } from './responses.ts';
 
-/** Shorter ones could be found out by trying, so the hub is not asked about them. */
+/** The hub is not asked about shorter tokens, which could be guessed. */
 const TOKEN = /^[\x21-\x7e]{24,256}$/;
 const RECORD_DAYS = 1;
 const OWNER = z.object({
@@ -22,18 +22,18 @@ export interface HubSettings {
   trustsAdmins: boolean;
 }
 
-/** Whose a token is, why it lets nobody in, or undefined when the hub does not know it. */
+/** The token's owner, a refusal, or undefined if the hub does not know the token. */
 type Answer = { name: string; admin: boolean } | Refusal | undefined;
 
 interface Remembered {
   answer: Promise<Answer>;
   /** ms since the epoch */
   until: number;
-  /** it was a user's when the hub answered last */
+  /** the token was valid at the hub's last answer */
   wasRight: boolean;
 }
 
-/** Asks a JupyterHub whose its tokens are, and remembers the answers for a moment. */
+/** Authenticates tokens against a JupyterHub, and caches the answers briefly. */
 export class JupyterHub {
   readonly #settings: HubSettings;
   readonly #users: Users;
@@ -48,7 +48,7 @@ export class JupyterHub {
     this.#limits = limits;
   }
 
-  /** Whom a token lets in. `mayAsk`: else the hub is asked only about those that it knew before. */
+  /** Authenticates a token. Unless `mayAsk`, only tokens that were valid before are checked. */
   async passOf(token: string, mayAsk: boolean): Promise<Pass | Refusal | undefined> {
     const owner = await this.#ownerOf(token, mayAsk);
     if (owner === undefined || owner instanceof Refusal) return owner;
@@ -76,7 +76,7 @@ export class JupyterHub {
     const [oldest = ''] = this.#answers.keys();
     if (this.#answers.size > this.#limits.hubAnswers) this.#answers.delete(oldest);
     const found = await asked.answer;
-    // It may answer the next time.
+    // Do not cache a failure of the hub.
     if (found instanceof Refusal && found.status === 503) asked.until = 0;
     else asked.wasRight = found !== undefined && !(found instanceof Refusal);
     return found;
@@ -87,7 +87,7 @@ export class JupyterHub {
     try {
       const response = await fetch(`${this.#settings.api}/user`, {
         headers: { authorization: `token ${token}` },
-        // The token is for the hub alone.
+        // Never send the token on to a redirect's target.
         redirect: 'manual',
         signal: AbortSignal.timeout(this.#limits.hubWaitMs),
       });
@@ -117,8 +117,9 @@ export class JupyterHub {
 }
 
 /**
- * Services and other people's servers hold tokens of a user as well, which only say who visits
- * them. Whoever may use a user's notebook server can run code as that user anyway.
+ * Whether a scope grants access to the user's notebook servers, which allows running code as the
+ * user anyway. Services and other people's servers also hold user tokens, but those only identify a
+ * visitor.
  */
 function opensServersOf(name: string, scope: string): boolean {
   const [what, whose] = scope.split('!');

@@ -1,4 +1,4 @@
-/** Bytes of requests and WebSocket messages that are still arriving, counted for each user. */
+/** Limits the bytes of each user's requests and WebSocket messages that are still arriving. */
 export class Receiving {
   readonly #mostBytes: number;
   readonly #byUser = new Map<string, number>();
@@ -7,7 +7,7 @@ export class Receiving {
     this.#mostBytes = mostBytes;
   }
 
-  /** The share of one request or connection. */
+  /** A counter for one request or connection. */
   shareOf(user: string): Share {
     let own = 0;
     const add = (bytes: number): boolean => {
@@ -26,8 +26,8 @@ export class Receiving {
 const ALWAYS_BYTES = 16_384;
 
 export interface Share {
-  /** False when the user has too much under way: the caller gives up, and releases its share. */
+  /** Returns false if the user is over the limit. The caller must then give up and release. */
   add(bytes: number): boolean;
-  /** So many bytes are no longer held; by default all. */
+  /** Releases `bytes`, or by default the whole share. */
   release(bytes?: number): void;
 }

@@ -10,7 +10,7 @@ export interface ApiEnvironment {
   Bindings: HttpBindings;
   Variables: {
     user: User;
-    /** which of the user's tokens was shown */
+    /** label of the token that authenticated the request */
     label: string;
     basePath: string;
     route: string;
@@ -23,12 +23,12 @@ export type ApiContext = Context<ApiEnvironment>;
 export interface Route {
   method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   path: string;
-  /** only an admin may */
+  /** restricts the route to admins */
   admin?: boolean;
   handle: (context: ApiContext) => Response | Promise<Response>;
 }
 
-/** An answer that is no success, thrown by whoever finds out; Jupyter's form of errors. */
+/** An HTTP error response in Jupyter's format. Any handler may throw it. */
 export class Refusal extends Error {
   readonly status: ContentfulStatusCode;
   readonly reason: string | null;
@@ -57,7 +57,7 @@ export class Refusal extends Error {
   }
 }
 
-/** Codes whose answer is not 500. */
+/** HTTP status by error code. All other codes give 500. */
 const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
   'message-invalid': 400,
   'request-invalid': 400,
@@ -78,7 +78,7 @@ const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
   'change-refused': 409,
 };
 
-/** Whatever was thrown, as a Refusal; what nobody expected is logged and not told. */
+/** Converts any error to a Refusal. Unexpected errors are logged and hidden from the client. */
 export function refusalOf(error: unknown, log: Logger): Refusal {
   if (error instanceof Refusal) return error;
   if (error instanceof NbosError) {
@@ -98,7 +98,7 @@ export function refuse(context: ApiContext, refusal: Refusal): Response {
   return context.json(refusal.body, refusal.status, refusal.headers);
 }
 
-/** 403 for none or a wrong token. */
+/** 403 for a missing or wrong token. */
 export function forbidden(
   message = 'Forbidden',
   hint = 'Send the token as "Authorization: token TOKEN", or as ?token=TOKEN.',

@@ -7,7 +7,7 @@ export function withoutSecret(path: string): { secret: string; path: string } {
   return { secret: prefix[1]!, path: path.slice(prefix[0].length) || '/' };
 }
 
-/** The path that routes are found by: without secret, and without a slash at the end. */
+/** The path used for routing: without the secret prefix and the trailing slash. */
 export function routingPath(path: string): string {
   const bare = withoutSecret(path).path;
   return bare.length > 1 && bare.endsWith('/') ? bare.slice(0, -1) : bare;
@@ -25,8 +25,8 @@ export function isLoopback(host: string): boolean {
 }
 
 /**
- * A page of another site can make a browser ask a loopback server under a name of its own (DNS
- * rebinding): on loopback, only names of the loopback itself are answered.
+ * Guards against DNS rebinding, by which another site's page reaches a loopback server under its
+ * own host name: only loopback names are accepted.
  */
 export function hostAllowed(hostHeader: string): boolean {
   const name = hostHeader.replace(/:\d+$/, '').toLowerCase();

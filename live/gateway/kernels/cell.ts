@@ -9,17 +9,17 @@ import type { ClientLink } from './service.ts';
  *                    ▲───────────┴──────────┘ the executor could not take it: nothing of it ran
  */
 export type CellState =
-  /** its SUBMIT is on its way into the log, often together with its START */
+  /** its SUBMIT is being proposed, often together with its START */
   | 'received'
-  /** the log has it, so it will be answered whatever fails; the scheduler looks for a place */
+  /** it is in the log, so it will be answered despite failures; the scheduler is placing it */
   | 'accepted'
-  /** it has a place; its START is on its way, or the cell before it must be answered first */
+  /** it is placed; its START is being proposed, or waits for the previous cell's answer */
   | 'waiting'
   /** the log has its START: it runs on that replica or nowhere */
   | 'running'
-  /** the log has its END or ABORT; what it did is being saved, its last outputs are on their way */
+  /** the log has its END or ABORT; its changes are being saved and its last outputs delivered */
   | 'deciding'
-  /** its reply has left */
+  /** its reply has been sent */
   | 'answered';
 
 export type DecidedEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
@@ -32,7 +32,7 @@ export interface Ending {
 
 /** Why the cells that wait for a kernel end without a result. */
 export interface QueueEnding {
-  /** of the one that would have been the next to run */
+  /** reason for the first waiting cell; `behind` is for the others */
   readonly first: AbortReason;
   readonly behind: AbortReason;
   readonly message: string;
@@ -43,7 +43,7 @@ export interface Cell {
   readonly cell: number;
   readonly submit: SubmitEntry;
   state: CellState;
-  /** of its last START; 0 while nothing of it can have run */
+  /** attempt number of its last START; 0 while none of it can have run */
   attempt: number;
   epoch: number;
   executor: number;
@@ -51,15 +51,15 @@ export interface Cell {
   devices: readonly number[];
   /** number of its first output, or lower */
   firstOutput: number;
-  /** core's numbers of its run; ticket 0 when core counts on none */
+  /** core's execution slot and ticket; the ticket is 0 if core has no run for the cell */
   execution: number;
   ticket: number;
-  /** ms on core's clock; -1 when it was accepted for a gateway before this one */
+  /** ms on core's clock; -1 if an earlier gateway received the cell */
   receivedAt: number;
   executedAt: number;
   startedAt: number;
   endedAt: number;
-  /** how it ends unless it starts before the log hears of that */
+  /** set once the cell is to be aborted; a START that commits first still wins */
   ending: Ending | undefined;
   /** interrupt it as soon as it runs */
   interrupt: boolean;
@@ -67,26 +67,26 @@ export interface Cell {
   /** index of the decision in the log; 0 when it is not known */
   decidedAt: number;
 
-  // What follows is of those who talk to clients; `step` never looks at it.
+  // The remaining fields are for talking to clients. `step` never reads them.
 
-  /** who asked, while connected */
+  /** the requesting client, while it is connected */
   link: ClientLink | undefined;
   /** performance.now() of its arrival here */
   readonly arrivedAt: number;
-  /** a run elsewhere, after one that never began, does not show the input again */
+  /** execute_input was sent, so a retry on another replica must not send it again */
   inputShown: boolean;
   /** its user was told why it waits */
   noticed: boolean;
 }
 
-/** What the cells of one kernel share. */
+/** The part of a kernel's state that the cell state machine uses. */
 export interface Line {
   readonly session: number;
-  /** the kernel has a process for its cells only, and goes on elsewhere with what the store has */
+  /** the kernel has a process only while a cell runs, and moves between hosts via the store */
   readonly visits: boolean;
   /** the cell that has started and is not answered yet */
   running: Cell | undefined;
-  /** the cell that has a place, and starts once `running` is answered */
+  /** the cell that is placed, and starts once `running` is answered */
   deferred: Cell | undefined;
   nextAttempt: number;
   epoch: number;
@@ -102,12 +102,12 @@ export interface Line {
   waiting(): readonly Cell[];
 }
 
-/** Of its request: the parent of all that answers it. */
+/** The header of the cell's request, which is the parent of all its messages. */
 export function headerOf({ submit }: Cell): Buffer {
   return Buffer.from(submit.header);
 }
 
-/** Nothing of it has run, as far as the log has told. */
+/** Whether the gateway has seen no accepted START for the cell. */
 export function isUnstarted({ state }: Cell): boolean {
   return state === 'received' || state === 'accepted' || state === 'waiting';
 }

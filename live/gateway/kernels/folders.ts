@@ -13,11 +13,11 @@ export interface KernelFolder {
 }
 
 /**
- * The notebook's folder: KERNEL_WORKING_DIR where the client sends it (a Jupyter server in gateway
- * mode does), else the folder of the session's path below the workspace. One that is not on this
- * machine is looked for in the workspace, as the part of its path behind the workspace's own name;
- * when it is not there either, or is another user's, the kernel starts at the top of what its user
- * has, who is told. `ofAccount`: the folders of a user with an account, which are there already.
+ * Chooses a kernel's working directory: KERNEL_WORKING_DIR if the client sends it (a Jupyter server
+ * in gateway mode does), else the folder of the session's path in the workspace. A folder that is
+ * not on this machine is mapped into the workspace; see `behindName`. If that is missing too, or is
+ * another user's, the kernel starts in its user's top folder, with a notice. `ofAccount` lists the
+ * existing folders of a user with a Unix account.
  */
 export async function kernelFolder(
   { user, env, path }: Pick<CreateKernel, 'user' | 'env' | 'path'>,
@@ -50,13 +50,13 @@ export async function kernelFolder(
   };
 }
 
-/** A path that would lead out of the workspace says nothing of a folder. */
+/** Falls back to the workspace if the path leads outside it. */
 function folderOfPath(path: string, workspace: string): string {
   const folder = join(workspace, dirname(path));
   return isIn(folder, workspace) ? folder : workspace;
 }
 
-/** /home/ann/work/a for the workspace /data/work is /data/work/a; the last such name counts. */
+/** Maps /home/ann/work/a to /data/work/a for the workspace /data/work, at the last "work". */
 function behindName(folder: string, workspace: string): string[] {
   const names = folder.split(sep);
   const at = names.lastIndexOf(basename(workspace));
@@ -68,7 +68,7 @@ async function isFolder(path: string, settings: WorkspaceSettings): Promise<bool
   return found?.isDirectory() === true;
 }
 
-/** The path by which this process reaches a file or folder of the kernels. */
+/** The path by which this process reaches a path that kernels use. */
 export function reachedPath(path: string, { folder, reached }: WorkspaceSettings): string {
   return isIn(path, folder) ? join(reached, relative(folder, path)) : path;
 }

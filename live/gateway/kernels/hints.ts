@@ -1,7 +1,7 @@
 /**
- * Reads what the text of a cell asks of the scheduler: `# nbos: gpus=2 background`, `%%gpus 2` and
- * `%gpus 2`. The gateway must know that before the cell has a place, so no kernel can evaluate it.
- * The helper's `shell/magics.py` only keeps these lines out of IPython's way.
+ * Parses scheduling hints in a cell's code: `# nbos: gpus=2 background`, `%%gpus 2` and `%gpus 2`.
+ * The gateway needs them before the cell is placed, so no kernel can evaluate them. The helper's
+ * `shell/magics.py` only keeps these lines out of IPython's way.
  */
 export interface Hints {
   /** for this cell; below 1, a share of one GPU */
@@ -12,14 +12,14 @@ export interface Hints {
   notebookGpus?: number | 'default';
   /** the cell has no code but `%gpus` */
   isOnlyMagic?: true;
-  /** why the cell must not run: a magic cannot be read */
+  /** why the cell is refused: a magic is malformed */
   refusal?: string;
-  /** sentences about lines that are nearly hints; the cell runs all the same */
+  /** warnings about mistyped hints; the cell still runs */
   notes: string[];
 }
 
 const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%gpu/i;
-/** A longer line is no hint, and no pattern below has to scan it. */
+/** Longer lines are not hints, which bounds the work of the patterns below. */
 const LONGEST_LINE = 300;
 const MOST_NOTES = 3;
 const MOST_GPUS = 1024;
@@ -96,7 +96,7 @@ function rounded(hints: Hints, gpus: number): number {
   return Math.ceil(gpus);
 }
 
-/** Takes the words that it knows, and returns the others. */
+/** Applies the words that are valid hints, and returns the others. */
 function takeWords(hints: Hints, words: readonly string[], prefix: RegExp): string[] {
   return words.filter((word) => {
     const gpus = prefix.test(word) ? gpusOf(word.replace(prefix, '')) : undefined;

@@ -17,7 +17,7 @@ export function kernelToReopen(
     .sort((a, b) => b.lastActivityMs - a.lastActivityMs)[0];
 }
 
-/** Clients that have a Jupyter session find a kernel in use by that. */
+/** Whether a notebook may reopen the kernel. Not if it is in use or has a Jupyter session. */
 function isFree(kernel: LiveKernel): boolean {
   const { isOver, isKept, links, claimedUntil, meta, everReady, lostQuorum } = kernel;
   if (isOver || lostQuorum) return false;
@@ -33,7 +33,7 @@ export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKer
   return [...table].filter((each) => each.isKept && isSameNotebook(each.meta, meta, notebook));
 }
 
-/** The oldest retained kernels of a user, which have to go so that one more fits into `most`. */
+/** A user's oldest retained kernels, which must be deleted so that one more fits into `most`. */
 export function keptBeyond(table: KernelTable, user: string, most: number): LiveKernel[] {
   const own = [...table].filter(({ meta }) => meta.userId === user);
   const kept = own.filter(({ isKept }) => isKept);

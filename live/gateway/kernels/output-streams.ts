@@ -1,18 +1,17 @@
-/** What becomes of an output that arrives: taken in order, held for a gap before it, or known. */
+/** An arriving output is the next in order, must wait for a gap before it, or is a duplicate. */
 export type Arrival = 'next' | 'gap' | 'known';
 
 /**
- * Numbers of outputs by the replica that sends them. Outputs are numbered by kernel, but an
- * executor whose predecessor was lost cannot know how far that one got, so each replica's are
- * followed alone.
+ * Tracks output sequence numbers for each replica. Outputs are numbered per kernel, but a new
+ * executor cannot know how far a lost predecessor got, so each replica is tracked separately.
  */
 export class OutputStreams {
   readonly #next = new Map<number, number>();
   readonly #first = new Map<number, number>();
-  /** last number of any replica that clients have */
+  /** number of the last output delivered, from any replica */
   last = -1;
 
-  /** `after`: of this replica nothing lies between it and this output; other replicas' may. */
+  /** `after` is the number of this replica's previous output. Other replicas' may lie between. */
   arrive(member: number, seq: number, after: number): Arrival {
     if (seq < this.first(member)) return 'known';
     const next = this.#next.get(member);
@@ -28,14 +27,14 @@ export class OutputStreams {
     return this.#next.get(member);
   }
 
-  /** From here on its outputs are new. */
+  /** Sets the next number expected of the replica. */
   expect(member: number, seq: number): void {
     this.#next.set(member, seq);
   }
 
   /**
-   * The replica becomes the executor, and numbers its outputs from `first` on. Clients have lower
-   * numbers already, or are not to see them: they are what a standby printed.
+   * The replica becomes the executor, and numbers its outputs from `first` on. Lower numbers are
+   * dropped: they were delivered already, or were printed while it was a standby.
    */
   begin(member: number, first: number): void {
     this.#next.delete(member);

@@ -1,18 +1,18 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
-/** A larger message is left as it is. */
+/** Larger messages are not packed. */
 const MAX_BYTES = 32 * 1024;
 
 /**
- * A message that is kept for long. Its text parts are one string inside the heap: as buffers, each
- * would take more than its text, and hold the memory around it that other messages have left.
+ * A message stored compactly for long retention. Its text parts form one heap string: separate
+ * Buffers have more overhead, and each keeps alive the larger allocation that it is a slice of.
  */
 export type PackedMessage = JupyterMessage | PackedText;
 
 interface PackedText {
-  /** header, parent, metadata and content, a character a byte */
+  /** header, parent, metadata and content in latin1, one character per byte */
   readonly text: string;
-  /** where the first three of these end */
+  /** end offsets of header, parent and metadata */
   readonly ends: readonly [number, number, number];
   readonly buffers: readonly Uint8Array[];
 }

@@ -5,7 +5,7 @@ import { writeWholeFile } from '../../../traces/files/output.ts';
 import { parseStored } from '../../format-version.ts';
 import type { KernelTable } from './table.ts';
 
-/** Ids that a start keeps of those in the file. */
+/** Most ids loaded from the file at startup. */
 const MOST_KEPT = 10_000;
 const FORMAT = 1;
 /** The file's first line. A file without it has version 1. */
@@ -13,9 +13,9 @@ const HEAD = JSON.stringify({ v: FORMAT });
 const UUID = /^[0-9a-f-]{36}$/;
 
 /**
- * Remembers in a file which kernels were shut down, so that a host which was away does not bring
- * them back after a restart of the gateway. Without the file they come back, and nothing is lost.
- * Returns what is to be told of each one.
+ * Persists the ids of shut-down kernels, so that a host that was offline does not revive them after
+ * a gateway restart. If the file is lost they come back, but no data is lost. Returns the function
+ * that records an id.
  * @throws NbosError format-version
  */
 export function rememberRemoved(

@@ -1,16 +1,16 @@
 import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import { type PackedMessage, pack, unpack } from './packed-message.ts';
 
-/** Something that clients were given. */
+/** A message that was sent to clients. */
 export interface ReplayEntry {
   readonly index: number;
   readonly channel: Channel;
   readonly message: JupyterMessage;
   /** cell that it belongs to, -1 for none */
   readonly cell: number;
-  /** clients of a gateway before this one had it */
+  /** an earlier gateway has already sent it to clients */
   readonly known: boolean;
-  /** session that it is for; '' for all */
+  /** the client session that it is addressed to; '' for all */
   readonly to: string;
   /** performance.now() */
   readonly at: number;
@@ -23,20 +23,20 @@ interface Kept extends Omit<ReplayEntry, 'message'> {
 
 /** Decided cells whose entries are kept. */
 const MAX_CELLS = 64;
-/** What an entry costs beside its bytes. */
+/** Memory overhead of an entry. */
 const ENTRY_BYTES = 200;
 
 /**
- * What a kernel's clients were given lately, in order, so that one that comes back gets what it
- * missed. The `ReplayBudget` drops the oldest entries, so the running cell goes last.
+ * The recent messages to a kernel's clients, in order, for replay to a client that reconnects.
+ * `ReplayBudget` evicts the oldest entries, so those of the running cell go last.
  */
 export class ReplayBuffer {
   #entries: (Kept | undefined)[] = [];
-  /** those before this one are dropped */
+  /** index of the oldest entry in #entries that is still kept */
   #first = 0;
   #bytes = 0;
   #next = 0;
-  /** the latest decided cells: entries of cells before the first may go */
+  /** the latest decided cells; entries of earlier cells may be evicted */
   #kept: number[] = [];
 
   /** Index that the next entry gets. */
@@ -45,7 +45,7 @@ export class ReplayBuffer {
   }
 
   add({ channel, message, cell, known, to }: Omit<ReplayEntry, 'index' | 'at'>): ReplayEntry {
-    // With `...entry` each would get a hidden class of its own, which takes more than the entry.
+    // No `...entry`: V8 would give each object its own hidden class, larger than the entry.
     const [index, at, bytes] = [this.#next++, performance.now(), ENTRY_BYTES + sizeOf(message)];
     this.#entries.push({ index, channel, packed: pack(message), bytes, cell, known, to, at });
     this.#bytes += bytes;
@@ -65,21 +65,20 @@ export class ReplayBuffer {
     return this.#entries[this.#first]?.at ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Drops up to so many of the oldest entries; returns their bytes. */
+  /** Drops up to `count` of the oldest entries, and returns the bytes freed. */
   dropOldest(count: number): number {
     const before = this.#bytes;
     for (let dropped = 0; dropped < count; dropped++) this.#dropOldest();
     return before - this.#bytes;
   }
 
-  /** The first entry that is kept, when some after `position` are not. */
+  /** If entries after `position` were evicted: the oldest remaining entry, and how many were. */
   firstKept(position: number): { entry: ReplayEntry; dropped: number } | undefined {
     const entry = this.#entries[this.#first];
     const dropped = (entry?.index ?? 0) - position - 1;
     return entry === undefined || dropped <= 0 ? undefined : { entry: unpacked(entry), dropped };
   }
 
-  /** Entries after `position`. */
   *after(position: number): Generator<ReplayEntry> {
     for (let at = this.#first; at < this.#entries.length; at++) {
       const entry = this.#entries[at]!;
@@ -87,7 +86,6 @@ export class ReplayBuffer {
     }
   }
 
-  /** Entries of one cell. */
   *ofCell(cell: number): Generator<ReplayEntry> {
     for (let at = this.#first; at < this.#entries.length; at++) {
       const entry = this.#entries[at]!;
@@ -96,8 +94,8 @@ export class ReplayBuffer {
   }
 
   /**
-   * The cell is decided: entries of cells before the latest `most` of these are forgotten, and of
-   * none. They are counted, as numbers of cells leave wide gaps from gateway to gateway.
+   * Records a decided cell, and evicts entries older than the latest `most` decided cells. Cells
+   * are counted, not compared by number, because numbers jump when the gateway changes.
    */
   decided(cell: number, most = MAX_CELLS): void {
     this.#kept.push(cell);

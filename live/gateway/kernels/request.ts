@@ -8,7 +8,7 @@ import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 import { type Hints, readHints } from './hints.ts';
 
-/** What the parts of an execute_request, as JSON text, ask of the gateway. */
+/** The fields of an execute_request's content that the gateway reads. */
 
 interface Wanted {
   code?: unknown;
@@ -17,7 +17,7 @@ interface Wanted {
   stop_on_error?: unknown;
 }
 
-/** What a request asks of the scheduler, in its code or, before that, in its metadata. */
+/** A request's scheduling hints, from its code and its metadata. The metadata takes precedence. */
 export function hintsOf({ content, metadata }: Pick<SubmitEntry, 'content' | 'metadata'>): Hints {
   const request = parse(content) as Wanted;
   if (!countsAsCell(request)) return { gpus: 0, notes: [] };
@@ -28,13 +28,13 @@ export function hintsOf({ content, metadata }: Pick<SubmitEntry, 'content' | 'me
   return hints;
 }
 
-/** What a cell binds while it runs. `usual`: what the cells of its notebook do. */
+/** The resources that a cell holds while it runs. `usual` is its notebook's default. */
 export function needOf(usual: Readonly<ResourceVector>, hints: Hints): ResourceVector {
   if (hints.isOnlyMagic) return copyVector(ZERO);
   return hints.gpus === undefined ? copyVector(usual) : needOfGpus(hints.gpus);
 }
 
-/** `gpus` may be a fraction below 1; above it parts of a GPU are rounded up. */
+/** A value below 1 is a fraction of a GPU. Above 1, it is rounded up to whole GPUs. */
 export function needOfGpus(gpus: number): ResourceVector {
   if (gpus === 0) return copyVector(ZERO);
   return vectorForGpus(Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)));
@@ -44,7 +44,7 @@ export function gpusText(gpuMillis: number): string {
   return `${gpuMillis / 1000} GPU${gpuMillis > 1000 ? 's' : ''}`;
 }
 
-/** Requests that leave no mark in the notebook get no execution count and no GPUs. */
+/** Silent requests, and those without history, get no execution count and no GPUs. */
 function countsAsCell({ silent, store_history: stored }: Wanted): boolean {
   return silent !== true && stored !== false;
 }
@@ -53,12 +53,12 @@ export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
-/** The member of core's events that marks a background cell. */
+/** The field that marks a background cell in core's events. */
 export function backgroundOf(submit: SubmitEntry): { background?: true } {
   return hintsOf(submit).background ? { background: true } : {};
 }
 
-/** Of all parts of a request, about. */
+/** The approximate size of a whole request. */
 export function requestBytes(request: SubmitEntry | JupyterMessage): number {
   const { header, metadata, content, buffers } = request;
   const parts = [header, metadata, content, ...buffers];
@@ -79,7 +79,7 @@ function parse(text: string): object {
   }
 }
 
-/** Whether a person watches: batch clients send no notebook's cell with their requests. */
+/** Whether a person is watching. Batch clients send no notebook cell metadata. */
 export function isInteractive(submit: SubmitEntry): boolean {
   const metadata = parse(submit.metadata) as Record<string, unknown>;
   return 'cellId' in metadata || 'deletedCells' in metadata || 'notices' in nbosOf(metadata);

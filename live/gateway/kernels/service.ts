@@ -7,20 +7,20 @@ export interface KernelService {
   /** Resolves once the kernel answers. NbosError `spec-unknown`, `quota`, `kernel-failed`. */
   create(request: CreateKernel): Promise<KernelModel>;
   list(user: User): KernelModel[];
-  /** undefined for an unknown one and for another user's */
+  /** undefined if the kernel is unknown or belongs to another user */
   get(kernel: string, user: User): KernelModel | undefined;
   /**
-   * Its notebook gets the kernel back when it is opened again, unless this `isFinal`: then nothing
-   * of the kernel comes back, nor of those that the notebook had before.
+   * Shuts a kernel down. Its notebook gets it back when reopened, unless `isFinal`, which also
+   * deletes the notebook's earlier retained kernels.
    */
   remove(kernel: string, isFinal?: boolean): Promise<void>;
   interrupt(kernel: string): Promise<void>;
   restart(kernel: string): Promise<KernelModel>;
-  /** Notebook path, name, type of the Jupyter session that the kernel belongs to. */
+  /** Stores the path, name and type of the kernel's Jupyter session. */
   annotate(kernel: string, session: SessionFields): Promise<void>;
   /** What `annotate` or `create` stored, so that sessions live as long as their kernels. */
   sessionOf(kernel: string): SessionFields;
-  /** Joins a client: it is told the state at once, and gets what others get from here on. */
+  /** Connects a client, which gets the kernel's state at once and then all broadcasts. */
   attach(kernel: string, client: KernelClient): Attachment;
   /**
    * Outputs of a cell so far in nbformat, with clears and updates folded; undefined when unknown.
@@ -43,11 +43,11 @@ export interface KernelSpecs {
 export interface KernelSpec {
   name: string;
   spec: Record<string, unknown>;
-  /** of its logos, '' for none */
+  /** folder of its logos, '' for none */
   folder: string;
-  /** of its containers, where the gateway knows that */
+  /** its container image, if the gateway knows it */
   image?: string | undefined;
-  /** the operator has named it in the site's file */
+  /** set if the operator defined it as an environment in the site file */
   environment?: { prewarm: number };
 }
 
@@ -58,7 +58,7 @@ export interface CreateKernel extends SessionFields {
   env: Record<string, string>;
   /** the UUID that the client has chosen; NbosError `kernel-exists` when it is taken */
   kernel?: string | undefined;
-  /** aborted when nobody waits for the kernel any more: then it is removed */
+  /** aborting it removes the kernel that is being created */
   signal?: AbortSignal;
 }
 
@@ -80,16 +80,16 @@ export interface KernelModel {
   reason?: string;
 }
 
-/** One connection, in whatever framing. */
+/** A client's connection to a kernel, independent of the WebSocket framing. */
 export interface KernelClient {
   readonly user: User;
-  /** of the URL; '' when it sent none */
+  /** the session id from the URL; '' if none was sent */
   readonly session: string;
   /** address of the dashboard, as this client reaches the gateway */
   readonly page?: string | undefined;
-  /** Hands over a message; false when the client does not read and is being dropped. */
+  /** Sends a message. Returns false if the client is not reading and is being dropped. */
   send(channel: Channel, message: JupyterMessage): boolean;
-  /** it has stopped to answer, as a laptop that sleeps: what it is given may be lost */
+  /** the client has stopped answering, like a sleeping laptop: messages to it may be lost */
   readonly isAway: boolean;
   /** bytes accepted and not yet on the wire */
   readonly backlog: number;
@@ -99,18 +99,20 @@ export interface KernelClient {
 /** A connected client of a kernel. */
 export interface ClientLink {
   readonly client: KernelClient;
-  /** the client's own name of itself; '' when it has none */
+  /** the client's session id; '' if it has none */
   readonly session: string;
   open: boolean;
-  /** last entry of the replay buffer that it was given */
+  /** index of the last replay entry sent to the client */
   position: number;
 }
 
 export interface Attachment {
-  /** A message of the client; malformed ones throw NbosError `message-invalid`. */
+  /** Handles a message from the client. Throws NbosError `message-invalid` if it is malformed. */
   receive(channel: Channel, message: JupyterMessage): void;
-  /** last entry of the replay buffer that the client was given */
+  /** index of the last replay entry sent to the client */
   position(): number;
-  /** It has entries up to `received`; without it, all that it was given. */
+  /**
+   * Disconnects. `received` is the last replay entry known to have arrived; by default, all sent.
+   */
   detach(received?: number): void;
 }

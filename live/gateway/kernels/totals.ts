@@ -1,7 +1,7 @@
 import type { SystemStatus } from '../../admin-types.ts';
 import type { LiveKernel } from './kernel.ts';
 
-/** Everybody may know how busy the system is. */
+/** Counts the kernels of all users by state. Every user may see these totals. */
 export function totalsOf(kernels: Iterable<LiveKernel>): NonNullable<SystemStatus['totals']> {
   const totals = { running: 0, waiting: 0, idle: 0, asleep: 0 };
   for (const kernel of kernels) {

@@ -4,14 +4,14 @@ import type { Member } from './life.ts';
 
 type StartRequest = Extract<GatewayRequest, { t: 'start-replica' }>;
 
-/** Of those that take part in the kernel's log. */
+/** The addresses of the replicas that have joined the kernel's Raft group. */
 export function addresses(kernel: LiveKernel): MemberAddress[] {
   return [...kernel.members.values()]
     .filter(({ joined }) => joined)
     .map(({ member, host }) => ({ member, host }));
 }
 
-/** Starts a process for a member that is on its host. With `how.members`, it makes the member. */
+/** A request to start an existing replica's process, or with `how.members` to create a replica. */
 export function startRequest(
   kernel: LiveKernel,
   { member }: Member,

@@ -20,57 +20,57 @@ import { Standby, type StandbyOptions } from './standby.ts';
 import { Voters } from './voters.ts';
 
 export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> {
-  /** ids of the hosts that decide which gateway leads, and keep its state */
+  /** ids of the hosts that elect the leading gateway and store its state */
   voters: readonly string[];
-  /** where clients find the other gateway; '' where that is not known */
+  /** URL of the other gateway, or '' if unknown */
   other: string;
-  /** for how long hosts promise to follow */
+  /** duration of a voter's promise to follow this gateway (its lease) */
   followMs: number;
-  /** Tells a person that this gateway leads, or does not. */
+  /** Reports a change of leadership to the operator. */
   tell(text: string): void;
-  /** This gateway leads from now on. */
+  /** Called when this gateway becomes the leader. */
   onLead?(): void;
 }
 
-/** What is used of the links to hosts, which a gateway has anew each time it starts. */
+/** The part of AgentLinks used here. The links are recreated each time the gateway starts. */
 export type Links = Pick<AgentLinks, 'hosts' | 'request' | 'close'>;
 
 export interface Gained {
-  /** ids of the hosts that are here */
+  /** ids of the connected hosts */
   hosts: string[];
-  /** Resolves when this gateway leads no more. Its links are closed then. */
+  /** Resolves when this gateway has lost leadership and its links are closed. */
   lost: Promise<NbosError>;
 }
 
-/** So often within the time of a promise hosts are asked to make it again. */
+/** How many times per `followMs` the promises are renewed. */
 const ASKS = 20;
-/** How often changes are looked for that no request has made. */
+/** Interval for replicating changes that no HTTP request caused. */
 const KEEP_MS = 2_000;
 
 /**
- * Whether this gateway is the one of two that serves. More than half of the voters must follow it.
- * They also keep what a gateway must know beside what hosts report, so that the other can go on.
+ * Leader election between two gateways. A gateway leads while a majority of the voters follow it.
+ * The voters also store the state that hosts do not report, so that the standby can take over.
  */
 export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #voters: Voters;
   readonly #refusal: Refusal;
-  /** tells this process from others */
+  /** identifies this process to the voters */
   readonly #by = randomUUID();
   readonly #timers: NodeJS.Timeout[];
   #links: Links | undefined;
   #seal: StateSeal | undefined;
-  /** what hosts have answered last */
+  /** each host's latest answer */
   readonly #answers = new Map<string, FollowAnswer>();
   readonly #waiters = new Waiters();
   readonly #sending = new Set<string>();
   #state: KeptState = { ...NO_STATE, sealed: '' };
-  /** the files of #state, when most voters have them */
+  /** JSON of the files in #state, once a majority of voters has stored them */
   #text = '';
   #keeping: Promise<void> = Promise.resolve();
   #nextKeep: Promise<void> | undefined;
   #lose: ((why: NbosError) => void) | undefined;
-  /** so long hosts are asked to follow although they are too few */
+  /** a standby asks for votes until this time, even without a majority */
   #patientUntil = 0;
   #isClosed = false;
 
@@ -89,7 +89,7 @@ export class Leadership {
   }
 
   /**
-   * Stands by until this gateway leads. What it must know is then in its data directory.
+   * Stands by until this gateway is elected and has the shared state in its data directory.
    * @throws NbosError port-taken, key-invalid, interrupted
    */
   async gained(at: Pick<StandbyOptions, 'endpoint' | 'http'>): Promise<Gained> {
@@ -97,7 +97,7 @@ export class Leadership {
     const keys = await keyPair(join(data, 'keys'), 'gateway');
     this.#seal = new StateSeal(keys);
     const onHello = (): void => {
-      // Two gateways with one voter each must not both wait for the other's for ever.
+      // Campaign for a random time only, so that a split vote cannot last for ever.
       this.#patientUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
     };
     const standby = await Standby.open({
@@ -121,7 +121,7 @@ export class Leadership {
     }
   }
 
-  /** The gateway serves, by way of these links. */
+  /** Switches to the links of the gateway that is now serving. */
   serves(links: Links): void {
     this.#links = links;
   }
@@ -136,8 +136,8 @@ export class Leadership {
   }
 
   /**
-   * Resolves once most voters have all that has changed until now.
-   * @throws Refusal 503 when they do not take it
+   * Replicates the shared state. Resolves once a majority of voters has all changes so far.
+   * @throws Refusal 503 if no majority stores it
    */
   keep(): Promise<void> {
     this.#nextKeep ??= this.#keeping.then(() => {
@@ -180,11 +180,11 @@ export class Leadership {
       this.#waiters.changed();
       if (follows && this.#lose !== undefined) await this.#bringUpToDate(host, kept, links);
     } catch {
-      // It is asked again in a moment.
+      // The next poll asks again.
     }
   }
 
-  /** A voter that was away when the state changed. */
+  /** Sends the current state to a voter that missed a change. */
   async #bringUpToDate(host: string, kept: StateVersion, links: Links): Promise<void> {
     if (!this.#voters.includes(host) || !isNewer(this.#state, kept)) return;
     if (this.#sending.has(host)) return;
@@ -194,7 +194,7 @@ export class Leadership {
       .finally(() => this.#sending.delete(host));
   }
 
-  /** False when most voters do not follow. */
+  /** Claims a new term and loads the newest state. Returns false if that must be tried again. */
   async #takesOver(): Promise<boolean> {
     if (this.#isClosed) throw new NbosError('interrupted', 'the gateway was closed');
     const { data, log } = this.#options;
@@ -235,7 +235,10 @@ export class Leadership {
     this.#text = text;
   }
 
-  /** Resolves once most voters have done it. @throws Refusal 503 */
+  /**
+   * Sends a request to the voters, and resolves once a majority has succeeded.
+   * @throws Refusal 503
+   */
   #toVoters(request: LeadershipRequest): Promise<void> {
     const links = this.#links;
     const voters = links?.hosts().filter((host) => this.#voters.includes(host)) ?? [];

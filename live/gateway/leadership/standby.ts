@@ -11,16 +11,16 @@ import type { Refusal } from '../http/responses.ts';
 export interface StandbyOptions {
   data: string;
   keys: KeyPair;
-  /** where hosts and clients look for the gateway */
+  /** the addresses for hosts (`endpoint`) and for clients (`http`) */
   endpoint: string;
   http: { host: string; port: number; tls?: { cert: string; key: string } };
-  /** what clients are told */
+  /** the response to every client request */
   refusal: Refusal;
   onHello(): void;
   log: Logger;
 }
 
-/** A gateway that does not lead, at its addresses: it hears hosts, and sends clients away. */
+/** A gateway that is not the leader: it accepts host connections and refuses client requests. */
 export class Standby {
   readonly links: AgentLinks;
   readonly #server: Server;
@@ -40,7 +40,7 @@ export class Standby {
         ...{ endpoint, keys, allowed, log },
         refusal: (hello) => refusalOf(hello, keys, allowed, 'agent'),
         onHello,
-        // Hosts say all that counts again when a gateway leads.
+        // Hosts report everything again once a gateway leads.
         onNotice: () => undefined,
         onLost: () => undefined,
       }).open();

@@ -1,9 +1,9 @@
-/** How much earlier than its voters a gateway counts their word as over. */
+/** The gateway relies on a promise for only this share of its duration, as a safety margin. */
 const SURE_SHARE = 0.75;
 
 /**
- * Which voters follow this gateway, and until when that is sure. A voter follows one gateway at a
- * time and more than half are needed to lead, so two gateways never lead at once.
+ * Tracks which voters have a valid promise to follow this gateway. A voter follows one gateway at a
+ * time and leading takes a majority, so two gateways never lead at once.
  */
 export class Voters {
   readonly #ids: readonly string[];
@@ -19,19 +19,19 @@ export class Voters {
     this.#now = now;
   }
 
-  /** What a host answered to a question that was asked at `askedAt`. */
+  /** Records a host's answer to a follow request sent at `askedAt`. */
   answered(host: string, follows: boolean, askedAt: number): void {
     if (!this.#ids.includes(host)) return;
     if (follows) this.#askedAt.set(host, askedAt);
     else this.#askedAt.delete(host);
   }
 
-  /** Voters count again once they have renewed their promises. */
+  /** Discards all promises. Voters count again once they have renewed them. */
   forget(): void {
     this.#askedAt.clear();
   }
 
-  /** Those that follow this gateway for sure. */
+  /** The voters whose promise is certainly still valid. */
   followers(): string[] {
     const since = this.#now() - this.#sureMs;
     return this.#ids.filter((id) => (this.#askedAt.get(id) ?? Number.NEGATIVE_INFINITY) > since);

@@ -5,11 +5,11 @@ import type { Member } from '../kernels/life.ts';
 import { restarted } from './restart.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
 
-/** What can happen to one replica, whatever the cause. */
+/** State transitions of one replica, shared by all event handlers. */
 
 const NO_PROCESS = { process: 'starting', pid: 0 } as const;
 
-/** A voter that a gateway before this one had started, and that core does not know yet. */
+/** Adds a replica as a voter that core does not know yet, as when an earlier gateway started it. */
 export function knownReplica({ kernel }: Turn, member: number, host: string): Member {
   const replica: Member = {
     member,
@@ -28,7 +28,7 @@ export function knownReplica({ kernel }: Turn, member: number, host: string): Me
   return replica;
 }
 
-/** A replica with a number that none had. It is not in the group yet. */
+/** Adds a replica with a fresh member number. It has not joined the group yet. */
 export function newReplica(turn: Turn, host: string, container: number): Member {
   const replica = knownReplica(turn, turn.kernel.nextMember++, host);
   return Object.assign(replica, { container, joined: false, startedAt: turn.now });
@@ -43,7 +43,7 @@ export function announce(turn: Turn, replica: Member): void {
   tellCore(turn, { kind: ready ? 'container-started' : 'replica-recovering', container });
 }
 
-/** The process of a voter is usable: whatever has waited for one goes on. */
+/** A voter's process is ready: resumes everything that was waiting for one. */
 export function use(turn: Turn, replica: Member): void {
   const { kernel, effects } = turn;
   const { life } = kernel;
@@ -58,7 +58,7 @@ export function use(turn: Turn, replica: Member): void {
   if (life.restart?.isApplied === true) restarted(turn);
 }
 
-/** Its process is gone, and its agent starts another. */
+/** The replica's process has died. Its agent starts another. */
 export function died(turn: Turn, replica: Member): void {
   replica.ready = false;
   if (replica.position !== undefined) Object.assign(replica.position, NO_PROCESS);
@@ -76,7 +76,7 @@ export function rest(turn: Turn, replica: Member, force = false): void {
   ask(turn, host, request, { kind: 'rest-ended', replica });
 }
 
-/** The replica cannot use its container any more. Core hears of that, unless it knows. */
+/** Takes the container from the replica, and tells core unless core already knows. */
 export function loseContainer(turn: Turn, replica: Member): void {
   const { kernel, view, effects } = turn;
   const { life } = kernel;
@@ -95,7 +95,7 @@ export function loseContainer(turn: Turn, replica: Member): void {
   tellCore(turn, { kind: 'container-lost', container });
 }
 
-/** Its process did not start, or will not. */
+/** The replica's process failed to start. */
 export function failed(turn: Turn, replica: Member, why: NbosError | string): void {
   const { kernel } = turn;
   kernel.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
@@ -106,14 +106,17 @@ export function failed(turn: Turn, replica: Member, why: NbosError | string): vo
   loseContainer(turn, replica);
 }
 
-/** Removes process, log and files without a change of members. A restore there ends with that. */
+/**
+ * Discards a replica's process, log and files without a Raft membership change. Cancels a restore
+ * on that replica.
+ */
 export function leave({ kernel, view, effects }: Turn, replica: Member): void {
   const { life, members, visits } = kernel;
   const { member, host } = replica;
   if (!members.delete(member)) return;
   kernel.streams.forget(member);
   if (life.log.is === 'restoring' && life.log.replica === replica) {
-    // Several replicas are waited for. Whether the only one is there, `settle` finds out.
+    // With several replicas, wait for the others. With one, `settle` checks whether it is there.
     const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
     life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
   }
@@ -122,7 +125,7 @@ export function leave({ kernel, view, effects }: Turn, replica: Member): void {
   if (view.isUp(host)) effects.push({ kind: 'discard', host, member });
 }
 
-/** The kernel goes on without these replicas. A container of a visit outlives its replica. */
+/** Removes these replicas from the kernel. A visit's container outlives its replica. */
 export function evict(turn: Turn, replicas: Iterable<Member>): void {
   for (const replica of [...replicas]) {
     leave(turn, replica);
@@ -134,7 +137,7 @@ export function othersOf({ kernel }: Turn, replica: Member): Member[] {
   return [...kernel.members.values()].filter((each) => each !== replica);
 }
 
-/** The kernel goes on with the log that the report tells of, which is able to commit. */
+/** Takes counters and executor from the report of a log that is able to commit. */
 export function takeNumbers(kernel: LiveKernel, report: KernelReport): void {
   const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
   kernel.nextMember = Math.max(kernel.nextMember, highest + 1);

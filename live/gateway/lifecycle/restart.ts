@@ -21,7 +21,7 @@ export function restart(turn: Turn): void {
   effects.push({ kind: 'propose', entry: { v: 1, type: 'reset', epoch }, outcome });
 }
 
-/** Restarts a kernel that has no log: its next one begins without variables. */
+/** Restarts a kernel that has no log: its next log begins without variables. */
 export function beginEmpty(turn: Turn): void {
   const { kernel } = turn;
   kernel.life.beginsEmpty = kernel.created;

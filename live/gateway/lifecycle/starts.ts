@@ -11,7 +11,7 @@ import { ask, type Turn, tellCore } from './turn.ts';
 export function startReplicas(turn: Turn): void {
   const { kernel, view } = turn;
   const { life } = kernel;
-  // A host may hold a member that is not known here, which a start there would remove.
+  // A host may have a member that the gateway does not know, which a start there would remove.
   if (kernel.minority !== undefined || life.absent !== undefined || life.isFrozen) return;
   if (life.starts.length === 0 || life.log.is === 'restoring') return;
   life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
@@ -23,8 +23,8 @@ export function startReplicas(turn: Turn): void {
 }
 
 /**
- * No host that is up has the log, and none can be waited for: of one replica there never was a
- * second copy, and of others an operator has said so.
+ * Whether the log must be restored from the store: no live host has it, and either the kernel has
+ * only one replica, or its logs were archived or abandoned.
  */
 function isGone({ kernel, view }: Turn): boolean {
   return (kernel.restoring || kernel.meta.replicas === 1) && !hasLivingLog(kernel, view);
@@ -34,7 +34,7 @@ function isUnborn(turn: Turn): boolean {
   return !turn.kernel.created || (turn.kernel.appliedIndex === 0 && isGone(turn));
 }
 
-/** Begins an empty log, whose first members know of each other. */
+/** Creates a new Raft group with an empty log. */
 function foundLog(turn: Turn, starts: readonly Start[]): void {
   const { kernel } = turn;
   if (kernel.created && kernel.visits) turn.effects.push({ kind: 'log-begun' });
@@ -50,7 +50,7 @@ function foundLog(turn: Turn, starts: readonly Start[]): void {
   }
 }
 
-/** Starts one of the first members of a log. Asking its host again does no harm. */
+/** Starts a founding member. The request is idempotent. */
 export function found(turn: Turn, replica: Member, pooled: string, niced: boolean): void {
   const how = { pooled, niced, members: replica.founders! };
   ask(turn, replica.host, startRequest(turn.kernel, replica, how), { kind: 'founded', replica });
@@ -71,7 +71,10 @@ export function founded(turn: Turn, { replica, error }: Of<'founded'>): void {
   if (front !== undefined && !kernel.everReady) use(turn, front);
 }
 
-/** False while the host has a replica that is leaving: the group may need its vote for that. */
+/**
+ * Starts a replica. Returns false while the host's old replica is being removed from the group,
+ * which may need its vote.
+ */
 function startOne(turn: Turn, { container, host, pooled }: Start): boolean {
   const { kernel, effects } = turn;
   const old = [...kernel.members.values()].find(
@@ -79,7 +82,7 @@ function startOne(turn: Turn, { container, host, pooled }: Start): boolean {
   );
   if (old?.joined === true) {
     if (old.leaving) return false;
-    // The host is back with its log, or its process may yet start: nothing has to be copied.
+    // Reuse the host's old replica, which has its log or may yet start: nothing is copied.
     old.container = container;
     if (old.founders === undefined) announce(turn, old);
     else found(turn, old, '', true);
@@ -93,7 +96,7 @@ function startOne(turn: Turn, { container, host, pooled }: Start): boolean {
   return true;
 }
 
-/** A host has a new replica, which is not in the group yet. */
+/** A host has started a new replica, which has not joined the group yet. */
 export function started(turn: Turn, { replica, error }: Of<'started'>): void {
   const { container } = replica;
   if (error !== undefined) failed(turn, replica, error);
@@ -103,15 +106,15 @@ export function started(turn: Turn, { replica, error }: Of<'started'>): void {
 }
 
 /**
- * A visiting kernel has a process for its cells only. Between visits its log rests on the last
- * host. A visit there goes on with that log; elsewhere a new log begins from the store.
+ * Starts a visit: a process for a kernel that has one only while a cell runs. Between visits the
+ * log stays on the last host. A visit there reuses it; elsewhere it is restored from the store.
  */
 function startVisit(turn: Turn, start: Start): void {
   const { kernel } = turn;
   const { life } = kernel;
   const { container, host, pooled } = start;
   const replica = [...kernel.members.values()].find((each) => each.joined && each.host === host);
-  // What its host says until the process has ended is of the visit before.
+  // Wait for the previous process to end: until then, the host's reports refer to that one.
   if (life.isWaking || start.isOccupied || replica?.rest.endingSince !== undefined) return;
   life.starts.shift();
   if (isUnborn(turn)) foundLog(turn, [start]);
@@ -131,7 +134,7 @@ export function woken(turn: Turn, { replica, container, error }: Of<'woken'>): v
   else if (replica.container === container) failed(turn, replica, error);
 }
 
-/** Core has no more use for the container. */
+/** Core has stopped the container. */
 export function stop(turn: Turn, container: number): void {
   const { kernel, view } = turn;
   kernel.life.runs.delete(container);
@@ -140,7 +143,7 @@ export function stop(turn: Turn, container: number): void {
     if (replica.container !== container) continue;
     replica.container = -1;
     if (kernel.visits && replica.joined) rest(turn, replica);
-    // When core has given the whole kernel up for now, its replicas are all there is of it.
+    // If core has unplaced the whole kernel, keep the replicas: they are its only copies.
     if (!kernel.visits && view.core.sessions[kernel.session]?.kernel === 'placed')
       dismiss(turn, replica);
   }

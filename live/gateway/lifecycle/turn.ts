@@ -5,7 +5,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { LifeEffect, Outcome } from './events.ts';
 
-/** The world around a kernel. No question changes anything. */
+/** The state machine's read-only view of hosts, core and limits. */
 export interface View {
   /** when this gateway started, ms since the epoch */
   readonly startedMs: number;
@@ -15,7 +15,7 @@ export interface View {
   isHeard(host: string): boolean;
   /** core's number of the host; -1 when it is not up */
   numberOf(host: string): number;
-  /** whether core has the container, and has given it to this kernel last */
+  /** whether the container exists in core, and is assigned to this kernel */
   holds(kernel: LiveKernel, container: number): boolean;
   /** a prewarmed process that is free on the host */
   prewarmedOn(host: string): { container: number; pooled: string } | undefined;
@@ -23,13 +23,13 @@ export interface View {
   endingOn(host: string, since: number): number;
 }
 
-/** One step of one kernel: its moment, and the effects so far. */
+/** The context of one step of one kernel: the current time, and the effects so far. */
 export interface Turn {
   readonly kernel: LiveKernel;
   readonly view: View;
   /** ms since the epoch, for times that outlive the gateway */
   readonly dateMs: number;
-  /** ms on the monotone clock, and on core's clock */
+  /** ms on the monotonic clock, and on core's clock */
   readonly now: number;
   readonly coreMs: number;
   readonly effects: LifeEffect[];

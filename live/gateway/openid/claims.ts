@@ -7,21 +7,21 @@ export type Claims = Readonly<Record<string, unknown>>;
 export interface Rules {
   /** the claim that names the user */
   claim: string;
-  /** by claim, the values of which a person must have one */
+  /** allowed values by claim; a person needs one match in any claim */
   allow: 'everyone' | Record<string, string[]>;
 }
 
-/** Claims that hold addresses or domains, whose case means nothing. */
+/** Claims that hold addresses or domains, which are compared case-insensitively. */
 const CASELESS = ['email', 'upn', 'hd', 'preferred_username'];
 /** Entra and Cognito may send a boolean as text. */
 const YES: readonly unknown[] = [true, 'true', '1'];
 
-/** The claims of both sources; the ID token's win. `email` is there only if it is verified. */
+/** Merges both sets of claims; the ID token's win. `email` is kept only if it is verified. */
 export function mergedClaims(idToken: Claims, userInfo: Claims): Claims {
   return { ...userInfo, ...idToken, email: verifiedEmail(idToken) ?? verifiedEmail(userInfo) };
 }
 
-/** Entra never sends `email_verified`. Its `xms_edov` says that the domain's owner vouches. */
+/** Entra never sends `email_verified`. Its `xms_edov` means that the email's domain is verified. */
 function verifiedEmail({ email, email_verified, xms_edov }: Claims): unknown {
   return YES.includes(email_verified ?? xms_edov) ? email : undefined;
 }

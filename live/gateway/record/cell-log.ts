@@ -8,14 +8,14 @@ import type { KernelTable } from '../kernels/table.ts';
 const RUN = STEPS.indexOf('run');
 const LOST = STEPS.indexOf('lost');
 
-/** Logs one line for each cell that ended. To be told of every event of core. */
+/** Returns an observer of core's events that logs one line for each cell that ends. */
 export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
   return (_event: Event, effects: readonly Effect[]): void => {
     for (const effect of effects) {
       if (effect.kind !== 'reply') continue;
       const { session, cell, status, execution } = effect;
       const kernel = table.bySession(session);
-      // Core books a run that was aborted as delay, because a simulated cell runs again.
+      // Core counts an aborted run as delay, because a simulated cell runs again.
       const abortedMs = status === 'completed' ? 0 : execution.steps[LOST]!;
       const about = {
         kernel: kernel?.id ?? '',

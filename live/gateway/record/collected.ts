@@ -2,7 +2,7 @@ import { Counter, Gauge, type Registry } from 'prom-client';
 
 export type Collected = readonly [name: string, help: string, value: () => number];
 
-/** Registers metrics whose values are read at each scrape. A name in `_total` is a counter's. */
+/** Registers metrics that are read at each scrape. Names ending in `_total` are counters. */
 export function collected(registry: Registry, metrics: readonly Collected[]): void {
   for (const [name, help, value] of metrics)
     new (name.endsWith('_total') ? Counter : Gauge)({
@@ -16,7 +16,7 @@ export function collected(registry: Registry, metrics: readonly Collected[]): vo
     });
 }
 
-/** The same for a metric with a label. The values of one label are added up. */
+/** Like `collected`, for a metric with one label. Values with the same label value are summed. */
 export function collectedBy(
   registry: Registry,
   label: string,

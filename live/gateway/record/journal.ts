@@ -19,14 +19,14 @@ import type { Core } from '../../../core/scheduler.ts';
 import { Parts, type Position, partName, partsIn } from './parts.ts';
 
 export interface JournalLimits {
-  /** events, bytes and ms after which another part begins: any moment is reached from there */
+  /** limits at which a new part begins, with a snapshot to replay from */
   partEvents: number;
   partBytes: number;
   partMs: number;
-  /** bytes of all parts together, and ms since the last line of one: the oldest go */
+  /** retention: total size of all parts, and age of a part's last write */
   keepBytes: number;
   keepMs: number;
-  /** ms until the next try when the disk takes nothing */
+  /** delay before writing is retried after a disk error */
   againMs: number;
 }
 
@@ -53,33 +53,33 @@ const FLUSH_MS = 50;
 const HASH_EVERY = 1000;
 
 /**
- * What the scheduler was given and answered, for replays and statistics: parts of lines, written in
- * groups. It is a cache: losing its end, or all of it, loses no kernel or cell.
+ * Records the scheduler's events and effects for replays and statistics, as NDJSON files ("parts")
+ * written in batches. Losing its tail, or all of it, loses no kernel or cell.
  */
 export class Journal {
   readonly #options: JournalOptions;
   readonly #limits: JournalLimits;
-  /** open sessions, for the beginning of the next part */
+  /** open sessions, repeated at the start of each part */
   readonly #sessions = new Map<number, JournalSession>();
-  /** hosts in the books, for the same */
+  /** hosts that core uses, likewise */
   readonly #hosts = new Map<number, JournalHost>();
   readonly parts: Parts;
-  /** its name, and the bytes of it that are written */
+  /** name of the current part; #offset is the number of bytes written to it */
   #part: string;
   #offset = 0;
-  /** when it began, on the scheduler's clock; no two parts have the same */
+  /** start of the current part on the scheduler's clock; unique, because it names the part */
   #startedAt = 0;
   #since = 0;
   #hash = createHash('sha256');
   #pending: string[] = [];
   #bytes = 0;
-  /** of its first line, with the snapshot */
+  /** size of the current part's first line, which holds the snapshot */
   #startBytes = 0;
   #events = 0;
   #file: FileHandle | undefined;
   #writing: Promise<void> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
-  /** the disk took nothing: events are left out until then, and another part begins */
+  /** after a write error, events are dropped until this time; then a new part begins */
   #brokenUntil = 0;
   #isClosed = false;
 
@@ -125,7 +125,7 @@ export class Journal {
     }
   }
 
-  /** Where the books stand is where the next part begins. */
+  /** Begins a new part with a snapshot of core's state. */
   #next(): void {
     if (this.#brokenUntil === 0) this.#hashLine();
     void this.flush();
@@ -169,7 +169,7 @@ export class Journal {
     this.#line(line);
   }
 
-  /** To be told before the event that a host is up. */
+  /** Must be called before the host's `host-up` event is appended. */
   host(line: JournalHost): void {
     this.#hosts.set(line.host, line);
     this.#line(line);
@@ -188,7 +188,7 @@ export class Journal {
     this.#timer ??= setTimeout(() => void this.flush(), FLUSH_MS);
   }
 
-  /** Resolves when everything so far is written, or could not be. */
+  /** Resolves when all lines so far are written, or writing has failed. */
   flush(): Promise<void> {
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -200,7 +200,7 @@ export class Journal {
   }
 
   async #write(text: string, part: string): Promise<void> {
-    // What follows a line that was lost is of no use.
+    // After a lost line, the rest of the part cannot be replayed.
     if (text === '' || (part === this.#part && this.#brokenUntil > 0)) return;
     const { folder, log } = this.#options;
     const lines = Buffer.from(text);
@@ -216,7 +216,7 @@ export class Journal {
     }
   }
 
-  /** All parts that are kept, oldest first. A last line that was cut off is left out. */
+  /** The lines of all retained parts, oldest first. Skips a truncated last line. */
   async *lines(): AsyncGenerator<JournalLine> {
     this.#hashLine();
     await this.flush();
@@ -229,7 +229,7 @@ export class Journal {
     }
   }
 
-  /** The same as it is on disk, many lines at a time. */
+  /** Like `lines`, but as raw chunks of many lines. */
   async *pieces(): AsyncGenerator<Buffer> {
     this.#hashLine();
     await this.flush();

@@ -5,14 +5,14 @@ import { Waiters } from '../waiters.ts';
 
 /** A file of a journal. */
 export interface Part {
-  /** name of its file without the ending */
+  /** the file's name without its extension */
   readonly name: string;
-  /** ms since the epoch at which its scheduler began, and the part itself */
+  /** start of its scheduler, and of the part itself, in ms since the epoch */
   readonly epochMs: number;
   readonly fromMs: number;
 }
 
-/** Before the next line to read. */
+/** A read position in the journal, at the start of a line. */
 export interface Position {
   readonly part: string;
   /** bytes into the part */
@@ -46,8 +46,8 @@ export function partsIn(folder: string): Part[] {
 }
 
 /**
- * Reads a journal's parts piece by piece, from any position on, while the journal grows. What was
- * written last is kept, so that those who are up to date need no file.
+ * Reads a journal in chunks from any position, while it is being written. The last write is cached,
+ * so readers that are up to date need no file access.
  */
 export class Parts {
   readonly folder: string;
@@ -62,7 +62,7 @@ export class Parts {
     return partsIn(this.folder);
   }
 
-  /** The journal has these lines more. */
+  /** Called by the journal after each write. */
   wrote(part: string, offset: number, lines: Buffer): void {
     const next = { part, offset: offset + lines.length };
     this.#last = { part, offset, piece: { lines, next } };
@@ -81,7 +81,7 @@ export class Parts {
     return last && { part: last.name, offset: 0 };
   }
 
-  /** What follows a position, in its part or the next; undefined when nothing does yet. */
+  /** The lines after a position, in its part or the next; undefined if there are none yet. */
   async read(from: Position): Promise<Piece | undefined> {
     const last = this.#last;
     if (last !== undefined && last.part === from.part) {
@@ -112,7 +112,7 @@ export class Parts {
   }
 }
 
-/** At least one line, however long, where there is one. */
+/** Reads a chunk of complete lines, growing the buffer until at least one fits. */
 async function wholeLines(file: FileHandle, offset: number): Promise<Buffer> {
   for (let size = PIECE_BYTES; ; size *= 4) {
     const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(size), 0, size, offset);

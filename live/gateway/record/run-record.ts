@@ -41,13 +41,13 @@ interface SessionSums {
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
-/** Where a run is written until the gateway ends; then it takes the place of the run before. */
+/** The folder of the current run. It replaces FOLDER/run when the gateway exits. */
 const UNFINISHED = 'run-now';
 
-/** The run of this gateway as reports, with the same columns as a simulated one. */
+/** Writes CSV reports of this gateway's run, with the same columns as a simulation's. */
 export class RunRecord {
   readonly #options: RunRecordOptions;
-  /** undefined when the disk has refused it */
+  /** undefined after a write error */
   #run: RunFolder | undefined;
   #cells: CsvWriter | undefined;
   readonly #row: Field[] = [];
@@ -61,7 +61,7 @@ export class RunRecord {
     });
   }
 
-  /** A report is worth less than the cells of the day. */
+  /** On an error, abandons the report instead of disturbing running cells. */
   #attempt(work: () => void): void {
     try {
       work();
@@ -222,7 +222,7 @@ function withRenamed(report: 'sessions.csv' | 'hosts.csv', row: Field[]): Field[
   return [...row, ...DEPRECATED_COLUMNS[report].map(({ use }) => row[positionOf(use)] ?? null)];
 }
 
-/** Clients wait for the next gateway meanwhile, so the lines are copied as they are. */
+/** Copies raw lines, for speed: clients are waiting for the next gateway. */
 async function copyJournal(journal: Journal, file: OutputFile): Promise<void> {
   for await (const lines of journal.pieces()) file.write(lines);
   file.close();

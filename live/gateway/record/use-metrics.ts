@@ -5,8 +5,8 @@ import type { KernelTable } from '../kernels/table.ts';
 import { collected, collectedBy } from './collected.ts';
 
 /**
- * Who uses the system, what open notebooks ask for, and what the hosts cost. Only metrics that
- * begin with nbos_user_ name users: /metrics shows those to administrators alone.
+ * Registers metrics for per-user usage, GPU demand and host cost. Only metrics that begin with
+ * nbos_user_ name users: /metrics shows those to administrators alone.
  */
 export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTable): void {
   const { state } = loop.core;
@@ -55,7 +55,7 @@ export function usageCounter(
   used: () => ReadonlyMap<string, number>,
 ): void {
   const help = 'GPU-seconds for which kernels have held GPUs';
-  // A series that begins at 0 has its first cell in `increase()` too.
+  // Start each series at 0, so that `increase()` includes the user's first cell.
   collectedBy(registry, 'user', ['nbos_user_gpu_seconds_total', help], () => [
     ...[...table].map(({ meta }) => [meta.userId, 0] as const),
     ...used(),

@@ -18,8 +18,8 @@ export interface RecoverKernelOptions
 }
 
 /**
- * A kernel that has lost the majority of its log goes on from the one replica that an operator
- * names. What only the others knew is lost: this is never done by itself.
+ * Recovers a kernel that has lost its Raft majority, from one replica or from the store. Entries
+ * that only the other replicas had are lost, so only an operator can ask for this.
  */
 export class RecoverKernel {
   readonly #options: RecoverKernelOptions;
@@ -28,7 +28,10 @@ export class RecoverKernel {
     this.#options = options;
   }
 
-  /** The member that there is from now on. Rejects `change-refused`, or what the host says. */
+  /**
+   * Recovers from `replica`, and resolves with the new member that replaces it. Rejects with
+   * `change-refused`, or with the host's error.
+   */
   async from(kernel: LiveKernel, replica: Member): Promise<Member> {
     const { links, hosts, lifecycle, reconciler, limits } = this.#options;
     const { host, member } = replica;
@@ -56,9 +59,9 @@ export class RecoverKernel {
   }
 
   /**
-   * The kernel goes on with what the store has of it, on a host where it was to be, else where core
-   * places it next. What other members have is given up once that is done. Resolves with the member
-   * that there is from now on, or nothing when its next cell is what brings it back.
+   * Restores the kernel from the store, on a host already assigned to it or else where core places
+   * it. The other replicas are discarded afterwards. Resolves with the new member, or undefined if
+   * the restore waits for the kernel's next cell.
    */
   async fromStore(kernel: LiveKernel): Promise<Member | undefined> {
     const { loop, lifecycle, hosts, limits } = this.#options;
@@ -75,7 +78,7 @@ export class RecoverKernel {
     return isPlaced && !kernel.visits ? this.#restored(kernel, limits.startMs) : undefined;
   }
 
-  /** As `fromStore`, of a kernel that no host has told this gateway of. */
+  /** Like `fromStore`, for a kernel that no host has reported to this gateway. */
   async unknown(id: string): Promise<{ kernel: LiveKernel; member: Member | undefined }> {
     const { table, loop, recovery, onNamed, limits } = this.#options;
     await recovery.done;
@@ -88,7 +91,7 @@ export class RecoverKernel {
     const stored = await this.#storedOf(id);
     if (table.wasRemoved(id) || table.get(id) !== undefined)
       throw new NbosError('change-refused', `kernel ${id} was shut down, or is known by now`);
-    // No host has anything of it: it is of the kind that there is here from now on.
+    // No host has any of its data, so it can be converted to the current policy's kind.
     const { visits: _, ...meta } = stored.meta;
     const own = this.#options.isVisiting ? { replicas: 1, visits: true as const } : {};
     const session = table.newSession();
@@ -101,7 +104,9 @@ export class RecoverKernel {
     return { kernel, member };
   }
 
-  /** Rejects `change-refused` when the store has nothing, or what the store says. */
+  /**
+   * Looks a kernel up in the store. Rejects with `change-refused` if absent, or the store's error.
+   */
   async #storedOf(id: string): Promise<StoredKernel> {
     const { hosts, links, limits } = this.#options;
     const host = hosts.all().find((each) => hosts.isUp(each.id));

@@ -2,7 +2,7 @@ import type { StoreStanding } from '../../admin-types.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/table.ts';
 
-/** What the leader of a kernel says of its state in the store; nothing when nobody says any. */
+/** The kernel's save status in the store, as its Raft leader reports it; {} if there is none. */
 export function storeOf(kernel: LiveKernel): { store?: StoreStanding } {
   for (const { position } of kernel.members.values()) {
     if (position?.role !== 'leader' || position.store === undefined) continue;

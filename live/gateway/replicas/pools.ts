@@ -8,22 +8,22 @@ export interface PoolsOptions extends Uses<'loop' | 'links' | 'log' | 'limits' |
   hosts: Hosts;
 }
 
-/** Processes of the default kernelspec, started ahead as core's pool says. */
+/** Starts and stops the prewarmed processes of core's pool, all of the default kernelspec. */
 export class Pools {
   readonly #options: PoolsOptions;
-  /** containers with a process that was started ahead, or is being */
+  /** containers whose prewarmed process is running or starting */
   readonly #there = new Set<number>();
 
   constructor(options: PoolsOptions) {
     this.#options = options;
   }
 
-  /** What agents call the process in core's container; another gateway's names are others. */
+  /** The agents' name for a container's process. It is unique to this gateway's run. */
   nameOf(container: number): string {
     return `p${this.#options.loop.epochMs}-${container}`;
   }
 
-  /** A replica takes the process of this name. */
+  /** A replica has taken the process with this name. */
   taken(pooled: string): void {
     this.#there.delete(Number(pooled.split('-')[1]));
   }
@@ -40,7 +40,7 @@ export class Pools {
     return this.#there.has(container);
   }
 
-  /** undefined for a process that nothing is to come of. */
+  /** The container of a prewarmed process; undefined if the process is no longer wanted. */
   #containerOf(pooled: string): Container | undefined {
     const { epochMs, core } = this.#options.loop;
     const [epoch, number = -1] = pooled.slice(1).split('-').map(Number);
@@ -56,14 +56,14 @@ export class Pools {
   }
 
   /**
-   * A container has come back to core's pool: the process in it is its kernel's, and another one
-   * beside it is for whoever gets the container next. Without it that one starts from nothing.
+   * Prewarms a process in a container that has returned to core's pool. The old process belongs to
+   * its kernel, so the container's next kernel would otherwise start cold.
    */
   startSpare({ id: container, host }: Container): void {
     if (!this.#there.has(container)) void this.#start(container, host);
   }
 
-  /** False when the host has not taken the request. */
+  /** Returns false if the request to the host failed. */
   async #start(container: number, number: number): Promise<boolean> {
     const { links, hosts, specs, limits, log } = this.#options;
     const host = hosts.byNumber(number)?.id ?? '';
@@ -100,7 +100,7 @@ export class Pools {
       this.#options.loop.post({ kind: 'container-started', container: known.id });
   }
 
-  /** It did not start, or is gone. One that has had kernels is of use without it. */
+  /** The process failed to start, or died. A container that has had kernels stays usable. */
   failed(pooled: string): void {
     const known = this.#containerOf(pooled);
     if (known === undefined) return;
@@ -109,7 +109,7 @@ export class Pools {
       this.#options.loop.post({ kind: 'container-lost', container: known.id });
   }
 
-  /** What an agent has: strangers' end, and what core counts on and is not there is lost. */
+  /** Reconciles with an agent's processes: stops unknown ones, and marks missing ones as failed. */
   reported(host: string, names: readonly string[]): void {
     for (const pooled of names)
       if (this.#containerOf(pooled) === undefined) this.#end(host, pooled);

@@ -19,9 +19,9 @@ const ASK_AGAIN_MS = 50;
 const MOST_ASKED = 100;
 
 /**
- * Compares what the gateway believes of a kernel with what its log holds. Entries of a gateway
- * before this one may be committed late, when its hosts have reported already; what agents told
- * meanwhile may be lost with their link.
+ * Reconciles the gateway's view of a kernel's cells with its log. They can differ because an
+ * earlier gateway's entries may commit after the hosts have reported, and because agents' notices
+ * can be lost with a link.
  */
 export class Reconciler {
   readonly #options: ReconcilerOptions;
@@ -31,7 +31,7 @@ export class Reconciler {
     this.#options = options;
   }
 
-  /** Something in the log is not known here: a member is asked for all of it. */
+  /** Fetches a report from a member, because the log has entries that the gateway does not know. */
   look(kernel: LiveKernel): void {
     if (this.#asking.has(kernel)) return;
     kernel.needsReport = false;
@@ -56,7 +56,7 @@ export class Reconciler {
     for (const cell of kernel.dropped.splice(0)) this.#answer(kernel, cell);
   }
 
-  /** Answers a request that the log had accepted before, as another cell. That may be known now. */
+  /** Answers a duplicate request with the original's reply, or with an error if that is gone. */
   #answer(kernel: LiveKernel, cell: Cell): void {
     const { delivery } = this.#options;
     if (answerAgain(delivery, kernel, cell.submit, cell.link)) return;
@@ -67,7 +67,7 @@ export class Reconciler {
     sendReply(delivery, kernel, cell);
   }
 
-  /** Of a member that has applied all that was told of so far. */
+  /** Asks one member for a report. Undefined unless it has applied the log up to `heardIndex`. */
   async #reportOf(kernel: LiveKernel, asked: number): Promise<KernelReport | undefined> {
     const { links, isHeard, log } = this.#options;
     const members = [...kernel.members.values()].filter(({ host }) => isHeard(host));
@@ -82,19 +82,19 @@ export class Reconciler {
     }
   }
 
-  /** Decides cells whose notices were lost, and takes in those that are not known here. */
+  /** Decides cells whose notices were lost, and adds cells that the gateway does not know. */
   take(kernel: LiveKernel, report: KernelReport): void {
     if (kernel.isOver) return;
     const { cells } = this.#options;
     kernel.epoch = Math.max(kernel.epoch, report.epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);
     for (const decided of report.decided) this.#decide(kernel, decided);
-    // What a member that lags believes to be open may be decided.
+    // Ignore the open cells of a lagging member: they may be decided by now.
     const isLate = report.applied < kernel.appliedIndex;
     for (const open of isLate ? [] : report.open) {
       const cell = kernel.cells.get(open.submit.cell);
       const isAnswered = cell === undefined && kernel.decided.has(open.submit.cell);
-      // Its log is about to hear that.
+      // The gateway has already ended it, and the log will follow.
       if (isAnswered) continue;
       if (cell === undefined) this.#open(kernel, open, report);
       else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
@@ -104,20 +104,20 @@ export class Reconciler {
     if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
   }
 
-  /** The kernel's log has begun anew from the store. */
+  /** Reconciles the cells after the kernel's log was restored from the store. */
   restored(kernel: LiveKernel, { index, store, report }: RestoreAnswer): void {
     const { cells, proposals, log } = this.#options;
     log.info({ kernel: kernel.id, index, store }, 'a kernel began anew');
     const isOpen = ({ submit }: OpenCell): boolean => !kernel.decided.has(submit.cell);
     this.take(kernel, { ...report, open: report.open.filter(isOpen) });
     for (const { submit } of report.open) {
-      // Taken back while the store was read.
+      // Withdrawn while the store was being read.
       const over = kernel.decided.get(submit.cell);
       const why = { reason: 'interrupted', message: 'it was taken back' } as const;
       if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
     }
     cells.logBegun(kernel);
-    // The store's table has these cells already, so a restart that is still on its way ends them.
+    // The restored log already has these cells, so mark them accepted: a pending restart ends them.
     for (const { submit } of report.open) {
       const cell = kernel.cells.get(submit.cell);
       if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
@@ -162,7 +162,7 @@ export class Reconciler {
     }
   }
 
-  /** Accepted for a gateway before this one, and committed after this one had asked. */
+  /** Adds a cell that an earlier gateway proposed and that committed after adoption. */
   #open(kernel: LiveKernel, open: OpenCell, report: KernelReport): void {
     const { submit, attempt, devices, count } = open;
     const key = cellKey(submit.session, submit.msgId);
@@ -176,7 +176,7 @@ export class Reconciler {
     kernel.addCell(cell);
     if (submit.session !== '' && !kernel.positions.has(submit.session))
       kernel.positions.set(submit.session, -1);
-    // Of one that runs the scheduler is not told: its books have another cell under way, or none.
+    // Core is not told of a running cell: its state has another active cell, or none.
     if (attempt > 0) this.#started(kernel, cell, open, report);
     else this.#options.cells.step(kernel, cell, { kind: 'taken-over' });
   }

@@ -1,7 +1,7 @@
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
-/** Widgets whose cell is remembered, and cells that were told. */
+/** Most widgets, and most notified cells, that are remembered. */
 const MOST_KEPT = 10_000;
 
 export const BINARY_LEFT_OUT =
@@ -10,9 +10,9 @@ export const BINARY_LEFT_OUT =
   'plain "jupyter lab" with the kernel "NotebookOS", which "npx nbos kernelspec install" adds.\n';
 
 /**
- * Finds the cell under which a client can be told that binary data was left out. Most of this data
- * answers messages of a widget, and a notebook shows nothing that comes in answer to those: so the
- * note goes under the cell that made the widget. Each run of a cell is told once.
+ * Chooses the cell under which to say that binary data was dropped. Most such data replies to
+ * widget messages, whose outputs a notebook does not show, so the note goes under the cell that
+ * created the widget. Each run of a cell gets one note.
  */
 export class BinaryNotes {
   /** header of the request of the cell that made a widget, by comm_id */
@@ -20,7 +20,7 @@ export class BinaryNotes {
   readonly #told = new Set<string>();
   #lastCell: Uint8Array | undefined;
 
-  /** The header that a note after this message answers; undefined when no note is due. */
+  /** The parent header for a note after this message; undefined if no note is due. */
   parentFor({ header, parent, content, buffers }: JupyterMessage): Uint8Array | undefined {
     const type = readField(header, 'msg_type');
     const isOfCell = readField(parent, 'msg_type') === 'execute_request';
@@ -33,12 +33,12 @@ export class BinaryNotes {
     if (this.#told.has(id)) return undefined;
     this.#told.add(id);
     if (this.#told.size > MOST_KEPT) this.#told.delete(this.#told.values().next().value!);
-    // A page that was reloaded has run no cell yet, and shows the note nowhere.
+    // After a page reload no cell is known, and the client will not show the note.
     return cell ?? parent;
   }
 }
 
-/** `cell` is a copy, which holds no more of the message in memory. */
+/** `cell` must be a copy, so that it does not keep the whole message in memory. */
 function keep(cells: Map<string, Uint8Array>, widget: string, cell: Uint8Array): void {
   cells.set(widget, cell);
   if (cells.size > MOST_KEPT) cells.delete(cells.keys().next().value!);

@@ -33,17 +33,17 @@ export interface ConnectionParts {
 }
 
 /**
- * One client's WebSocket. What it does not read piles up in its socket; above the limit it is
- * dropped, so that the kernel never waits, and it may connect again for what it missed.
+ * One client's WebSocket. If its unread backlog exceeds the limit it is dropped, so that the kernel
+ * never waits. The client can reconnect and get what it missed.
  */
 export class Connection implements KernelClient {
   readonly user: User;
   readonly kernel: string;
   readonly session: string;
   readonly page: string;
-  /** ms since the epoch at which its user's token ends */
+  /** expiry of the user's token, in ms since the epoch */
   readonly endsAt: number;
-  /** ms of the last sign of life */
+  /** performance.now() of the last message, ping or pong */
   heardAt = performance.now();
   readonly #pings = new Pings();
   readonly #parts: ConnectionParts;
@@ -84,7 +84,7 @@ export class Connection implements KernelClient {
       share.release(CONTROL_BYTES + data.length);
     });
     ws.on('error', (error) => this.#failed(error));
-    // A client that has said goodbye may leave its end of the socket open for long.
+    // After the close handshake, a client may leave its end of the socket open for a long time.
     socket.once('finish', () => this.#detach());
     ws.on('close', () => {
       share.release();
@@ -92,7 +92,7 @@ export class Connection implements KernelClient {
     });
   }
 
-  /** From now on the client's messages go there; detached when the connection ends. */
+  /** Routes the client's messages to `attachment`, and detaches it when the connection ends. */
   attach(attachment: Attachment): void {
     if (this.#leaving || this.#parts.ws.readyState !== this.#parts.ws.OPEN) attachment.detach();
     else this.#attachment = attachment;
@@ -116,7 +116,7 @@ export class Connection implements KernelClient {
     return true;
   }
 
-  /** All that is sent in one turn of the loop leaves in one write. */
+  /** Batches everything sent in one tick into one write. */
   #cork(): void {
     if (this.#corked) return;
     this.#corked = true;
@@ -137,7 +137,7 @@ export class Connection implements KernelClient {
     this.#parts.ws.close(code, shortened(reason));
   }
 
-  /** Given up; code 1011 has it connect again. */
+  /** Closes with code 1011, which makes the client reconnect. */
   drop(why: 'slow' | 'silent' | 'user' | 'flood', reason: string): void {
     if (this.#leaving) return;
     const { log, metrics } = this.#parts;
@@ -146,7 +146,7 @@ export class Connection implements KernelClient {
     this.close(1011, reason);
   }
 
-  /** Asks whether the client is there: now and then, and soon after each message. */
+  /** Pings every `everyMs`, and also soon after new messages, to confirm their delivery. */
   ping(now: number, everyMs: number): void {
     const { ws } = this.#parts;
     const position = this.#attachment?.position() ?? -1;
@@ -180,7 +180,7 @@ export class Connection implements KernelClient {
   }
 
   #failed(error: Error): void {
-    // Too large or masked wrongly: ws closes the connection itself.
+    // An oversized or malformed frame. ws closes the connection itself.
     this.#parts.metrics.invalid.inc({ framing: this.#parts.framing.name });
     this.#parts.log.debug({ err: error, kernel: this.kernel }, 'WebSocket failed');
   }

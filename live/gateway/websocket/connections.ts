@@ -29,7 +29,7 @@ export class Connections {
     return this.#open.size;
   }
 
-  /** A connection of the same session to the same kernel ends: its client has come back. */
+  /** Adds a connection, and closes an older one of the same session to the same kernel. */
   add(connection: Connection): void {
     this.#open.add(connection);
     this.#metrics.webSockets.set(this.#open.size);
@@ -37,7 +37,7 @@ export class Connections {
     const key = keyOf(connection);
     const before = this.#bySession.get(key);
     this.#bySession.set(key, connection);
-    // 1001, so that two windows of one session do not drive each other out for ever.
+    // Clients do not reconnect after 1001, so two windows cannot evict each other for ever.
     before?.close(1001, 'the same session has connected again');
   }
 
@@ -55,7 +55,7 @@ export class Connections {
       if (connection.user.id === user) connection.drop('user', 'the token is no longer valid');
   }
 
-  /** 1012: the service restarts, come again. */
+  /** Closes with 1012 (service restart), so that clients reconnect. */
   async closeAll(withinMs: number): Promise<void> {
     clearInterval(this.#timer);
     for (const connection of this.#open) connection.close(1012, 'the gateway restarts');
@@ -83,7 +83,7 @@ export class Connections {
       if (left <= 0) return;
       left -= connection.backlog;
       connection.drop('slow', 'this client does not read fast enough: connect again');
-      // Its memory is needed now.
+      // Free its buffers now, without waiting for the close handshake.
       connection.terminate();
     }
   }

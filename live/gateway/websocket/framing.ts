@@ -14,7 +14,7 @@ export interface Frame {
   binary: boolean;
 }
 
-/** How one client's messages are written as WebSocket messages, and read. */
+/** Encodes and decodes one client's Jupyter messages as WebSocket frames. */
 export interface Framing {
   readonly name: 'v1' | 'legacy' | 'text';
   /** One frame, or two where a note must follow. */
@@ -36,9 +36,9 @@ const LEGACY: Framing = {
 };
 
 /**
- * The framing for a client. A Jupyter server in gateway mode is a client on Tornado without
- * subprotocol: a binary frame hangs it, a frame above `mostBytes` makes it hang up. Its kernel
- * client in Python (nbclient over a gateway) names no user agent, and ends on a binary frame.
+ * Chooses a client's framing. A Jupyter server in gateway mode is a Tornado client without a
+ * subprotocol: a binary frame hangs it, and a frame above `mostBytes` makes it disconnect. Its
+ * Python kernel client (nbclient over a gateway) sends no user agent, and exits on a binary frame.
  */
 export function framingFor(subprotocol: boolean, userAgent: string, mostBytes: number): Framing {
   const tornado = /\btornado\b/i.test(userAgent);
@@ -47,7 +47,7 @@ export function framingFor(subprotocol: boolean, userAgent: string, mostBytes: n
   return userAgent === '' ? textOnly(Number.POSITIVE_INFINITY) : LEGACY;
 }
 
-/** Messages that would not fit are replaced. */
+/** Replaces messages larger than `mostBytes` with a note or an error. */
 function bounded(framing: Framing, mostBytes: number): Framing {
   return {
     ...framing,
@@ -79,7 +79,7 @@ function textOnly(mostBytes: number): Framing {
   };
 }
 
-/** What is sent in place of a message that the client would hang up on. */
+/** The replacement for a message that is too large for the client. */
 function tooLarge(
   channel: Channel,
   message: JupyterMessage,

@@ -1,4 +1,4 @@
-/** A client that leaves a ping unanswered for so long has lost its network, or sleeps. */
+/** A client that leaves a ping unanswered this long counts as away: offline or asleep. */
 const AWAY_MS = 2_000;
 
 interface Ping {
@@ -9,12 +9,12 @@ interface Ping {
 }
 
 /**
- * Which messages a client has received. A laptop that sleeps, or a cut cable, ends no connection:
- * what is sent then is lost, though each write succeeds. An answered ping proves that all before it
- * has come.
+ * Tracks which messages a client has received. A sleeping laptop or a cut cable does not close the
+ * connection, so writes succeed but are lost. A pong proves that everything sent before its ping
+ * has arrived.
  */
 export class Pings {
-  /** without an answer, oldest first */
+  /** unanswered pings, oldest first */
   #open: Ping[] = [];
   #last: Ping = { position: -1, at: performance.now() };
   #received: number | undefined;
@@ -23,7 +23,7 @@ export class Pings {
     return position !== this.#last.position || now - this.#last.at >= everyMs;
   }
 
-  /** The text that the ping must carry, and that its answer will. */
+  /** Records a ping, and returns its payload, which the pong echoes. */
   asked(position: number, at: number): string {
     this.#last = { position, at };
     this.#open.push(this.#last);
@@ -38,8 +38,8 @@ export class Pings {
   }
 
   /**
-   * The last entry that a client has for sure which has not answered for a while; undefined for one
-   * that is there, and for one that never answers pings: these have all that was sent.
+   * The last confirmed replay entry of a client that is away. Undefined if the client is responsive
+   * or has never answered a ping: it is then assumed to have everything.
    */
   lastReceived(): number | undefined {
     const [oldest] = this.#open;

@@ -16,7 +16,7 @@ import { Connections } from './connections.ts';
 import { framingFor } from './framing.ts';
 
 const CHANNELS_PATH = /^\/api\/kernels\/([^/]+)\/channels$/;
-/** for the closing handshake, after which the socket is destroyed */
+/** timeout of the close handshake, after which the socket is destroyed */
 const CLOSE_HANDSHAKE_MS = 10_000;
 const SESSION_CHARS = 256;
 
@@ -28,7 +28,7 @@ export interface ChannelsParts {
   metrics: HttpMetrics;
   log: Logger;
   checkHost: boolean;
-  /** at which users find the gateway, where the operator has said so */
+  /** the gateway's public URL, if the operator has set it */
   publicUrl?: string | undefined;
   /** Resolves when kernels are known. @throws Refusal 503 */
   whenReady: () => Promise<void>;
@@ -57,7 +57,7 @@ export class Channels {
       maxPayload: parts.limits.messageBytes,
       // Jupyter's server passes binary messages on as text frames, and ws would end the connection.
       skipUTF8Validation: true,
-      // A burst of small frames takes a turn of the loop each.
+      // Handle one frame per tick, so that a burst does not block the event loop.
       allowSynchronousEvents: false,
       closeTimeout: CLOSE_HANDSHAKE_MS,
       handleProtocols: (offered: Set<string>) => offered.has(V1_SUBPROTOCOL) && V1_SUBPROTOCOL,
@@ -84,7 +84,7 @@ export class Channels {
     );
   };
 
-  /** Ends all connections so that their clients come again. */
+  /** Closes all connections, with a code that makes clients reconnect. */
   async close(withinMs: number): Promise<void> {
     this.#closing = true;
     await this.connections.closeAll(withinMs);
@@ -163,7 +163,7 @@ export class Channels {
   }
 }
 
-/** Only the client that sent these headers is told the result. */
+/** The dashboard's URL, from untrusted headers. Safe, because only their sender sees it. */
 function pageOf({ headers, socket }: IncomingMessage): string {
   const isSecure = 'encrypted' in socket || headers['x-forwarded-proto'] === 'https';
   return `${isSecure ? 'https' : 'http'}://${headers['x-forwarded-host'] ?? headers.host}/`;

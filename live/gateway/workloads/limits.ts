@@ -10,7 +10,7 @@ const WORKLOADS = {
   traceCheckMs: [120_000, 'timeout of checking a trace'],
 } as const;
 
-/** Limits of the workloads that are played on a system, with their defaults. */
+/** Limits of trace replays (workloads), with their defaults. */
 export const WORKLOAD_LIMITS = defaultsOf(WORKLOADS);
 export type WorkloadLimits = typeof WORKLOAD_LIMITS;
 export const WORKLOAD_OPTIONS = optionsOf('gateway', WORKLOADS);

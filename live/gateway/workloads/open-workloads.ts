@@ -7,14 +7,14 @@ import { Traces } from './traces.ts';
 import { Workloads } from './workloads.ts';
 
 export interface WorkloadParts {
-  /** words that start nbos */
+  /** the command line that starts nbos */
   program: readonly string[];
-  /** whose traces admins may play, besides those that they upload */
+  /** folders of traces that admins may replay, besides uploaded ones */
   folders: readonly string[];
   limits?: Partial<WorkloadLimits>;
 }
 
-/** The workloads of a system with the data directory `data`. */
+/** Creates the manager of trace replays for the data directory `data`. */
 export function openWorkloads(
   { data, log, policyName, workloads = { program: [], folders: [] } }: OpenedFor,
   brain: Brain,

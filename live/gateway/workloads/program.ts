@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 
 const OUTPUT_BYTES = 16 * 1024 * 1024;
 
-/** Runs commands of nbos as processes of their own, so that the gateway goes on serving. */
+/** Runs nbos commands in child processes, so that they do not block the gateway. */
 export class Program {
   readonly #words: readonly string[];
 
@@ -13,7 +13,10 @@ export class Program {
     this.#words = words;
   }
 
-  /** What a command prints, whether it succeeds or not. @throws NbosError child-failed */
+  /**
+   * Runs a command and returns its stdout, even if it fails.
+   * @throws NbosError child-failed if it fails without output
+   */
   async output(words: readonly string[], limitMs: number): Promise<string> {
     const [node, ...program] = this.#words;
     const options = { timeout: limitMs, maxBuffer: OUTPUT_BYTES, env: environment({}) };
@@ -29,8 +32,8 @@ export class Program {
   }
 
   /**
-   * Starts a command that goes on when this process ends. What it says goes to the file `log`.
-   * Returns its pid; `onEnd` hears how it ended, while this process lives.
+   * Starts a detached command that writes to the file `log`, and returns its pid. `onEnd` is called
+   * with its exit status, if it ends while this process lives.
    */
   start(
     words: readonly string[],
@@ -56,7 +59,7 @@ export class Program {
   }
 }
 
-/** What the process behind a log said last; '' when it said nothing. */
+/** The last line of a log file; '' if there is none. */
 export function lastWords(log: string): string {
   try {
     return lastLine(readFileSync(log, 'utf8'));
@@ -69,7 +72,7 @@ function lastLine(text: string): string {
   return text.trim().split('\n').at(-1) ?? '';
 }
 
-/** Ours, without the address and the secrets of the shell that started the gateway. */
+/** This process's environment, without the NBOS_URL and token of the shell that started it. */
 function environment(more: Record<string, string>): NodeJS.ProcessEnv {
   const { NBOS_URL: _url, NBOS_TOKEN: _token, NBOS_TOKEN_FILE: _file, ...env } = process.env;
   return { ...env, ...more };

@@ -141,7 +141,7 @@ function traceRoutes(
       handle: async (context) => {
         const { headers, body } = context.req.raw;
         const most = traces.mostBytes;
-        // What is told to be too large is not even begun.
+        // Reject by Content-Length, before reading the body.
         if (Number(headers.get('content-length') ?? 0) > most) throw refused(most);
         const check = await traces.upload(named(context), body).catch((error) => {
           throw error instanceof TooLarge ? refused(most) : error;

@@ -10,7 +10,7 @@ import type { WorkloadLimits } from './limits.ts';
 import type { Program } from './program.ts';
 
 const NAME = /^[A-Za-z0-9][\w. -]{0,99}$/;
-/** Of uploads that are not checked yet; names of traces never begin so. */
+/** Prefix of uploads that are not checked yet. No valid trace name begins with it. */
 const PART = '.part-';
 
 /** What `nbos trace check --json` prints. */
@@ -20,16 +20,16 @@ interface Checked extends TraceCheck {
 
 export interface TracesOptions {
   program: Program;
-  /** what was uploaded or made up */
+  /** folder of uploaded and synthetic traces */
   own: string;
-  /** named by the operator */
+  /** folders that the operator named with --traces */
   folders: readonly string[];
-  /** the cluster that traces are held against */
+  /** the cluster that traces are checked against */
   cluster: { hosts: number; gpusPerHost: number };
   limits: WorkloadLimits;
 }
 
-/** Traces that admins may play. They name them; paths are ours. */
+/** The traces that admins may replay. Clients refer to them by name, never by path. */
 export class Traces {
   readonly #options: TracesOptions;
   #parts = 0;
@@ -63,8 +63,8 @@ export class Traces {
   }
 
   /**
-   * Takes an upload, and keeps it if it is usable.
-   * @throws NbosError request-invalid for a name that is none, file-exists; TooLarge
+   * Stores an upload if it is a usable trace.
+   * @throws NbosError request-invalid for a bad name, file-exists; TooLarge
    */
   async upload(name: string, body: ReadableStream | null): Promise<TraceCheck> {
     const { traceBytes } = this.#options.limits;
@@ -82,7 +82,7 @@ export class Traces {
     });
   }
 
-  /** Makes up a trace with the habits of published ones. */
+  /** Generates a synthetic trace modelled on published ones. */
   synthesize(name: string, { sessions, hours, pauses }: SyntheticTrace): Promise<TraceCheck> {
     const { program, limits } = this.#options;
     const wanted = ['--sessions', sessions, '--hours', hours, '--gap-factor', pauses].map(String);
@@ -104,7 +104,7 @@ export class Traces {
     if (known !== undefined && !this.#isOwn(known))
       throw new NbosError('file-exists', `there is a trace "${name}"`, 'Give it another name.');
     await mkdir(own, { recursive: true, mode: 0o700 });
-    // Formats are told by what is in a file, and some by the end of its name.
+    // Keep the name at the end, because some formats are detected by their extension.
     const part = join(own, `${PART}${process.pid}-${++this.#parts}-${name}`);
     try {
       await make(part);
@@ -122,14 +122,14 @@ export class Traces {
   async #checked(path: string): Promise<TraceCheck> {
     const { program, cluster, limits } = this.#options;
     const against = ['--hosts', cluster.hosts, '--gpus-per-host', cluster.gpusPerHost].map(String);
-    // The admin says what becomes of large cells when starting a workload, and a replay asks for no
-    // type of GPU, so neither makes a trace unusable here.
+    // Oversized cells and missing GPU types do not make a trace unusable: the admin chooses
+    // `oversize` when starting a workload, and replays ask for no GPU type.
     const words = ['trace', 'check', path, '--json', '--oversize', 'clip', ...against];
     const said = JSON.parse(await program.output(words, limits.traceCheckMs)) as Checked;
     const { sessions, cells, hours } = said;
     const findings = said.findings.filter(({ code }) => code !== 'gpu-type-missing');
     const usable = findings.every(({ severity }) => severity !== 'error');
-    // Where our folders are is nobody's business.
+    // Do not reveal the gateway's paths.
     const told = findings.map(({ severity, message, count, first }) => {
       const bare = (text: string): string => text.replaceAll(path, 'the file');
       return { severity, message: bare(message), count, first: bare(first) };
@@ -141,7 +141,7 @@ export class Traces {
     return path.startsWith(join(this.#options.own, '/'));
   }
 
-  /** By name; of two with the same name the first counts. */
+  /** Paths by trace name. If a name occurs twice, the first wins. */
   async #paths(): Promise<Map<string, string>> {
     const { own, folders } = this.#options;
     const paths = new Map<string, string>();

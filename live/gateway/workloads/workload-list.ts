@@ -18,7 +18,7 @@ export interface Entry {
 const FILE = 'workload.json';
 const FORMAT = 1;
 
-/** The list of workloads on disk, a folder each, so that it outlives the gateway. */
+/** Persists the list of workloads, with one folder for each. */
 export class Records {
   readonly #folder: string;
   readonly #log: Logger;
@@ -28,7 +28,6 @@ export class Records {
     this.#log = log;
   }
 
-  /** Where everything of a workload is kept. */
   folderOf(name: string): string {
     return join(this.#folder, name);
   }
@@ -50,7 +49,7 @@ export class Records {
     return entries.sort((a, b) => a.workload.startedAt.localeCompare(b.workload.startedAt));
   }
 
-  /** A list that cannot be written is only forgotten with the next start. */
+  /** Only logs a failure: the entry stays in memory until the gateway restarts. */
   write({ workload, rows, isOurs }: Entry): void {
     const folder = this.folderOf(workload.name);
     try {

@@ -25,7 +25,7 @@ const END_MS = 10_000;
 const EVERYONE = { id: '', admin: true };
 
 export interface WorkloadsOptions {
-  /** of the list, and of what workloads leave */
+  /** holds the workloads' records, logs and reports */
   folder: string;
   program: Program;
   traces: Traces;
@@ -41,9 +41,9 @@ export interface WorkloadsOptions {
 }
 
 /**
- * Traces that are played on this system as its users would. Each is played by a process of its own,
- * which reports every second and reads in the answer what is wanted. So it goes on while the
- * gateway is away, and is known again when it reports to the next one.
+ * Manages workloads: traces replayed against this system as if by its users. Each has its own
+ * player process, which reports every second and gets its orders in the response. So a replay
+ * survives a gateway restart.
  */
 export class Workloads {
   readonly traces: Traces;
@@ -59,7 +59,7 @@ export class Workloads {
     this.traces = options.traces;
     this.#records = new Records(options.folder, options.log);
     for (const entry of this.#records.all()) {
-      // Those of a workload that goes on are old: its player sends all again.
+      // An active workload's saved rows are stale. Its player sends them all again.
       if (isActive(entry.workload)) entry.rows = {};
       this.#entries.set(entry.workload.name, entry);
     }
@@ -67,7 +67,7 @@ export class Workloads {
     this.#timer.unref();
   }
 
-  /** Without what charts need. */
+  /** All workloads, without their chart data. */
   list(): Workload[] {
     const all = [...this.#entries.values()];
     return all.map(({ workload }) => ({ ...workload, live: [], simulated: [] }));
@@ -118,7 +118,7 @@ export class Workloads {
     return workload;
   }
 
-  /** Its player hears of it with its next report. */
+  /** The player gets the change in the response to its next report. */
   change(name: string, { speed, isPaused, isStopped }: ChangeWorkload): Workload {
     const entry = this.#known(name);
     const { workload } = entry;
@@ -131,7 +131,7 @@ export class Workloads {
     return workload;
   }
 
-  /** @throws NbosError change-refused for one that runs */
+  /** @throws NbosError change-refused if the workload is still active */
   remove(name: string): void {
     if (isActive(this.#known(name).workload))
       throw new NbosError('change-refused', `${name} is being played`, 'Stop it before.');
@@ -139,7 +139,10 @@ export class Workloads {
     this.#records.remove(name);
   }
 
-  /** @throws NbosError change-refused for a player that does not play this workload (any more) */
+  /**
+   * Takes a player's report, and returns its orders.
+   * @throws NbosError change-refused if it is not the active player of this workload
+   */
   report(name: string, report: PlayerReport): PlayerOrders {
     const entry = report.isFirst ? this.#joined(name, report) : this.#entries.get(name);
     if (entry === undefined || !isActive(entry.workload) || entry.workload.player !== report.player)
@@ -166,7 +169,7 @@ export class Workloads {
     };
   }
 
-  /** With `isFinal` the whole system ends: players close their notebooks before. */
+  /** With `isFinal`, the whole system is stopping: waits for players to close their notebooks. */
   async close(isFinal: boolean): Promise<void> {
     const active = (): Workload[] => this.list().filter(isActive);
     if (isFinal) for (const { name } of active()) this.change(name, { isStopped: true });
@@ -186,7 +189,7 @@ export class Workloads {
     );
   }
 
-  /** A player asks for a name: one that this gateway has started, or one of `nbos replay`. */
+  /** Handles the first report of a player, started by this gateway or by `nbos replay`. */
   #joined(name: string, { player, speed, trace }: PlayerReport): Entry {
     const known = this.#entries.get(name);
     if (known !== undefined && isActive(known.workload)) {
@@ -205,9 +208,9 @@ export class Workloads {
     return entry;
   }
 
-  /** A player's process is gone; it may have said so itself. */
+  /** Fails the workload of a player that has exited without reporting an outcome. */
   #ended(entry: Entry, how: string): void {
-    // After a close it is for the next gateway to find out.
+    // After `close`, leave this to the next gateway.
     if (this.#isClosed || !isActive(entry.workload)) return;
     const said = lastWords(logOf(this.#records.folderOf(entry.workload.name)));
     this.#end(entry, 'failed', said === '' ? `its player has ended: ${how}` : said);
@@ -228,7 +231,7 @@ export class Workloads {
     inBackground(log, 'notebooks of a workload are left', this.#shutDown(workload.name));
   }
 
-  /** Notebooks that its player could not shut down itself. */
+  /** Shuts down the kernels that the workload's player left behind. */
   async #shutDown(name: string): Promise<void> {
     const { kernels } = this.#options;
     const left = kernels
@@ -243,7 +246,7 @@ export class Workloads {
       const { workload, isOurs, heardAt } = entry;
       if (!isActive(workload)) continue;
       const [host, pid] = workload.player.split('/');
-      // Of a player that an earlier gateway has started nobody hears how it ends.
+      // A player that an earlier gateway started is not our child, so poll its pid.
       if (isOurs && host === hostname() && !exists(Number(pid))) this.#ended(entry, 'unknown');
       else if (performance.now() - heardAt > workloadSilentMs)
         this.#end(entry, 'failed', `its player was silent for ${workloadSilentMs / 1000} s`);
@@ -276,11 +279,11 @@ function newWorkload(name: string): Workload {
   };
 }
 
-/** The token is in no command line: those can be read by every user of the machine. */
+/** Passes the token in the environment, because every local user can read command lines. */
 function playerEnvironment(url: string, token: string): Record<string, string> {
   const access = { NBOS_URL: url, NBOS_TOKEN: token };
   if (!url.startsWith('https:')) return access;
-  // The certificate names the system as users know it, and the player speaks to its own machine.
+  // The player connects to its own machine, whose address the certificate may not name.
   return { ...access, NODE_TLS_REJECT_UNAUTHORIZED: '0', NODE_NO_WARNINGS: '1' };
 }
 

@@ -18,7 +18,7 @@ const MEMORY_UNITS = { MB: 1, GB: 1_000, TB: 1e6, MiB: 1.048576, GiB: 1073.74182
 
 type Units = Readonly<Record<string, number>>;
 
-/** What a column of a table of jobs can hold, and the units that can be told after a colon. */
+/** The fields that a job table's columns can map to, and the units allowed after a colon. */
 export const FIELDS = {
   submit: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when the job was submitted' },
   start: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it started' },
@@ -43,7 +43,7 @@ export type Columns = { readonly [F in Field]?: string | readonly string[] };
 /** A column that a field is read from, as the file spells it. */
 export interface Factor {
   readonly column: string;
-  /** key of the field's units; '' where only the content tells */
+  /** a key of the field's units; '' if the unit must be inferred from the values */
   readonly unit: string;
 }
 export type FieldColumns = { readonly [F in Field]?: readonly Factor[] };
@@ -52,8 +52,8 @@ const NAMES = Object.keys(FIELDS) as Field[];
 const EXAMPLE = '--columns submit=submit_time,duration=runtime:s,gpus=gpu_num,user=user,id=job_id';
 
 /**
- * What `--columns` says. A comma inside a column's name is no separator unless a field and `=`
- * follow it.
+ * Parses `--columns`. A comma separates entries only if a field name and `=` follow it, so column
+ * names may contain commas.
  * @throws NbosError usage
  */
 export function parseColumns(text: string): Columns {
@@ -168,7 +168,7 @@ export function checkColumns(columns: Columns, header: readonly string[], where:
     throw new NbosError('usage', `--columns: ${missing}`, `For example: ${EXAMPLE}`);
 }
 
-/** What a table lacks to say when jobs ran and for how long; undefined when it does. */
+/** An error message if the columns do not give jobs' start and length; otherwise undefined. */
 export function missingTimes(found: FieldColumns): string | undefined {
   if (!found.submit && !found.start) return 'expected submit=… or start=…, found neither';
   if (!found.duration && !found.end) return 'expected duration=… or end=…, found neither';

@@ -2,7 +2,7 @@ import { type Header, splitLine } from '../../tables/header.ts';
 import { parseInstant, unorderedDate } from '../../tables/times.ts';
 import { columnsFlag, type Field } from './columns.ts';
 
-/** Names under which people keep what a field holds, most telling first; capitals and dashes aside. */
+/** Common column names for each field, best first. Matched in lower case, without punctuation. */
 const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
   ['submit', /^(time)?(submit|submitted|submission|queued|enqueued|arriv|eligible)/],
   ['submit', /(submit|arrival|created|creation)/],
@@ -25,8 +25,8 @@ const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
 const ROWS_LOOKED_AT = 200;
 
 /**
- * The columns that probably hold the fields of a job, by their names. Where a file's first rows are
- * there, an id must tell them apart, and dates may be under any name.
+ * Guesses from their names which columns hold a job's fields. Given sample rows, it also requires
+ * ids to be unique, and accepts a column of dates under any name.
  */
 export function guessColumns(
   { names }: Header,
@@ -45,7 +45,7 @@ export function guessColumns(
   for (const [field, usual] of USUAL_NAMES)
     if (guessed[field] === undefined)
       take(field, (name) => {
-        // Of a member inside others, its own name may tell as much as its path.
+        // For a nested JSON field, try both its full path and its last name.
         const words = [name, name.slice(name.lastIndexOf('.') + 1)].map((each) =>
           each.toLowerCase().replaceAll(/[^a-z0-9]/g, ''),
         );
@@ -66,8 +66,8 @@ export function isRow({ names }: Header): boolean {
 }
 
 /**
- * How to read a table by its columns: `--columns …`, ready to paste into a shell, with a question
- * mark where no column fits. `text` is the file's beginning; '' where it is not known.
+ * Suggests a `--columns …` flag for a table, with a question mark where no column fits. `text` is
+ * the start of the file, or '' if unavailable.
  */
 export function proposeColumns(header: Header, text: string): string {
   const whole = text.slice(0, text.lastIndexOf('\n'));

@@ -13,17 +13,17 @@ import { type Columns, type Field, type FieldColumns, findColumns } from './colu
 import type { JobFormat } from './known.ts';
 import { asSacctPrints } from './slurm.ts';
 
-/** The lines of a file that may name its columns, with all that a format is told by. */
+/** The start of a file, from which its format is detected: candidate header lines and raw text. */
 export interface Head {
   readonly headers: readonly Header[];
   /** the first characters; '' for Parquet and tables in JSON */
   readonly text: string;
 }
 
-/** What a program prints for people has a rule under its header, and fields cut off to fit. */
+/** Matches a pretty-printed table by the rule under its header. Such tables truncate fields. */
 const CUT_TO_FIT = /^[^\n|,;\t]+\n *-{2,}( +-{2,})+ *\r?\n/;
 
-/** @throws NbosError as `readText`; trace-bad-header for a table that was printed for people */
+/** @throws NbosError as `readText`; trace-bad-header for a pretty-printed table */
 export async function headOf(path: string, search: JsonSearch = {}): Promise<Head> {
   if (await isParquet(path)) {
     const names = await parquetColumns(path);
@@ -43,7 +43,7 @@ export async function headOf(path: string, search: JsonSearch = {}): Promise<Hea
   return { headers, text };
 }
 
-/** The header of a table of this format, as the file or the format names it; else undefined. */
+/** The header that matches this format, from the file or built into the format; else undefined. */
 export function headerFor(format: JobFormat, { headers, text }: Head): Header | undefined {
   const bare = bareHeader(format, text);
   if (bare !== undefined) return bare;

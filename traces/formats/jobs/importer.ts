@@ -12,7 +12,7 @@ import { settleUnits } from './units.ts';
 
 const MINUTE_MS = 60_000;
 
-/** What reads a known kind of table whose rows are jobs. */
+/** Creates the importer for a known format of job table. */
 export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat): Importer<F> {
   const read = async (context: ImportContext): Promise<Imported> => {
     const head = await headOf(context.path, { list: context.options.jsonList });
@@ -27,7 +27,7 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
   };
 }
 
-/** What reads the known kinds. */
+/** The importers of all known job table formats. */
 export const JOB_IMPORTERS = Object.fromEntries(
   Object.entries(JOB_FORMATS).map(([name, known]) => [
     name,
@@ -35,7 +35,7 @@ export const JOB_IMPORTERS = Object.fromEntries(
   ]),
 ) as Record<JobFormatName, Importer>;
 
-/** What reads any table of jobs by the columns that the user names. */
+/** The importer for any job table, with the columns that the user names in --columns. */
 export const columns: Importer<'columns'> = {
   format: 'columns',
   title: 'any table of jobs, with --columns',
@@ -66,8 +66,8 @@ function isStep(id: string, before: string): boolean {
 }
 
 /**
- * Reads a table whose rows are jobs into a trace. What the columns do not say is told by their
- * content, and notes say what was assumed.
+ * Reads a job table into a trace. Missing information is inferred from the values, and notes record
+ * the assumptions.
  * @throws NbosError as `readTable`
  */
 export async function importJobs(

@@ -2,7 +2,7 @@ import { floats, words } from '../../files/growable.ts';
 import type { NumberedColumn } from '../../native/build.ts';
 import { NameList, ShapeList } from '../../native/interning.ts';
 
-/** Distinct names and, for each job, the number of its own; 0 is none. */
+/** A string column: the distinct names, and each job's index into them. Index 0 means none. */
 export class Names {
   readonly list: NameList;
   readonly of = words();
@@ -15,7 +15,7 @@ export class Names {
     return this.list.names[this.of.data[job] ?? 0]!;
   }
 
-  /** Takes away names; returns from how many jobs. */
+  /** Clears the matching names, and returns the number of jobs affected. */
   clear(isUnwanted: (name: string) => boolean): number {
     const unwanted = this.list.names.map(isUnwanted);
     if (!unwanted.includes(true)) return 0;
@@ -35,9 +35,9 @@ export class Names {
 
 /** The jobs of a table as columns, in the order of its rows. */
 export class Jobs {
-  /** as the table names them; empty where it does not */
+  /** job ids from the table; empty if it has no id column */
   readonly ids: string[] = [];
-  /** ms, or numbers of a unit that is still open: `submitColumn` tells */
+  /** in ms, or in the table's own unit until `settleUnits` has run */
   readonly submit = floats();
   readonly duration = floats();
   readonly users = new Names('users', 0xffffffff);

@@ -1,39 +1,41 @@
 import type { Columns } from './columns.ts';
 import { isSlurmStep, SACCT_GPU_COLUMNS, sacctGpus } from './slurm.ts';
 
-/** How to read one published kind of table whose rows are jobs. */
+/** Describes how to read one published format of job table. */
 export interface JobFormat {
-  /** one line for people */
+  /** one-line description, for help and error messages */
   readonly title: string;
-  /** which column holds what, as in --columns; a list names the first one that the file has */
+  /** column of each field, as in --columns; from a list, the first that the file has is used */
   readonly columns: Columns;
-  /** further columns that tell this format from others */
+  /** additional columns that distinguish this format from others */
   readonly telling?: readonly string[];
-  /** fields may be empty: without times a job never ran or ended, and is left out and counted */
+  /** fields may be empty; jobs without times never ran or ended, and are skipped and counted */
   readonly mayLack?: boolean;
-  /** a job without an end outlived the log, one without any start is older: both are cut at its ends */
+  /**
+   * jobs without an end outlived the log, and jobs without a start predate it; both are cut to it
+   */
   readonly hasOpenEnds?: boolean;
   /** a job that was started again has a row for each attempt, all with its id */
   readonly mayRepeat?: boolean;
   /** reads the GPUs of a row, where no single column holds them */
   readonly gpusOf?: typeof sacctGpus;
-  /** whether a row is a part of a job listed above it (`before` was the last one): left out, counted */
+  /** whether a row is a step of the previous job, `before`; such rows are skipped and counted */
   readonly isPart?: (id: string, before: string) => boolean;
   /** for files without a header: what their rows look like, and the names of their columns */
   readonly bare?: { readonly row: RegExp; readonly names: string; readonly comment?: string };
-  /** where these columns hold nothing but 0, times are minutes and the models are made up */
+  /** if these columns are always 0, times are in minutes and the model names are placeholders */
   readonly minutesWhenZero?: readonly string[];
   /** GPU-hours of a job by its `model`, for files that do not say how long jobs run */
   readonly gpuHours?: Readonly<Record<string, number>>;
   /** rows may lie grouped by notebook session instead of being jobs of their own */
   readonly mayBeGrouped?: boolean;
-  /** what is taken for granted of every such table, for the notes */
+  /** an assumption made for every such table, reported as a note */
   readonly assumed?: string;
 }
 
 const PAI_STATUS = '(Terminated|Failed|Running|Waiting|Interrupted)';
 
-/** Adding a format takes one entry here. The first one is tried first. */
+/** The known job table formats, in detection order. Adding a format takes one entry here. */
 export const JOB_FORMATS = {
   helios: {
     title: "SenseTime's Helios, cluster_log.csv",

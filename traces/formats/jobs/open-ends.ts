@@ -3,30 +3,30 @@ import type { Jobs } from './jobs.ts';
 import type { Reading } from './readings.ts';
 
 /**
- * Jobs whose start or end a table lacks, and the work that they stand for. Times are as the table
- * has them until `report`.
+ * Tracks jobs that lack a start or an end, and the work that they represent. Times are in the
+ * table's own units until `report`.
  */
 export class OpenEnds {
-  /** the last moment that any row names: where the log ends */
+  /** the latest time in any row, taken as the end of the log */
   latest = 0;
   /** jobs that are kept though they began before the log or outlived it */
   readonly #partial: number[] = [];
   readonly #outliving: number[] = [];
-  /** of jobs that are left out: sums of GPUs, of GPUs times start, and of GPUs times run time */
+  /** sums over the skipped jobs: of GPUs, GPUs × start, and GPUs × run time */
   readonly #lost = { gpuMillis: 0, starts: 0, runs: 0 };
 
-  /** Job number `job` is only partly in the log. */
+  /** Records that job number `job` lies only partly within the log. */
   keep(job: number): void {
     this.#partial.push(job);
   }
 
-  /** Job number `job` has no end: its run time holds its start, until `close`. */
+  /** Records a job without an end. Until `close`, its `duration` entry holds its start time. */
   keepToEnd(job: number): void {
     this.#partial.push(job);
     this.#outliving.push(job);
   }
 
-  /** A job is left out. `run` is NaN for one that never ended, `start` for one that never began. */
+  /** Records a skipped job. `run` is NaN if it never ended, and `start` if it never began. */
   leaveOut(gpuMillis: number, start: number, run: number): void {
     if (run >= 0) this.#lost.runs += gpuMillis * run;
     else if (start >= 0) {
@@ -35,12 +35,12 @@ export class OpenEnds {
     }
   }
 
-  /** Cuts the jobs without an end where the log ends. */
+  /** Ends the unfinished jobs at the end of the log. */
   close({ duration }: Jobs): void {
     for (const job of this.#outliving) duration.data[job] = this.latest - duration.data[job]!;
   }
 
-  /** Gives the notes about these jobs their work, once the times of `jobs` are in ms. */
+  /** Adds the affected GPU time to the notes on these jobs. `jobs` must be in ms by now. */
   report(notes: NoteList, { duration, shape, shapes }: Jobs, reading: Reading): void {
     const { gpuMillis, starts, runs } = this.#lost;
     const unended = Math.max(0, gpuMillis * this.latest - starts) * reading.submitMs;

@@ -14,7 +14,7 @@ import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
 const MILLIS = 1_000;
 const HOUR_MS = 3_600_000;
-/** Beside a submission from here on, a start or end of 0 means that there was none. */
+/** A submit time from this value on is an epoch timestamp, so a start or end of 0 means "none". */
 const SURELY_A_DATE = 1e9;
 const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
@@ -23,7 +23,7 @@ export interface TableOfJobs {
   readonly submit: TimeColumn;
   /** undefined where run times are the time between start and end, or follow from the model */
   readonly duration: TimeColumn | undefined;
-  /** whether the columns that tell minutes from seconds hold nothing but 0 */
+  /** whether the format's `minutesWhenZero` columns are always 0 */
   readonly allZero: boolean;
   readonly openEnds: OpenEnds;
 }
@@ -48,7 +48,7 @@ export async function readJobs(
   return read;
 }
 
-/** Whether dates such as 01/02/2024 have the day first, by all dates of a column. */
+/** Infers from a column's values whether dates such as 01/02/2024 have the day first. */
 async function dateOrderOf(
   path: string,
   column: string,
@@ -69,6 +69,7 @@ async function dateOrderOf(
   return order;
 }
 
+/** Converts the rows of a job table into the columns of `Jobs`. */
 class JobReader {
   readonly columns = new ColumnList();
   readonly #jobs = new Jobs();
@@ -78,7 +79,7 @@ class JobReader {
   readonly #start: TimeColumn | undefined;
   readonly #end: TimeColumn | undefined;
   readonly #duration: TimeColumn | undefined;
-  /** position of the end of jobs whose run time is given: nothing there means that they still ran */
+  /** position of the end column if run times are given too; an empty end means still running */
   readonly #endGiven: number | undefined;
   readonly #deadline: TimeColumn | undefined;
   readonly #priority: number | undefined;
@@ -92,12 +93,12 @@ class JobReader {
   #allZero: boolean;
   readonly #seen = new SeenOnce();
   readonly #seenStarts = new SeenOnce();
-  /** of jobs that have several */
+  /** number of attempts by job id, for jobs with several */
   readonly #attempts = new Map<string, number>();
   readonly #openEnds = new OpenEnds();
   #lastId = '';
   #gpuMillis = -1;
-  /** numbers of the usual shares of so many GPUs */
+  /** cache of the default shape's index, by `gpuMillis` */
   readonly #usualShapes = new Map<number, number>();
 
   constructor(
@@ -110,7 +111,7 @@ class JobReader {
     const { columns } = this;
     this.#context = context;
     this.#format = format;
-    // The moments of a table are compared with each other, so a unit given for one holds for all.
+    // A table's timestamps are compared with each other, so a unit given for one applies to all.
     const shared = MOMENTS.map((field) => found[field]?.[0]?.unit).find(Boolean) ?? order ?? '';
     const time = (field: (typeof MOMENTS)[number] | 'duration'): TimeColumn | undefined => {
       const [factor] = found[field] ?? [];
@@ -153,7 +154,7 @@ class JobReader {
     this.#zeroes = there.map((column) => columns.positionOf({ column }));
   }
 
-  /** Reads a row whole before it adds anything, so that a faulty one leaves no trace. */
+  /** Validates the whole row before adding anything, so that a bad row has no partial effect. */
   read(row: TableRow): void {
     const format = this.#format;
     const name = this.#id?.read(row) ?? '';
@@ -269,7 +270,9 @@ class JobReader {
     return end - start;
   }
 
-  /** The number of the job's resources; a missing dimension is the usual share of its GPUs. */
+  /**
+   * The index of the job's resource shape. Missing dimensions get the default share for its GPUs.
+   */
   #shapeOf(row: TableRow): number {
     const gpus = this.#gpus === undefined ? 1 : this.#gpus.read(row) || 0;
     if (gpus > MOST_GPUS)

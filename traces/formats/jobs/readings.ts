@@ -1,29 +1,29 @@
-/** Which units of submissions and run times make sense of a table's plain numbers. Pure. */
+/** Infers plausible units for a table's unitless submit times and run times. No I/O. */
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 export const DAY_MS = 86_400_000;
-/** Units that programs write, in the order in which they are believed. */
+/** Common machine-written units in ms, most likely first. */
 const USUAL_UNITS = [SECOND_MS, 1, 1e-3, 1e-6];
 
-/** No cluster's log is longer, and in none do half of the jobs run longer. */
+/** Plausibility limits for the time span of a log, and for its median run time. */
 export const LONGEST_SPAN_MS = 3_653 * DAY_MS;
 export const LONGEST_MEDIAN_MS = 14 * DAY_MS;
-/** An ordinary log is at least so long, with such a median run time and so many jobs at once. */
+/** Minimum span, median run time and mean number of concurrent jobs of an ordinary log. */
 const ORDINARY = { spanMs: HOUR_MS, medianMs: 30 * SECOND_MS, load: 0.1 };
-/** From so many jobs on, it means something that a table is not ordinary. */
+/** Minimum number of jobs for an unusual distribution to count as evidence. */
 const TELLING_COUNT = 100;
 /** Logs in seconds have a higher median run time, unless their jobs are requests to a service. */
 const SHORTEST_MEDIAN_MS = 10 * SECOND_MS;
 
-/** Ms of the units of both columns; 1 for a column that is in ms already. */
+/** One interpretation of a table: ms per unit of each column. 1 for a column already in ms. */
 export interface Reading {
   readonly submitMs: number;
   readonly durationMs: number;
 }
 
-/** A table's times, as its columns have them. */
+/** Statistics of a table's times, in the columns' own units. */
 export interface Figures {
   readonly count: number;
   readonly first: number;
@@ -33,16 +33,16 @@ export interface Figures {
   readonly hasFractions: boolean;
 }
 
-/** What is known before the figures are looked at: ms of a unit, or undefined where it is open. */
+/** The units known in advance, in ms per unit; undefined where the unit must be inferred. */
 export interface Known {
   readonly submitMs: number | undefined;
-  /** 'same': run times are differences of moments */
+  /** 'same': run times are differences of timestamps, so they share their unit */
   readonly durationMs: number | 'same' | undefined;
-  /** submissions are ms or less since 1970; such programs mostly write run times in ms too */
+  /** submit times are epoch timestamps in ms or finer; run times are then usually in ms too */
   readonly isFine: boolean;
 }
 
-/** Ms of the unit of moments since 1970; undefined for numbers that count from the log's start. */
+/** The unit in ms of an epoch timestamp; undefined for an offset from the start of the log. */
 export function epochUnit(first: number): number | undefined {
   const [from, to] = [Date.UTC(2001, 0), Date.UTC(2100, 0)];
   return USUAL_UNITS.find((unitMs) => first * unitMs >= from && first * unitMs < to);
@@ -55,7 +55,7 @@ export function areSerialDates({ first, span, hasFractions }: Figures): boolean 
   );
 }
 
-/** The readings that make sense, the likeliest first. More than one: only the user can tell. */
+/** The plausible interpretations, most likely first. If there are several, the user must choose. */
 export function plausibleReadings(figures: Figures, known: Known): Reading[] {
   const all = candidates(figures, known);
   const longestMedianMs = known.isFine ? DAY_MS : LONGEST_MEDIAN_MS;
@@ -94,7 +94,7 @@ function isOrdinary({ span, median, sum }: Figures, { submitMs, durationMs }: Re
   );
 }
 
-/** Minutes and hours, where the jobs would be over in seconds. */
+/** Proposes minutes and hours if, read as seconds, the jobs would be implausibly short. */
 function coarserReadings(figures: Figures, known: Known, likeliest: Reading): Reading[] {
   const isOpen = known.durationMs === undefined || (known.durationMs === 'same' && !known.submitMs);
   const isShort = figures.median > 0 && figures.median * SECOND_MS < SHORTEST_MEDIAN_MS;

@@ -12,9 +12,9 @@ const ID_DIGITS = 6;
 const GROUPED_ROWS = 4;
 
 /**
- * Whether rows lie grouped by notebook session, in time order inside one: then time goes back only
- * where the next session begins. Jobs in any other order go back at every second row, and those of
- * a log never do.
+ * Whether rows are grouped by notebook session and sorted by time within each, so that time goes
+ * back only between sessions. In random order it goes back at every second row, and in a
+ * chronological log never.
  */
 export function isGrouped({ submit, count }: Jobs): boolean {
   let groups = 1;
@@ -22,7 +22,7 @@ export function isGrouped({ submit, count }: Jobs): boolean {
   return groups > 1 && count >= GROUPED_ROWS * groups;
 }
 
-/** What was done, for the note that every import of jobs prints. */
+/** A description of each rule, for the note that every import of jobs prints. */
 export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
   jobs: 'each job is a session of its own (--sessions users or gaps joins them)',
   users: 'all jobs of a user are one session (--sessions jobs keeps each alone)',
@@ -38,7 +38,7 @@ export function buildSessions(
   inMinutes: boolean,
 ): TraceBuilder {
   const builder = new TraceBuilder();
-  // Times in minutes are moved by a seeded part of one, so that not all fall on the full minute.
+  // Add a seeded offset to times in whole minutes, so that they do not all coincide.
   const offsetOf = (session: number): number =>
     inMinutes ? hash4(options.seed, OFFSET_STREAM, session, 0) % MINUTE_MS : 0;
   if (rule === 'jobs') addAlone(builder, jobs, offsetOf);
@@ -110,7 +110,7 @@ function addJoined(
   }
 }
 
-/** Rows without users keep their order, because it may tell the sessions. */
+/** Rows without users keep their file order, which may reflect their sessions. */
 function orderOf({ count, submit }: Jobs, byTime: boolean): Uint32Array {
   const order = Uint32Array.from({ length: count }, (_, job) => job);
   return byTime ? order.sort((a, b) => submit.data[a]! - submit.data[b]! || a - b) : order;

@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 
-/** What is peculiar to Slurm's accounting: its unquoted fields, its steps and its lists of resources. */
+/** Quirks of Slurm's accounting data: unquoted fields, job steps and resource (TRES) lists. */
 
 /** Columns that hold what a user typed, which may include the separator. */
 const FREE_TEXT = /^(JobName|SubmitLine|(Admin|System)?Comment|WorkDir|Constraints|Extra|Std\w+)$/i;
@@ -15,8 +15,8 @@ const FORMS: readonly (readonly [column: RegExp, field: RegExp])[] = [
 ];
 
 /**
- * The header as sacct means it: sacct never quotes a field, even one that holds a quote or the
- * separator. Other headers, and those that a program has written again with quotes, stay.
+ * Adapts a header to sacct's output, which never quotes a field, even one that contains a quote or
+ * the separator. Other headers, and files that a program has rewritten with quotes, are unchanged.
  */
 export function asSacctPrints(header: Header, line: string): Header {
   const { names, separator } = header;
@@ -39,8 +39,8 @@ export function asSacctPrints(header: Header, line: string): Header {
 }
 
 /**
- * Whether an id is that of a step, such as 17.batch or 17.0, under the job `before`. pandas writes
- * job 17 as 17.0 too, and then all ids end so.
+ * Whether an id such as 17.batch or 17.0 is a step of the job `before`. pandas also writes job 17
+ * as 17.0, but then every id ends in .0.
  */
 export function isSlurmStep(id: string, before: string): boolean {
   if (!id.endsWith('.0')) return /\.\w+$/.test(id);
@@ -49,16 +49,16 @@ export function isSlurmStep(id: string, before: string): boolean {
 
 /** Old versions print this hash of the word "gpu" in AllocGRES. */
 const GPU_HASH = '7696487';
-/** Slurm's database numbers the resources that a site has added from here on. */
+/** The first id that Slurm's database gives to site-defined resources. */
 const FIRST_SITE_ID = 1001;
 const GPU_ENTRY = new RegExp(
   `^(?:PER_\\w+:)?(?:gres[/:])?(?:gpu|${GPU_HASH})(:(?!\\d+(?:\\(|$))[^=:(]+)?(?:[=:](\\d+))?(?:\\(.*)?$`,
 );
 
 /**
- * The GPUs in a list of resources: `cpu=8,gres/gpu=2,gres/gpu:a100=2`, `gpu:v100:2`, a bare `gpu`,
- * `1=8,1002=2` with the GPUs' `ids`, or the list of `sacct --json`. Types are listed again beside
- * the sum. NaN for a list that has only numbers for names, when no `ids` are given.
+ * Counts the GPUs in a resource list: `cpu=8,gres/gpu=2,gres/gpu:a100=2`, `gpu:v100:2`, a bare
+ * `gpu`, `1=8,1002=2` with the GPUs' `ids`, or the list of `sacct --json`. Typed entries repeat the
+ * untyped total, so they count only without it. NaN for a list of numeric ids if `ids` is empty.
  */
 export function tresGpus(text: string, ids: readonly string[] = []): number {
   let typed = 0;
@@ -86,7 +86,10 @@ function entriesOfJson(text: string): string[] {
   }
 }
 
-/** As `tresGpus` of a field. @throws NbosError usage where it is not known which number is the GPU */
+/**
+ * `tresGpus` for a table field.
+ * @throws NbosError usage if the GPU's numeric resource id is unknown
+ */
 export function rowTresGpus(row: TableRow, c: number, ids: readonly string[]): number {
   const text = row.text(c);
   const gpus = tresGpus(text, ids);
@@ -99,7 +102,7 @@ export function rowTresGpus(row: TableRow, c: number, ids: readonly string[]): n
   );
 }
 
-/** The columns that may hold a job's GPUs, most telling first. */
+/** The columns that may hold a job's GPUs, in order of preference. */
 export const SACCT_GPU_COLUMNS = ['AllocTRES', 'ReqTRES', 'AllocGRES', 'ReqGRES'] as const;
 
 /** Reads a job's GPUs from the first of sacct's columns that has any. */

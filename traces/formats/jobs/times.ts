@@ -34,19 +34,22 @@ export function isMissing(text: string): boolean {
   return MISSING.has(text.trim().toLowerCase());
 }
 
-/** A column of moments or lengths of time: dates, clock times or plain numbers, told by its first value. */
+/**
+ * A column of timestamps or durations. Its first value decides whether it holds dates, clock times
+ * or plain numbers.
+ */
 export class TimeColumn {
   readonly name: string;
-  /** position in the rows */
+  /** the column's index in a TableRow */
   readonly c: number;
   readonly #isLength: boolean;
   readonly #mayLack: boolean;
   readonly #order: DateOrder | undefined;
-  /** ms of its unit; undefined until the whole column was seen */
+  /** ms per unit; undefined if the unit must be inferred from the whole column */
   readonly #unitMs: number | undefined;
   /** whether its values are dates or clock times; undefined before the first value */
   #isText: boolean | undefined;
-  /** whether they are dates that name no time zone, as the first one tells */
+  /** whether the first value is a date without a time zone */
   #isZoneless = false;
 
   constructor(
@@ -64,12 +67,12 @@ export class TimeColumn {
     this.#unitMs = isOrder ? undefined : units[unit];
   }
 
-  /** Whether the values are plain numbers whose unit is still open. */
+  /** Whether the values are plain numbers of unknown unit. */
   get isOpen(): boolean {
     return this.#isText === false && this.#unitMs === undefined;
   }
 
-  /** How its values are read, for people; '' where they say it themselves. */
+  /** Describes how the values are interpreted, for a note; '' if they are self-explanatory. */
   meaning(openUnitMs: number): string {
     if (this.isOpen) return `is taken as ${UNIT_NAMES.get(openUnitMs)}`;
     if (this.#isText === false) return `is in ${UNIT_NAMES.get(this.#unitMs!)}`;
@@ -77,8 +80,7 @@ export class TimeColumn {
   }
 
   /**
-   * The value in ms, or as it stands while the unit is open; NaN for a missing value where
-   * these are allowed.
+   * The value in ms, or unconverted while the unit is unknown. NaN for a permitted missing value.
    * @throws RowFault trace-bad-value
    */
   read(row: TableRow): number {

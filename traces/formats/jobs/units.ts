@@ -39,9 +39,9 @@ export interface Table extends TableOfJobs {
 }
 
 /**
- * Turns all times into whole ms. Units that the columns do not name are guessed together from their
- * content, and a note says how each column was read.
- * @throws NbosError usage where several readings make sense, with the flag for each
+ * Converts all times to whole ms. Units that the columns do not name are inferred jointly from the
+ * values, and a note says how each column was read.
+ * @throws NbosError usage if several units are plausible, with the flag for each
  */
 export async function settleUnits(
   context: ImportContext,
@@ -167,7 +167,7 @@ function timeText(ms: number): string {
   return `${Number((ms / unitMs).toPrecision(3))} ${word}`;
 }
 
-/** Names with what is said of each; two of which the same is said are named together. */
+/** Joins column names and their meanings into a sentence, merging two with the same meaning. */
 function sentence(readings: readonly (readonly [name: string, meaning: string])[]): string {
   const [first, second] = readings;
   if (first && second && first[1] === second[1] && first[1] !== '')
@@ -206,7 +206,7 @@ async function unitByEnds(
     await readTable(path, { required, header }, (row) => {
       if (rows++ === ROWS_COMPARED) throw enough;
       const [startMs, endMs] = columns.map((column) => column.read(row)) as [number, number];
-      // Moments that count from the log's start tell no unit.
+      // Offsets from the start of the log do not reveal a unit.
       const lasted = (endMs - startMs) * (columns[0]!.isOpen ? (epochUnit(startMs) ?? 0) : 1);
       const unit = Object.values(TIME_UNITS).find((ms) => {
         const ratio = (row.numberOrNaN(2) * ms) / lasted;

@@ -8,7 +8,7 @@ import { isMissing } from './times.ts';
 const MOST_AMOUNT = 1e12;
 const TRES = 'tres';
 
-/** Positions in the rows of the columns that a reader asks for; each name is asked for once. */
+/** Collects the distinct columns that a reader needs, and assigns their TableRow indexes. */
 export class ColumnList {
   readonly names: string[] = [];
 
@@ -62,7 +62,7 @@ export class AmountColumns {
     return product;
   }
 
-  /** `500m` of cores, and `16Gi` or `16G` of memory. */
+  /** Parses Kubernetes-style quantities: `500m` of cores, and `16Gi` or `16G` of memory. */
   #withSuffix(text: string): number {
     if (this.#field === 'memory')
       return /[A-Z]i?$/.test(text) ? quantityOf(text) / 1e6 : Number.NaN;
@@ -91,7 +91,7 @@ export class TextColumns {
     return text;
   }
 
-  /** The number of the text in a list of names. */
+  /** The index of the row's text in `list`, which adds it if it is new. */
   numberIn(row: TableRow, list: NameList): number {
     return this.#others.length === 0 ? row.numberIn(this.c, list) : list.numberOf(this.read(row));
   }

@@ -3,7 +3,7 @@ import { deserialize, serialize } from 'node:v8';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Account } from '../../../grants/grant.ts';
 
-/** What the gateway, the broker and the processes of accounts say to each other. */
+/** The protocol between the gateway, the broker and the account processes. */
 
 /** Given to the broker while the gateway is still root, and never changed. */
 export interface BrokerSettings {
@@ -12,7 +12,7 @@ export interface BrokerSettings {
   isContained: boolean;
   hidden: readonly string[];
   minUid: number;
-  /** the gateway's own, which is the only one that may lie below `minUid` */
+  /** the gateway's own account, the only one whose uid may be below `minUid` */
   own: Account;
 }
 
@@ -20,7 +20,7 @@ export interface BrokerSettings {
 export interface Call {
   name: string;
   args: unknown[];
-  /** the user is not kept to the account's folder and the shared one */
+  /** the user may access the whole workspace, not only their own and the shared folder */
   seesAll: boolean;
 }
 
@@ -43,7 +43,7 @@ export function send(socket: Socket, message: object): void {
 export function receive<Message>(socket: Socket, take: (message: Message) => void): void {
   let pieces: Buffer[] = [];
   let held = 0;
-  /** undefined while a head is expected */
+  /** length of the next body; undefined while waiting for a header */
   let wanted: number | undefined;
   socket.on('data', (piece: Buffer) => {
     pieces.push(piece);
