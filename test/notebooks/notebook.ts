@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, parse, resolve } from 'node:path';
 import { PROJECT_ROOT } from '../skip.ts';
 
 /** A notebook as a text file: each cell begins with a line `# %%`. */
@@ -18,12 +18,21 @@ export function cellsOf(text: string): string[] {
   return cells.filter((cell) => cell !== '');
 }
 
-/** The notebooks whose names contain one of the words; all without words. */
+function codeCellsOf(json: string): string[] {
+  const { cells } = JSON.parse(json) as { cells: { cell_type: string; source: string[] }[] };
+  const code = cells.filter(({ cell_type }) => cell_type === 'code');
+  return code.map(({ source }) => [source].flat().join('').trimEnd()).filter((cell) => cell !== '');
+}
+
+/** The notebooks in a folder whose names contain one of the words; all without words. */
 export function notebooks(words: readonly string[], set = 'cells'): Notebook[] {
-  const folder = join(FOLDER, set);
+  const folder = resolve(FOLDER, set);
   return readdirSync(folder)
     .sort()
-    .map((file) => file.replace(/\.py$/, ''))
-    .filter((name) => words.length === 0 || words.some((word) => name.includes(word)))
-    .map((name) => ({ name, cells: cellsOf(readFileSync(join(folder, `${name}.py`), 'utf8')) }));
+    .map((file) => parse(file))
+    .filter(({ name }) => words.length === 0 || words.some((word) => name.includes(word)))
+    .map(({ name, base, ext }) => {
+      const text = readFileSync(join(folder, base), 'utf8');
+      return { name, cells: ext === '.ipynb' ? codeCellsOf(text) : cellsOf(text) };
+    });
 }

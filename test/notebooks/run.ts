@@ -1,6 +1,6 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { StockServer } from '../bench/live-peers.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
@@ -12,11 +12,13 @@ import { type Shown, shownBy } from './shown.ts';
 /**
  * `npm run test:notebooks [-- WORDS]`: runs notebooks on a plain ipykernel and on a system that
  * runs each cell on another host than the one before, and says which cells show something else.
- * `--training` takes the notebooks of training/. With `--stay` no kernel moves, for comparing times.
+ * `--training` takes the notebooks of training/, and `--from=DIR` the .ipynb files of a folder.
+ * With `--stay` no kernel moves, for comparing times.
  */
 
 const WORDS = process.argv.slice(2);
 const IS_TRAINING = WORDS.includes('--training');
+const FROM = WORDS.find((word) => word.startsWith('--from='))?.slice('--from='.length);
 const MOVES = !WORDS.includes('--stay');
 const ENVIRONMENT = IS_TRAINING ? 'training' : 'notebooks';
 const PYTHON =
@@ -147,7 +149,7 @@ async function run(words: readonly string[]): Promise<boolean> {
     console.error(`There is no ${PYTHON}: .ci/${ENVIRONMENT} makes it.`);
     return false;
   }
-  const all = notebooks(words, IS_TRAINING ? 'training' : 'cells');
+  const all = notebooks(words, FROM ? resolve(FROM) : IS_TRAINING ? 'training' : 'cells');
   const known = knownIn(readFileSync(join(FOLDER, 'README.md'), 'utf8'));
   const { found, notes, moves, seconds } = await compared(all, known);
   const cells = all.reduce((sum, each) => sum + each.cells.length, 0);

@@ -14,7 +14,7 @@ import re
 import sys
 from collections.abc import Collection
 
-from forked_kernels import Zygote
+from forked_kernels import KernelDied, Zygote
 from programs import program
 
 # All that the random programs load. One more import would make the helper list all modules again.
@@ -46,16 +46,18 @@ class Log:
         self.bring_up(kernel)
         self.count += 1
         result = kernel.ask('run', code, self.count)
-        delta = result['delta']
+        self.append(kernel, result['delta'])
+        if 'the helper failed' in result['notes']:
+            raise Differs(result['notes'])
+        return result
+
+    def append(self, kernel, delta):
         self.units.update((unit['id'], unit) for unit in delta['units'])
         for unit in delta['dropped']:
             self.units.pop(unit, None)
         self.known[kernel] = dict(self.units)
         held = [each for each in delta['unreplicated'] if not each.get('isGone')]
         self.is_pinned = bool(delta['pinned'] or held)
-        if 'the helper failed' in result['notes']:
-            raise Differs(result['notes'])
-        return result
 
     def bring_up(self, kernel):
         known = self.known.get(kernel, {})
@@ -130,7 +132,7 @@ def compare(programs, libraries, unwatched=frozenset()):
                 named = re.findall(r'^NotebookOS: .*?`(.+?)`', moved.notes, re.M)
                 print(f'{name}: {len(cells)} cells, {len(errors)} raise, {moved.moves} moves, '
                       f'notes on {" ".join(named) or "none"}', flush=True)
-            except Differs as difference:
+            except (Differs, KernelDied) as difference:
                 failures += 1
                 print(f'{name} DIFFERS: {difference}', flush=True)
     finally:

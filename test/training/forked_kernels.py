@@ -29,6 +29,10 @@ LIMIT_S = 240
 IMMORTAL = 7 << 29
 
 
+class KernelDied(Exception):
+    pass
+
+
 def fork(serve):
     """Runs `serve(connection)` in a child; returns its process id and the other end."""
     ours, theirs = Pipe()
@@ -83,7 +87,10 @@ class Kernel:
 
     def ask(self, *request):
         self.connection.send(request)
-        return receive(self.connection)
+        try:
+            return receive(self.connection)
+        except EOFError:
+            raise KernelDied(f'the kernel died during {request[0]}: {request[1]}') from None
 
     def stop(self):
         """With the workers of its data loaders."""
@@ -220,12 +227,12 @@ class WithHelper(Plain):
         helper.cell = None
         return {**result, 'notes': ''.join(self.notes), 'delta': self.delta_of(reply)}
 
-    def delta_of(self, reply):
+    def delta_of(self, reply, record_name='cell'):
         """Moves the blobs as an agent does."""
         spool, text = os.path.join(self.folder, 'spool'), reply.get('nbos_record')
         for name in os.listdir(spool):
             path = os.path.join(spool, name)
-            if name == 'cell.json':
+            if name == record_name + '.json':
                 with open(path) as file:
                     text = file.read()
             os.replace(path, os.path.join(self.folder, 'blobs', name))
@@ -235,3 +242,14 @@ class WithHelper(Plain):
 
     def apply(self, update):
         return self.records.apply_update(update)['failed']
+
+    def describe(self, ids: list[str]) -> str:
+        return self.handlers.handle_describe({'ids': ids, 'units': []})['copies']
+
+    def compare(self, copies: str, versions: dict[str, int]) -> dict[str, str]:
+        return self.handlers.handle_compare({'copies': copies, 'versions': versions})['outcomes']
+
+    def collect(self) -> dict | None:
+        """The delta since the last record, or None if nothing has changed."""
+        name = self.records.collect_record()
+        return name and self.delta_of({}, name)

@@ -1,7 +1,7 @@
 """Random training programs, cut into cells. Each cell prints a hash of all bits that matter."""
 
 START = '''
-import copy, hashlib, random, sys
+import copy, gc, hashlib, random, sys
 import numpy as np, torch
 from torch import nn
 from torch.utils.checkpoint import checkpoint
@@ -37,6 +37,7 @@ def scaled(factor):
         return given[-1] * factor
     return hook
 def bits():
+    gc.collect()
     tensors = [*net.state_dict().values(), *kept, torch.get_rng_state()]
     tensors += [p.grad for p in net.parameters() if p.grad is not None]
     tensors += [v for state in opt.state.values() for v in state.values() if torch.is_tensor(v)]
@@ -47,12 +48,14 @@ def bits():
             torch.get_float32_matmul_precision(), torch.is_anomaly_enabled())
 calls, handles, kept = [], [], []
 seed_everything({seed}, {flag})
+gc.set_threshold({allocations})
 '''
 SEQUENTIAL = 'net = nn.Sequential({}, nn.ReLU(), nn.Linear(8, 1))'.format
 MODELS = [
     'net = Net(False)',
     'net = Net(True)',
     SEQUENTIAL('nn.Linear(4, 8), nn.BatchNorm1d(8)'),
+    SEQUENTIAL('nn.Linear(4, 600), nn.Tanh(), nn.Linear(600, 8)'),
     SEQUENTIAL('nn.utils.parametrizations.weight_norm(nn.Linear(4, 8))'),
     SEQUENTIAL('nn.utils.weight_norm(nn.Linear(4, 8))'),
     SEQUENTIAL('nn.utils.parametrizations.spectral_norm(nn.Linear(4, 8))'),
@@ -93,6 +96,13 @@ EPISODES = [
      'slope, = torch.autograd.grad(cube + w * w, w, create_graph=True)',
      'kept += torch.autograd.grad(slope, w); del cube, slope'],
     ['loss = step()', 'loss.backward()'],
+    # The helper treats tensors of 16 KB and of 64 KB or more in other ways than smaller ones.
+    ['logits = net(batch()[0]) * torch.randn(6, {width}); flat = logits.view(-1)\n'
+     'flat.logsumexp(0).backward()', 'kept.append(flat.detach()[::500])'],
+    ['acts = [net(batch()[0]).expand(6, {width}).tanh() for _ in range(2)]',
+     'sum(each.mean() for each in acts).backward()', 'kept.append(acts[0].detach()[0])'],
+    ['saved = dict(loss=step(), model=net.state_dict(), noise=torch.randn(6, {width}))',
+     'kept.append(saved["noise"].t()[1:3].mul_({factor}))'],
     ['net.eval()', 'with torch.no_grad():\n    kept.append(net(batch()[0]))', 'net.train()'],
     ['with torch.inference_mode():\n    guess = torch.rand(3)', 'print(guess.is_inference())'],
     ['best = copy.deepcopy(net.state_dict())', 'net.load_state_dict(best)', 'del best'],
@@ -110,7 +120,8 @@ EPISODES = [
 def program(draw):
     def filled(statement):
         return statement.format(seed=draw.randrange(1000), flag=draw.random() < 0.5,
-                                factor=draw.choice((0.5, 0.9, 1.5)), one_or_two=draw.choice((1, 2)))
+                                factor=draw.choice((0.5, 0.9, 1.5)), one_or_two=draw.choice((1, 2)),
+                                width=draw.choice((700, 3000)), allocations=draw.choice((50, 700)))
 
     episodes = [list(draw.choice(EPISODES)) for _ in range(draw.randint(3, 6))]
     for hook in draw.sample(HOOKS, draw.randint(1, 4)):

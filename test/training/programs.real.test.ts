@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount } from '../seeds.ts';
 import { testWithPart } from '../skip.ts';
-import { compare, missingTraining } from './run-compare.ts';
+import { compare, missingOldPython, missingTraining, OLD_PYTHON } from './run-compare.ts';
 
 const COUNT = seedCount(200);
 
@@ -28,5 +28,11 @@ testWithPart(
     if (COUNT >= 50) assert.ok(mean('moves') > 3.5 && mean('raise') < 1.5, lines.join('\n'));
   },
 );
+
+testWithPart(test, missingOldPython, 'some of the programs on Python 3.11', async () => {
+  const count = Math.ceil(COUNT / 40);
+  const lines = await compare(['random', String(FIRST_SEED), String(count)], OLD_PYTHON);
+  assert.is(lines.length, count);
+});
 
 test.run();

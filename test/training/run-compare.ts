@@ -8,13 +8,20 @@ const PYTHON =
 
 export const missingTraining = existsSync(PYTHON) ? '' : `${PYTHON} is not there (.ci/training)`;
 
+/** Debian's Python 3.11, whose garbage collector crashes on cycles that later versions survive. */
+export const OLD_PYTHON = join(PROJECT_ROOT, '.cache/cuda/bin/python');
+
+export const missingOldPython = existsSync(OLD_PYTHON)
+  ? ''
+  : `${OLD_PYTHON} is not there (.ci/cuda)`;
+
 /** The lines that compare.py prints. Rejects with them when a program differs. */
-export function compare(words: readonly string[]): Promise<string[]> {
+export function compare(words: readonly string[], python = PYTHON): Promise<string[]> {
   // Without compiled modules each import of the libraries takes three times as long.
   const env = { ...process.env, PYTHONDONTWRITEBYTECODE: '', HF_HUB_OFFLINE: '1' };
   const options = { cwd: join(PROJECT_ROOT, 'test'), env, maxBuffer: 1 << 26 };
   return new Promise((resolve, reject) => {
-    execFile(PYTHON, ['training/compare.py', ...words], options, (error, out, said) => {
+    execFile(python, ['training/compare.py', ...words], options, (error, out, said) => {
       const lines = out.trimEnd().split('\n');
       const wrong = lines.filter((line) => !/ moves, notes on /.test(line));
       if (error === null) resolve(lines);

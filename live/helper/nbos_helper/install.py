@@ -2,8 +2,8 @@
 
 from .kernel import HELPER
 from .process import (  # noqa: F401 They register.
-    figures, libraries, library_settings, native_settings, own_modules, settings, streams,
-    torch_operators,
+    figures, libraries, library_settings, native_settings, own_modules, sessions, settings,
+    streams, torch_operators,
 )
 from .shell.handlers import install
 

@@ -36,7 +36,8 @@ class HelperState:
         self.is_watched = False
         # What the last record said of names that cannot be carried, pins and size.
         self.unreplicated = []
-        self.pinned = []
+        # Each pin is (kind, reason); see `PinKind` in live/log/pins.ts.
+        self.pins = []
         self.state_bytes = 0
         # Bytes that the record which is being made may still hold itself.
         self.inline_left = 0

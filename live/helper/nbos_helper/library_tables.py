@@ -22,6 +22,8 @@ from .naming import is_installed
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
 REGISTRY_NAME = re.compile('regist', re.IGNORECASE)
 CACHE_NAME = re.compile('cache|memo|seen|visited', re.IGNORECASE)
+# The usual name of a class's dict that all instances use as their attributes.
+SHARED_STATE = '_shared_state'
 DICTS = (dict, OrderedDict, defaultdict)
 # Larger dicts are data.
 MOST_ENTRIES = 2_000
@@ -158,7 +160,8 @@ class LibraryTables:
             return
         yield from self.new_table(address, attributes, True)
         for name, value in attributes.items():
-            if type(value) is dict and type(name) is str and SETTINGS_NAME.search(name):
+            if type(value) is dict and type(name) is str and (
+                    SETTINGS_NAME.search(name) or name.endswith(SHARED_STATE)):
                 yield from self.new_table((*address, name), value, False)
 
     def new_table(self, address: tuple, entries: dict, is_namespace: bool) -> Iterator[Table]:

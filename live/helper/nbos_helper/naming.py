@@ -17,7 +17,11 @@ MADE_BY_HAND = {}
 
 def type_name(cls, attribute='__qualname__'):
     """A name of a class, whatever its metaclass does when asked."""
-    name = type.__getattribute__(cls, attribute)
+    try:
+        name = type.__getattribute__(cls, attribute)
+    except AttributeError:
+        # A class that C code has made may have no module.
+        name = None
     return name if isinstance(name, str) else ''
 
 

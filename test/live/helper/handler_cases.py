@@ -136,6 +136,13 @@ def after_no_room(kernel):
     return 'unsaved' in [name for unit in units for name in unit['names']]
 
 
+def is_told_unloaded(kernel, name):
+    """Whether the next cell gets a note that the variable could not be loaded."""
+    text = text_of(*kernel.execute('pass', {'record': 'told'}, store_history=False))
+    kernel.record('told')
+    return f'`{name}` could not be loaded' in text
+
+
 def tampered(kernel):
     """Blobs that are not signed, or have other content, are not loaded."""
     kernel.execute('secret = [1, 2]', {'record': 'good', 'count': 7})
@@ -148,7 +155,7 @@ def tampered(kernel):
         answer = kernel.ask('nbos_apply_request', {
             'reset': False, 'units': [unit], 'dropped': [], 'count': 7})
         answers.append([failed['names'] for failed in answer['failed']])
-    return answers
+    return [*answers, is_told_unloaded(kernel, 'secret')]
 
 
 def hung_import(kernel):
@@ -161,7 +168,8 @@ def hung_import(kernel):
         'dropped': [], 'count': 7, 'hungImports': ['wave']})
     failed = [[each['names'], 'importing wave timed out twice' in each['message']]
               for each in answer['failed']]
-    return [failed, text_of(*kernel.execute('import wave; print(other)', store_history=False))]
+    text = text_of(*kernel.execute('import wave; print(other)', store_history=False))
+    return [failed, text, is_told_unloaded(kernel, 'sound')]
 
 
 def devices(kernel):

@@ -28,8 +28,8 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       own_failures: ['ok', "[3] 'result'", null, 'ZeroDivisionError: division by zero', true, true],
       no_room: ['ok', '[4] 2', []],
       after_no_room: true,
-      tampered: [[['secret']], [['secret']], [['secret']]],
-      hung_import: [[[['sound'], true]], '1'],
+      tampered: [[['secret']], [['secret']], [['secret']], true],
+      hung_import: [[[['sound'], true]], '1', true],
       devices: ['0,2', '', ''],
       bad_requests: [
         "nbos_setup_request: KeyError: 'key'",

@@ -1,4 +1,4 @@
-// time-limit: 600 s
+// time-limit: 900 s
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';

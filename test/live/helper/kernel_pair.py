@@ -3,12 +3,13 @@
 Run by the interpreter whose ipykernel is under test: `python3 kernel_pair.py SCENARIO…` prints
 each scenario with what it gave. A scenario is blocks of a command, its code, `----` and the output:
 
-  cell [silent] [stdin=TEXT] [interrupt=SECONDS]
+  cell [silent] [unloadable] [stdin=TEXT] [interrupt=SECONDS]
                     runs on the executor; its record is applied on the standby
   lost              runs on the executor; its record is not applied
   check             runs on the standby, leaves no trace there
   look              the same on the executor
   collect           what changed between cells, applied; prints the names in it
+  verify            the executor compares the standby's copies; prints the pins that result
   swap              the standby becomes the executor
   again             the standby's process is started again, from the table of units
   reset             the standby is brought from whatever it has to that table
@@ -34,6 +35,8 @@ from jupyter_client.manager import KernelManager
 HELPER = os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper')
 KEY = '07' * 32
 LIMIT_S = 120
+# Removed in scenarios with real libraries: the cases in test/libraries decide which it names.
+UNTESTED_NOTE = re.compile(r'\n?NotebookOS: this kernel now runs in a new process\..*')
 
 
 def injection(folder):
@@ -186,6 +189,8 @@ class Pair:
             return text_of(reply, shown)
         if word == 'collect':
             return self.collect()
+        if word == 'verify':
+            return self.verify()
         if word == 'swap':
             self.kernels.reverse()
             return ''
@@ -220,7 +225,7 @@ class Pair:
                 self.apply(self.kernels[0].record(output['content']['record'])['delta'])
         delta = self.kernels[0].record(nbos['record'])['delta']
         if shipped:
-            self.apply(delta)
+            self.apply(delta, 'unloadable' in words)
         return text_of(reply, shown)
 
     def collect(self):
@@ -232,6 +237,17 @@ class Pair:
         names = [name for unit in delta['units'] for name in unit['names'] or [unit['id']]]
         return ' '.join(sorted(names) + ['-' + unit for unit in delta['dropped']])
 
+    def verify(self):
+        executor, standby = self.kernels
+        left = {id: unit['version'] for id, unit in self.table.items() if unit['kind'] == 'names'}
+        while left:
+            copies = standby.ask('nbos_describe_request', {'ids': [*left], 'units': []})['copies']
+            compared = executor.ask('nbos_compare_request', {'copies': copies, 'versions': left})
+            assert compared['outcomes']
+            left = {id: version for id, version in left.items() if id not in compared['outcomes']}
+        self.collect()
+        return '\n'.join(executor.ask('nbos_status_request', {})['pinned'])
+
     def restore(self, in_new_process):
         if in_new_process:
             self.kernels[1].stop()
@@ -240,18 +256,19 @@ class Pair:
         self.bring_up({'reset': True, 'units': list(self.table.values()), 'dropped': []})
         return ''
 
-    def apply(self, delta):
+    def apply(self, delta, may_fail=False):
         for unit in delta['units']:
             known = self.table.get(unit['id'])
             assert known is None or unit['version'] > known['version'], unit['id']
             self.table[unit['id']] = unit
         for unit in delta['dropped']:
             self.table.pop(unit, None)
-        self.bring_up({'reset': False, 'units': delta['units'], 'dropped': delta['dropped']})
+        self.bring_up({'reset': False, 'units': delta['units'], 'dropped': delta['dropped']},
+                      may_fail)
 
-    def bring_up(self, update):
+    def bring_up(self, update, may_fail=False):
         result = self.kernels[1].ask('nbos_apply_request', dict(update, count=self.count))
-        assert result['failed'] == [], result['failed']
+        assert may_fail or result['failed'] == [], result['failed']
 
     def stop(self):
         for kernel in self.kernels:
@@ -291,7 +308,10 @@ def run_scenario(path):
                 continue
             head = re.split(r'\n----(?:\n|$)', block)[0]
             command, _, code = head.partition('\n')
-            done.append((head + '\n----\n' + (pair.run(command, code) or 'nothing')).rstrip())
+            output = pair.run(command, code)
+            if blocks[0].startswith('# needs '):
+                output = UNTESTED_NOTE.sub('', output)
+            done.append((head + '\n----\n' + (output or 'nothing')).rstrip())
     finally:
         pair.stop()
     return '\n\n'.join(done) + '\n'

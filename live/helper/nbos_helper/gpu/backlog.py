@@ -16,7 +16,7 @@ from .cards import CARDS
 from .copies import Copies, PutOff
 from .reach import names_in, units_reached
 
-# The gateway knows this reason by its beginning: see lagOf in live/log/delta.ts.
+# Keep this wording: agents and gateways of 0.2 recognize the pin by it.
 LAG = 'the saved state lags: '
 SCALARS = (int, float, str, bool, bytes, type(None))
 
@@ -82,9 +82,9 @@ class Backlog:
             return 'copied' if is_all else 'partly-copied'
         return 'unchecked' if self.unchecked else 'nothing'
 
-    def lag(self) -> list[str]:
-        """As a reason of `pinned`."""
-        return [LAG + self.named_cells()] if self.cells else []
+    def lag(self) -> list[tuple[str, str]]:
+        """The pin for cells that are not saved yet, as (kind, reason)."""
+        return [('lag', LAG + self.named_cells())] if self.cells else []
 
     def named_cells(self) -> str:
         first, last = self.cells

@@ -101,6 +101,7 @@ class Copies:
     def by_library(self, pickler: Any, card: int, nbytes: int) -> bool:
         """Notes an object that its own library copies off a card; whether it may do so now."""
         pickler.findings.cards = max(pickler.findings.cards, card + 1)
+        pickler.findings.needs_gpu = True
         self.meet(nbytes)
         self.is_complete = False
         return not self.is_put_off

@@ -36,10 +36,10 @@ class ClassMissing(LookupError):
 class Load:
     """One apply: what the functions that rebuild objects need to know."""
 
-    def __init__(self, user_ns, registry, cards=0):
+    def __init__(self, user_ns, registry, uploads):
         self.user_ns = user_ns
         self.registry = registry
-        self.uploads = Uploads(cards)
+        self.uploads = uploads
         # unit id -> (unit, the cards that it lacks, what its skeleton refers to)
         self.put_off = {}
         # class id -> its unit on the way in, and its declaration as pickle
@@ -142,7 +142,8 @@ def apply_state(user_ns, update, registry, read_blob):
     units = [unit for unit in update['units'] if unit['kind'] != 'ambient']
     for unit_id in [unit['id'] for unit in units] + list(update['dropped']):
         registry.waiting.pop(unit_id, None)
-    before, wire.LOADING = wire.LOADING, Load(user_ns, registry, len(update.get('devices') or ()))
+    uploads = Uploads(len(update.get('devices') or ()), update.get('onHost', False))
+    before, wire.LOADING = wire.LOADING, Load(user_ns, registry, uploads)
     load = wire.LOADING
     try:
         for unit in units:
@@ -190,6 +191,7 @@ def apply_state(user_ns, update, registry, read_blob):
     for unit in update.get('lost') or ():
         mark_missing(user_ns, registry, unit, unit['message'])
     registry.hold_classes()
+    registry.forget_old_blobs()
     bound = {key for record in registry.units.values() for kind, key in record.roots if kind == 'n'}
     remove_names(user_ns, registry, [name for name in registry.bound if name not in bound])
     return {'failed': failed, 'recovered': recovered, 'waiting': list(load.put_off)}

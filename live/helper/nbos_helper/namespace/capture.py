@@ -118,6 +118,11 @@ def capture(user_ns, reached, registry, tracker, limits):
     registry.excluded = excluded
     registry.forget_dead_classes()
     registry.clock += 1
+    registry.rechecks = set()
+    removed = [path for path in wire.NAMED_FILES if not os.path.exists(path)]
+    if removed:
+        wire.NAMED_FILES.difference_update(removed)
+        reached = None
     with Pass(user_ns, registry, limits.get('unitSeconds', UNIT_SECONDS)) as run:
         run.tracker = tracker
         run.copies, run.aliases = limits.get('copies', run.copies), limits.get('aliases', ())
@@ -153,7 +158,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         for record in units:
             record.hashes = list(map(hex_of, record.hashes))
         if changed or dropped:
-            forget_old_blobs(registry)
+            registry.forget_old_blobs()
         registry.remarks = run.remarks
     return {
         'units': changed,
@@ -182,6 +187,8 @@ def settle(run, question, group, taken):
         finish_dump(run, dump, reasons)
     if known is not None and known.travels and is_as_known(dump, known):
         known.is_restless = False
+        if dump.findings.converts:
+            registry.rechecks.add(known.id)
         if known.witness is None:
             known.witness = witness_of(run, known, dump)
         return known, False
@@ -335,10 +342,3 @@ def kind_of(run, names):
         issubclass(type(run.names.get(name)), types.ModuleType) for name in names
     )
     return 'modules' if is_import else 'names'
-
-
-def forget_old_blobs(registry):
-    """Blobs that no unit has any more may be gone from the disk."""
-    live = {each for record in registry.units.values() for each in record.hashes}
-    if len(live) < len(registry.blobs):
-        registry.blobs = {key: blob for key, blob in registry.blobs.items() if key in live}

@@ -133,6 +133,8 @@ class Registry:
         self.idle_workers = set()
         # name -> what the last capture had to say of a value that travels
         self.remarks = {}
+        # units whose pickle the last capture found unchanged, although their objects may differ
+        self.rechecks = set()
         # classes of the objects in units that wait for cards: nothing else may hold them
         self.held_classes = []
         # type variables of __main__ by a stable key; small, so held
@@ -178,6 +180,11 @@ class Registry:
             del self.class_refs[key]
         if dead:
             self.class_ids = {k: v for k, v in self.class_ids.items() if v in self.class_refs}
+
+    def forget_old_blobs(self) -> None:
+        """The agent deletes the file of a blob that no unit uses, so it must be written again."""
+        used = {each for record in self.units.values() if record.travels for each in record.hashes}
+        self.blobs = {key: blob for key, blob in self.blobs.items() if key in used}
 
     def needed_by_waiting(self) -> dict:
         """The records of the units that wait for cards, and of their classes, by id."""

@@ -243,6 +243,7 @@ def finish_dump(run, dump, reasons):
     dump.skeleton = pickle.dumps({
         **({'v': PACKED_FORMAT, 'layout': layout} if layout else {'v': SKELETON_FORMAT}),
         **({'cards': findings.cards} if findings.cards else {}),
+        **({'needsGpu': True} if findings.needs_gpu else {}),
         'names': names,
         'classes': classes,
         'refers': (sorted(findings.classes), sorted(findings.globals)),

@@ -57,16 +57,17 @@ def saved_names(cls: type) -> list:
 def refusal_of_node(node: Any) -> 'Fate | None':
     """The error of a node whose saved tensors were freed, or changed in place."""
     for name in saved_names(type(node)):
-        error = error_of_reading(node, name)
-        if error is not None:
-            return Fate(False, str(error))
+        message = error_of_reading(node, name)
+        if message is not None:
+            return Fate(False, message)
     return None
 
 
-def error_of_reading(node: Any, name: str) -> 'RuntimeError | None':
-    """Unpacking a saved tensor calls its hook, and checkpointing would run a whole forward pass.
+def error_of_reading(node: Any, name: str) -> 'str | None':
+    """The message of the error that reading a saved tensor raises, or None.
 
-    So a profiler stops any Python function before its first instruction.
+    Unpacking a saved tensor calls its hook, and checkpointing would run a whole forward pass. So a
+    profiler stops any Python function before its first instruction.
     """
     profiler = sys.getprofile()
     sys.setprofile(stop_python_code)
@@ -75,7 +76,9 @@ def error_of_reading(node: Any, name: str) -> 'RuntimeError | None':
     except HookInTheWay:
         pass
     except RuntimeError as error:
-        return error
+        # Never return the exception: its traceback refers to the caller's frame, and that cycle
+        # would keep the whole capture alive until the next garbage collection.
+        return str(error)
     finally:
         enable = getattr(profiler, 'enable', None)
         sys.setprofile(None if enable else profiler)

@@ -7,9 +7,14 @@ the attributes of an object, so after a move a change of one would not show in t
 import copyreg
 import types
 from collections import OrderedDict
+from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
-from .made_again import attributes_of
+from ..library_tables import LIBRARIES, SHARED_STATE, namespace_of
+from ..naming import type_name
+from ..wire import library_table, make_bare, set_items, set_own_dict
+from .calls import Call
+from .made_again import attributes_of, is_made_bare, without_new
 
 
 def find_shared(run):
@@ -53,3 +58,42 @@ def with_dict(obj):
     if reduced[0] is not copyreg.__newobj__ or (*reduced, None)[2] is not attributes:
         return reduced
     return (*reduced[:2], (None, {'__dict__': attributes}), *reduced[3:])
+
+
+def class_state_of(cls: type) -> 'dict | None':
+    """The dict of a class that all its instances use as their attributes (the Borg pattern)."""
+    for base in cls.__mro__[:-1]:
+        own = namespace_of(base)
+        state = own.get(SHARED_STATE, own.get(f'_{type_name(base, "__name__")}_{SHARED_STATE}'))
+        if type(state) is dict:
+            return state
+    return None
+
+
+def reduce_class_state(pickler: Any, obj: object) -> Any:
+    """The content of a library's dict travels with the library's tables."""
+    state = class_state_of(type(obj))
+    if attributes_of(obj) is not state:
+        return NotImplemented
+    address = LIBRARIES.address_of(state)
+    shared = state if address is None else Call(library_table, *address)
+    return make_bare, (type(obj),), shared, None, None, set_own_dict
+
+
+def intercepts_items(cls: type) -> bool:
+    """Whether pickle would fill this subclass of dict or list through methods written in Python."""
+    if not issubclass(cls, (dict, list)) or cls.__reduce__ is not object.__reduce__:
+        return False
+    names = ('__setitem__',) if issubclass(cls, dict) else ('append', 'extend')
+    return cls not in copyreg.dispatch_table and any(
+        isinstance(getattr(cls, name), types.FunctionType) for name in names)
+
+
+def reduce_intercepting(pickler: Any, obj: Any) -> Any:
+    """Bypasses those methods: they may need attributes, which pickle sets after the items."""
+    if attributes_of(obj) is obj and may_take_dict(type(obj)):
+        return with_dict(obj)
+    reduced = obj.__reduce_ex__(PICKLE_PROTOCOL)
+    make, arguments, state = (without_new(reduced) if is_made_bare(type(obj)) else reduced)[:3]
+    items = dict(dict.items(obj)) if isinstance(obj, dict) else list.copy(obj)
+    return make, arguments, (items, state), None, None, set_items

@@ -57,10 +57,16 @@ class Findings:
         self.sources = {}
         # ids of objects that count as met, beside those in the memo
         self.also = set()
+        # ids of Keras objects whose attributes are already in the state of another object
+        self.included = set()
         # ids of StorageMemory written as bytes
         self.storages = set()
         # cards that a process needs to load what was met
         self.cards = 0
+        # met an object that its library can load only onto a GPU
+        self.needs_gpu = False
+        # met an object whose class replaces or drops attributes when it is pickled
+        self.converts = False
         # met something that the namespace itself holds
         self.near_namespace = False
 
@@ -272,13 +278,13 @@ def pickle_with(kind, run, items, careful):
 
 def in_deep_thread(work, *arguments):
     """Runs in a thread whose stack takes very deep structures, as linked lists are."""
-    outcome = []
+    results, errors = [], []
 
     def body():
         try:
-            outcome.append((work(*arguments), None))
+            results.append(work(*arguments))
         except BaseException as error:
-            outcome.append((None, error.with_traceback(None)))
+            errors.append(error.with_traceback(None))
 
     arguments[1].deep = True
     limit, stack = sys.getrecursionlimit(), threading.stack_size(DEEP_STACK_BYTES)
@@ -291,10 +297,10 @@ def in_deep_thread(work, *arguments):
         sys.setrecursionlimit(limit)
         threading.stack_size(stack)
         arguments[1].deep = False
-    value, error = outcome[0]
-    if error is not None:
-        raise error
-    return value
+    if errors:
+        # A variable that held the exception would form a cycle with this frame.
+        raise errors.pop()
+    return results[0]
 
 
 class SlowCodeWatch:

@@ -9,11 +9,18 @@ import weakref
 
 from .arrays import reduce_array, reduce_blocks, reduce_frame, reduce_index
 from .caches import reduce_lru_cache
+from .calls import Call, reduce_call
 from .classes import reduce_class, reduce_class_content
 from .errors import reduce_error
 from .functions import (
     reduce_builtin, reduce_cell, reduce_code, reduce_function, reduce_method, reduce_module,
     reduce_module_space, reduce_shell,
+)
+from .keras_objects import reduce_keras_object, reduce_keras_tracker
+from .lossy import (
+    reduce_booster, reduce_default_strategy, reduce_dispatcher, reduce_generator,
+    reduce_gym_environment, reduce_mapped_table, reduce_plotly_object, reduce_plotly_validator,
+    reduce_vector_wrapper,
 )
 from .made_again import (
     delegates, is_made_bare, is_prepared_on_call, reduce_bare, reduce_csv_reader, reduce_csv_writer,
@@ -22,20 +29,22 @@ from .made_again import (
 )
 from ..naming import full_name, share_freely
 from .operators import reduce_named_operator, reduce_operator
-from .own_dicts import may_take_dict, reduce_attribute_dict
+from .own_dicts import (
+    class_state_of, intercepts_items, may_take_dict, reduce_attribute_dict, reduce_class_state,
+    reduce_intercepting,
+)
 from .refused import (
     StaysBehind, reduce_placeholder, reduce_refused, reduce_stays_behind, refusal_of,
 )
 from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
 from .training import (
-    TableOfLibrary, reduce_data_loader, reduce_hook_handle, reduce_jax_array, reduce_optimizer,
-    reduce_progress_bar, reduce_summary_writer, reduce_table_of_library, reduce_torch_generator,
-    reduce_torch_module,
+    reduce_data_loader, reduce_hook_handle, reduce_jax_array, reduce_optimizer,
+    reduce_progress_bar, reduce_summary_writer, reduce_torch_generator, reduce_torch_module,
 )
 from .whole import pickles_itself, reduce_whole, reduce_whole_bare
 from .values import (
-    reduce_array_module, reduce_cached_property, reduce_callbacks, reduce_environment,
-    reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
+    reduce_array_module, reduce_bare_object, reduce_cached_property, reduce_callbacks,
+    reduce_environment, reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
     reduce_proxy, reduce_sentinel, reduce_type_alias, reduce_type_variable, reduce_view,
     reduce_weak_container, reduce_weak_proxy, reduce_weakref, reduce_wrapped,
 )
@@ -50,12 +59,19 @@ def classify(cls):
         return share_freely
     if refusal_of(cls) is not None:
         return reduce_refused
-    for base in cls.__mro__:
-        handler = HANDLERS_OF_BASES.get(full_name(base))
-        if handler is not None:
-            return handler
+    names = list(map(full_name, cls.__mro__))
+    # A layer of Keras also inherits from its backend's class, which comes first.
+    if 'keras.src.saving.keras_saveable.KerasSaveable' in names:
+        return reduce_keras_object
+    for name in names:
+        if name in HANDLERS_OF_BASES:
+            return HANDLERS_OF_BASES[name]
+    if class_state_of(cls) is not None:
+        return reduce_class_state
     if pickles_itself(cls):
         return reduce_whole_bare if is_made_bare(cls) else reduce_whole
+    if intercepts_items(cls):
+        return reduce_intercepting
     if is_made_bare(cls):
         return reduce_bare
     if is_prepared_on_call(cls) and not delegates(cls):
@@ -67,10 +83,12 @@ def classify(cls):
 
 
 # Those that know nothing of a particular type.
-GENERAL_HANDLERS = (None, reduce_bare, reduce_prepared, reduce_whole, reduce_whole_bare)
+GENERAL_HANDLERS = (
+    None, reduce_bare, reduce_intercepting, reduce_prepared, reduce_whole, reduce_whole_bare,
+)
 
 HANDLERS = {
-    TableOfLibrary: reduce_table_of_library,
+    Call: reduce_call,
     Placeholder: reduce_placeholder,
     StaysBehind: reduce_stays_behind,
     ClassContent: reduce_class_content,
@@ -89,6 +107,7 @@ HANDLERS = {
     type({}.keys()): reduce_view,
     type({}.values()): reduce_view,
     type({}.items()): reduce_view,
+    object: reduce_bare_object,
     property: reduce_property,
     classmethod: reduce_wrapped,
     staticmethod: reduce_wrapped,
@@ -140,6 +159,8 @@ HANDLERS_OF_BASES = {
     '_blake2.blake2s': reduce_hash,
     'lxml.etree._Element': reduce_element,
     'lxml.etree._ElementTree': reduce_element_tree,
+    'random.Random': reduce_generator,
+    'numpy.random.mtrand.RandomState': reduce_generator,
     'numpy.dtype': share_freely,
     'numpy.generic': share_freely,
     'numpy.ufunc': share_freely,
@@ -169,5 +190,17 @@ HANDLERS_OF_BASES = {
     'tqdm.std.tqdm': reduce_progress_bar,
     'jaxlib._jax.ArrayImpl': reduce_jax_array,
     'jaxlib.xla_extension.ArrayImpl': reduce_jax_array,
+    'keras.src.utils.tracking.Tracker': reduce_keras_tracker,
+    'gymnasium.utils.ezpickle.EzPickle': reduce_gym_environment,
+    'gym.utils.ezpickle.EzPickle': reduce_gym_environment,
+    'stable_baselines3.common.vec_env.base_vec_env.VecEnvWrapper': reduce_vector_wrapper,
+    'tensorflow.python.distribute.distribute_lib._DefaultDistributionStrategy':
+        reduce_default_strategy,
+    'plotly.basedatatypes.BaseFigure': reduce_plotly_object,
+    'plotly.basedatatypes.BasePlotlyType': reduce_plotly_object,
+    '_plotly_utils.basevalidators.BaseValidator': reduce_plotly_validator,
+    'lightgbm.basic.Booster': reduce_booster,
+    'datasets.table.MemoryMappedTable': reduce_mapped_table,
+    'numba.core.registry.CPUDispatcher': reduce_dispatcher,
     'matplotlib.cbook.CallbackRegistry': reduce_callbacks,
 }

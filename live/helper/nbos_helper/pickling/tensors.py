@@ -18,7 +18,7 @@ from ..wire import (
 from .arrays import vars_of
 from .graphs import Fate, search_graph
 
-# The gateway knows this reason by its beginning: see holdsOnlyGraphs in live/log/delta.ts.
+# Keep this wording: gateways of 0.2 recognize the pin by it.
 LIVE_GRAPH = 'graph of a tensor: backward() works only in the process that computed it'
 SHARED_MEMORY = 'shared memory: after a move, call share_memory() again'
 # A subclass with one of these keeps its values in its own way.
@@ -143,4 +143,6 @@ def reduce_storage_memory(pickler, memory):
     if memory.nbytes < OUT_OF_BAND_BYTES:
         return make_storage, (ctypes.string_at(memory.address, memory.nbytes),)
     content = (ctypes.c_ubyte * memory.nbytes).from_address(memory.address)
-    return make_storage, (pickle.PickleBuffer(memoryview(content).cast('B')),)
+    # Never wrap a memoryview in a PickleBuffer: CPython up to 3.12 crashes when the garbage
+    # collector clears a memoryview whose buffer is still exported.
+    return make_storage, (pickle.PickleBuffer(content),)

@@ -10,9 +10,10 @@ from ..buffers.memory import PICKLE_PROTOCOL
 from ..library_tables import LIBRARIES
 from ..naming import type_name
 from ..wire import (
-    IdleWorkers, Placeholder, library_table, make_bare, make_torch_generator, set_plain,
-    set_scheduled, with_64_bits,
+    IdleWorkers, Placeholder, library_object, library_table, make_bare, make_torch_generator,
+    set_plain, set_scheduled, with_64_bits,
 )
+from .calls import Call
 from .whole import reduce_whole, with_left_out
 
 NEW_WORKERS = (
@@ -26,6 +27,8 @@ def with_attributes(obj: object, **replaced: object) -> tuple:
 
 
 def reduce_torch_generator(pickler: Any, generator: Any) -> tuple:
+    if generator is sys.modules['torch'].default_generator:
+        return library_object, ('torch', 'default_generator')
     return make_torch_generator, (str(generator.device), generator.get_state())
 
 
@@ -54,24 +57,13 @@ def reduce_optimizer(pickler: Any, optimizer: Any) -> Any:
     return with_left_out(pickler, optimizer, scheduled, attributes, state)
 
 
-class TableOfLibrary:
-    """Pickles as the library's own table, not as a copy of it."""
-
-    def __init__(self, address: tuple) -> None:
-        self.address = address
-
-
-def reduce_table_of_library(pickler: Any, table: TableOfLibrary) -> tuple:
-    return library_table, table.address
-
-
 def reduce_hook_handle(pickler: Any, handle: Any) -> tuple:
     """The handle of a global hook must remove it from torch's table, not from a copy."""
     def own(part: Any) -> Any:
         if type(part) is tuple:
             return tuple(map(own, part))
         address = LIBRARIES.address_of(part)
-        return part if address is None else TableOfLibrary(address)
+        return part if address is None else Call(library_table, *address)
 
     return copyreg.__newobj__, (type(handle),), own(handle.__getstate__())
 

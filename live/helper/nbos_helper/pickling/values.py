@@ -13,11 +13,12 @@ import weakref
 
 from ..class_making import BY_NAME_ONLY
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL
-from ..naming import share_freely
+from ..library_tables import LIBRARIES
+from ..naming import is_of_library, share_freely
 from ..wire import (
-    Placeholder, dataclass_sentinel, fill_weak_container, made_once, make_alias, make_array,
-    make_cached_property, make_log_handler, make_weak_container, make_weakref, set_alias,
-    set_log_handler, the_environment, view_of,
+    Placeholder, dataclass_sentinel, fill_weak_container, library_object, made_once, make_alias,
+    make_array, make_cached_property, make_log_handler, make_weak_container, make_weakref,
+    set_alias, set_log_handler, the_environment, view_of,
 )
 
 
@@ -150,6 +151,23 @@ def reduce_sentinel(pickler, obj):
     return NotImplemented
 
 
+@functools.lru_cache(maxsize=1)
+def library_sentinels(module_count: int) -> dict:
+    """id → (module, name) of each bare `object()` that a library has as a global variable."""
+    return {id(value): (table.address[0], name) for table in list(LIBRARIES.tables.values())
+            if len(table.address) == 1
+            for name, value in table.at_import.items() if type(value) is object}
+
+
+def reduce_bare_object(pickler: typing.Any, obj: object) -> typing.Any:
+    """Libraries compare their sentinels by identity."""
+    place = library_sentinels(len(LIBRARIES.modules)).get(id(obj))
+    if place is None or vars(sys.modules.get(place[0], sys)).get(place[1]) is not obj:
+        return NotImplemented
+    pickler.run.frozen.add(id(obj))
+    return library_object, place
+
+
 def reduce_environment(pickler, obj):
     if obj is not os.environ:
         return NotImplemented
@@ -163,4 +181,9 @@ def reduce_callbacks(pickler, registry):
     state = reduced[2] if len(reduced) > 2 else None
     if isinstance(state, dict) and isinstance(state.get('_cid_gen'), int):
         registry._cid_gen = itertools.count(state['_cid_gen'])
+        # matplotlib drops the callbacks by which color bars and images follow their norm.
+        for cid, reference in registry.callbacks.get('changed', {}).items():
+            callback = reference()
+            if isinstance(callback, types.MethodType) and is_of_library(type(callback.__self__)):
+                state['callbacks']['changed'][cid] = callback
     return reduced

@@ -43,10 +43,13 @@ def reduce_whole(pickler: Any, obj: object) -> Any:
         run.random_states.keep()
     attributes = attributes_of(obj)
     before = dict(attributes) if type(attributes) is dict else {}
+    reduced = None
     try:
         reduced = (pickler.reduce_carefully(obj) if pickler.careful
                    else obj.__reduce_ex__(PICKLE_PROTOCOL))
     finally:
+        if before and has_loaded_lazily(obj, reduced, before):
+            before = dict(attributes)
         changed = undo_changes(attributes, before)
     if not isinstance(reduced, tuple) or len(reduced) < 2 or reduced[0] is Placeholder:
         return reduced
@@ -57,6 +60,18 @@ def reduce_whole(pickler: Any, obj: object) -> Any:
 
 def reduce_whole_bare(pickler: Any, obj: object) -> Any:
     return without_new(reduce_whole(pickler, obj))
+
+
+def has_loaded_lazily(obj: object, reduced: Any, before: dict) -> bool:
+    """Whether a library filled attributes in order to pickle them, as Pillow decodes an image.
+
+    That must not be undone, because the library may have closed the file that it read.
+    """
+    attributes = attributes_of(obj)
+    if type(reduced) is not tuple or any(part is attributes for part in reduced):
+        return False
+    return any(value is not before.get(key) and is_blank(before.get(key)) and not is_blank(value)
+               for key, value in attributes.items()) and is_of_library(type(obj))
 
 
 def undo_changes(attributes: Any, before: dict) -> 'dict | None':
@@ -82,6 +97,11 @@ def with_left_out(pickler: Any, obj: object, reduced: tuple, attributes: dict,
         key: attributes[key] for key in left_out(attributes, kept if type(kept) is dict else {})
         if goes_along(pickler, obj, key, attributes[key], make)
     }
+    as_is = {**(kept if type(kept) is dict else {}), **extra}
+    pickler.findings.converts |= any(
+        as_is.get(key, as_is) is not value
+        and (str(key)[:1] != '_' or not is_of_library(type(obj)))
+        for key, value in attributes.items())
     if not extra:
         return reduced
     whole = (state, setter, extra, not is_of_library(type(obj)))
@@ -113,12 +133,13 @@ def goes_along(pickler: Any, obj: object, key: str, value: object, make: Any) ->
     return False
 
 
-def is_small_table(value: Any) -> bool:
-    """Hooks, callbacks or options: a few functions or scalars."""
-    if not isinstance(value, (dict, list, set)) or len(value) > SMALL_ITEMS:
+def is_small_table(value: Any, depth: int = 2) -> bool:
+    """Hooks, callbacks or options: a few functions, scalars or such tables."""
+    if not issubclass(type(value), (dict, list, set, tuple)) or len(value) > SMALL_ITEMS:
         return False
     items = dict.values(value) if isinstance(value, dict) else value
-    return all(type(each) in SCALARS or callable(each) for each in items)
+    return all(type(each) in SCALARS or callable(each)
+               or (depth > 1 and is_small_table(each, depth - 1)) for each in items)
 
 
 def can_travel(run: Any, owner: object, value: object) -> bool:

@@ -10,7 +10,9 @@ import types
 from collections import OrderedDict
 from typing import Any
 
-from ..library_tables import LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, Table, namespace_of
+from ..library_tables import (
+    CACHE_NAME, LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, SHARED_STATE, Table, namespace_of,
+)
 from ..naming import is_importable, is_of_library, is_users_module
 from ..wire import ORIGINALS, Absent, Placeholder, library_table
 from .ambient import START, adapter
@@ -59,10 +61,10 @@ def changes_of(table: Table) -> tuple:
         and before.get(key, Absent) is not value and (type(key) is not str or key[:2] != '__'
                                                       or is_users(value))
     }
-    if not table.is_namespace and 'hook' in name.lower():
+    if not table.is_namespace and ('hook' in name.lower() or name.endswith(SHARED_STATE)):
         return {}, changed
     code = {key: value for key, value in changed.items()
-            if is_users(key) or is_users(value) or is_allowlist(value)}
+            if is_users(key) or is_users(value) or is_extended(key, value)}
     plain = {key: value for key, value in changed.items() if type(key) is str and is_setting(value)}
     if table in LIBRARIES.registries:
         # Constructors register their classes, and unpickling calls no constructor.
@@ -86,10 +88,19 @@ def is_setting(value: Any) -> bool:
     return type(value) in SCALARS
 
 
-def is_allowlist(value: Any) -> bool:
-    """A set of classes with one of the user's among them, as `add_safe_globals` makes it."""
-    members = list(value) if type(value) is set and len(value) <= MOST_ENTRIES else ()
-    return any(map(is_users, members)) and all(map(is_description, members))
+def is_extended(key: object, value: Any) -> bool:
+    """A new set or dict of classes and functions, with some of the user's among them.
+
+    `add_safe_globals` of torch and `add_constructor` of PyYAML replace the library's own by one.
+    """
+    if type(value) not in (set, dict) or len(value) > MOST_ENTRIES:
+        return False
+    if type(key) is str and CACHE_NAME.search(key):
+        return False
+    members = list(value) if type(value) is set else [*value, *value.values()]
+    members = [each.__self__ if type(each) is types.MethodType else each for each in members]
+    return any(map(is_users, members)) and all(
+        isinstance(each, type) or is_description(each) for each in members)
 
 
 def is_description(value: Any, depth: int = 4) -> bool:

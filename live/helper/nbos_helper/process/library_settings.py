@@ -1,11 +1,14 @@
-"""Ambient adapters: settings and generators of NumPy, pandas, matplotlib and torch, when loaded."""
+"""Settings and random generators of NumPy, Numba, pandas, matplotlib, torch and Keras."""
 
 import contextlib
+import ctypes
 import pickle
 import sys
 import warnings
+from typing import Any
 
 from .ambient import ABSENT, adapter
+from .attached import place
 from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..kernel import HELPER
 from ..naming import is_plain, loaded
@@ -29,6 +32,33 @@ class NumpyRandom:
 
         name, keys, at, has_gauss, gauss = value
         numpy.random.set_state((name, numpy.frombuffer(keys, 'uint32'), at, has_gauss, gauss))
+
+
+@adapter('numba-random')
+class NumbaRandom:
+    """Compiled code has its own generators behind `random` and `numpy.random`."""
+
+    # Of Numba's `rnd_state_t`, without its last field. Its getter omits a pending normal variate.
+    STATE_BYTES = 2512
+
+    @staticmethod
+    def addresses(native: Any) -> tuple:
+        return native.rnd_get_py_state_ptr(), native.rnd_get_np_state_ptr()
+
+    @staticmethod
+    def take() -> Any:
+        native = loaded('numba._helperlib')
+        if native is None:
+            return ABSENT
+        return [ctypes.string_at(address, NumbaRandom.STATE_BYTES)
+                for address in NumbaRandom.addresses(native)]
+
+    @staticmethod
+    def give(value: list) -> None:
+        from numba import _helperlib
+
+        for address, state in zip(NumbaRandom.addresses(_helperlib), value):
+            ctypes.memmove(address, state, NumbaRandom.STATE_BYTES)
 
 
 @adapter('numpy-options')
@@ -188,3 +218,31 @@ class TorchOptions:
         torch.set_default_dtype(getattr(torch, dtype))
         torch.set_grad_enabled(grad)
         DefaultDevice.give(torch, device)
+
+
+@place('global state of Keras')
+class KerasState:
+    """The counters behind layer names, the seed and the settings, which are thread-local."""
+
+    MODULE = 'keras.src.backend.common.global_state'
+    NAMES = ('object_name_uids', 'global_seed_generator', 'global_random_seed', 'dtype_policy',
+             'interactive_logging', 'traceback_filtering', 'safe_mode_saving', 'flash_attention')
+
+    @staticmethod
+    def take() -> dict:
+        module = loaded(KerasState.MODULE)
+        if module is None:
+            return {}
+        state = {name: module.get_global_attribute(name) for name in KerasState.NAMES}
+        # By name: layers share the policy object, and would be recorded with it after every cell.
+        return {**state, 'dtype_policy': state['dtype_policy'] and state['dtype_policy'].name}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        module = loaded(KerasState.MODULE)
+        if module is None:
+            return
+        for name, each in value.items():
+            if name == 'dtype_policy' and each is not None:
+                each = sys.modules['keras'].dtype_policies.get(each)
+            module.set_global_attribute(name, each)

@@ -88,6 +88,47 @@ def of_sklearn(sklearn: types.ModuleType) -> Accessors:
     yield 'config', sklearn.get_config, lambda config: sklearn.set_config(**config)
 
 
+def of_dask(dask: types.ModuleType) -> Accessors:
+    """The nested configuration, as one setting."""
+    first = flattened(dask.config.config)
+
+    def changes() -> dict:
+        return {key: value for key, value in flattened(dask.config.config).items()
+                if is_plain(value) and (key not in first or value != first[key])}
+
+    def change(values: dict) -> None:
+        dask.config.set({**{key: first[key] for key in changes() if key in first}, **values})
+
+    yield 'config', changes, change
+
+
+def flattened(config: dict, prefix: str = '') -> dict:
+    found = {}
+    for key, value in config.items():
+        name = f'{prefix}{key}'
+        found.update(flattened(value, name + '.') if type(value) is dict else {name: value})
+    return found
+
+
+def of_mlflow(fluent: types.ModuleType) -> Accessors:
+    yield 'last run', fluent._last_active_run_id.get, fluent._last_active_run_id.set
+
+
+def of_tensorflow(module: types.ModuleType) -> Accessors:
+    """The global seed, and the generator from which each operation draws its own seed."""
+    def seed() -> 'tuple | None':
+        context = module.context_safe()
+        has_seed = context is not None and context._seed is not None
+        return (context._seed, context._rng.getstate()) if has_seed else None
+
+    def set_seed(both: 'tuple | None') -> None:
+        module.set_global_seed(both and both[0])
+        if both:
+            module.context()._rng.setstate(both[1])
+
+    yield 'seed', seed, set_seed
+
+
 def of_torch_config(config: types.ModuleType) -> Accessors:
     """The options of torch.compile, as one setting: there are hundreds."""
     entries, unset = config._config, loaded('torch.utils._config_module')._UNSET_SENTINEL
@@ -108,6 +149,8 @@ def of_torch_config(config: types.ModuleType) -> Accessors:
 ACCESSORS = {
     'torch': of_torch, 'jax': of_jax, 'sklearn': of_sklearn, 'multiprocessing': of_multiprocessing,
     'torch._dynamo.config': of_torch_config, 'torch._inductor.config': of_torch_config,
+    'dask': of_dask, 'mlflow.tracking.fluent': of_mlflow,
+    'tensorflow.python.eager.context': of_tensorflow,
 }
 
 

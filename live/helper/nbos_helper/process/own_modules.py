@@ -24,6 +24,11 @@ class OwnModules:
         if len(sys.modules) != OwnModules.seen[0]:
             names = [name for name, module in list(sys.modules.items()) if is_own(name, module)]
             OwnModules.seen = [len(sys.modules), names]
+        return OwnModules.last_found()
+
+    @staticmethod
+    def last_found() -> dict[str, types.ModuleType]:
+        """For use outside a capture, where the number of modules differs from that inside."""
         return {name: sys.modules[name] for name in OwnModules.seen[1] if name in sys.modules}
 
 

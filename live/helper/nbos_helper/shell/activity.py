@@ -13,6 +13,8 @@ import time
 import types
 
 from ..kernel import HELPER
+from ..namespace.units import is_output
+from ..pickling.tensors import LIVE_GRAPH
 from ..wire import Placeholder
 from .jobs import background_jobs, child_has_ended, child_ids, read_command_line
 
@@ -38,7 +40,7 @@ BENIGN_CHILDREN = (
 NOT_PINNING = (
     'lock', 'condition variable', 'threading event', 'semaphore', 'barrier', 'thread-local',
     'context', 'TLS context', 'stack frame', 'traceback', 'output stream', 'part of the event loop',
-    'poll object', 'selector', 'comm', 'memoryview', 'class ', 'an output of more',
+    'poll object', 'selector', 'comm', 'memoryview', 'class ',
     'the state of this kernel', 'object of type PyCapsule', 'part of NotebookOS',
 )
 
@@ -211,13 +213,14 @@ def is_own_callback(callback):
 
 
 def pins(unreplicated):
-    """Names that hold what would be lost by a move, with the reason; unless it has ended already.
+    """The pins, as (kind, reason), of variables that a move would lose and that have not ended.
 
     What an earlier move has left behind already keeps nothing here.
     """
     user_ns = HELPER.shell.user_ns
     return [
-        '%s: %s' % (entry['name'], entry['reason'])
+        ('graph' if entry['reason'] == LIVE_GRAPH else 'value',
+         '%s: %s' % (entry['name'], entry['reason']))
         for entry in unreplicated
         if entry['name'] not in HELPER.excluded
         and any(not part.startswith(NOT_PINNING) for part in entry['reason'].split('; '))
@@ -245,7 +248,8 @@ def mark_gone(unreplicated):
         value = user_ns.get(entry['name'])
         is_absent = entry['name'] in HELPER.excluded and entry['name'] not in user_ns
         can_end = type(value) in (threading.Thread, socket.socket)
-        if is_absent or type(value) is Placeholder or (can_end and has_ended(value)):
+        if (is_absent or is_output(entry['name']) or type(value) is Placeholder
+                or (can_end and has_ended(value))):
             entry['isGone'] = True
 
 

@@ -12,7 +12,7 @@ from ..kernel import HELPER, RECORD_FORMAT
 from ..naming import loaded
 from ..packages import PACKAGE_FOLDERS
 from .reach import READ_CHARACTERS, no_syntax_warnings
-from .records import put_record
+from .records import pin_fields, put_record
 from .user_module import tell_agent
 
 # Fewer modules than this load in a moment.
@@ -32,7 +32,7 @@ def tell_imports(code):
 def put_imports(names):
     """Writes a record that has standbys import these; its name."""
     delta = {'units': [ambient_unit('imports', names)], 'dropped': [],
-             'unreplicated': HELPER.unreplicated, 'pinned': HELPER.pinned,
+             'unreplicated': HELPER.unreplicated, **pin_fields(HELPER.pins),
              'stateBytes': HELPER.state_bytes}
     record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': 0}
     name = 'ahead-%x' % time.time_ns()

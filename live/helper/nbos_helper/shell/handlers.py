@@ -27,12 +27,15 @@ from .records import (
 )
 from ..process.libraries import Changes
 from ..process.set_up import look_before, note_set_up
+from ..process.untested import expect_imports, take_untested_notes
 from .shortcuts import can_skip_announcement, take_shortcuts
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
 )
-from .told import waiting_note
+from .told import Told, waiting_note
 from .user_module import add_user_module, say
+from ..verify.failures import remember_unloaded
+from .verification import handle_compare, handle_describe
 
 
 def answering(handle):
@@ -60,6 +63,8 @@ def handle_setup(content):
     for name in content.get('excluded') or ():
         HELPER.excluded.setdefault(name, 'excluded by the administrator')
     os.makedirs(os.path.join(HELPER.directory, 'spool'), mode=0o700, exist_ok=True)
+    with contextlib.suppress(OSError):
+        open(os.path.join(HELPER.directory, 'recording'), 'wb').close()
     for name, value in (content.get('env') or {}).items():
         os.environ[name] = value
     take_secrets(content.get('secrets') or {})
@@ -103,13 +108,14 @@ def handle_collect(content):
 def handle_apply(update: dict) -> dict:
     with lent_for(update):
         result = apply_update(update)
+    remember_unloaded(result['failed'])
     return {**result, 'gpu': cuda_facts()}
 
 
 def handle_status(content):
     return {
         'unreplicated': HELPER.unreplicated,
-        'pinned': HELPER.pinned,
+        'pinned': [reason for _, reason in HELPER.pins],
         'stateBytes': HELPER.state_bytes,
         'names': sorted(name for name, value in list(HELPER.shell.user_ns.items())
                         if not name.startswith('_') and REGISTRY.carries(name, value)),
@@ -194,6 +200,8 @@ def wrap_do_execute(original):
                 reached = names_reached(code)
                 begin_on_cards(code)
                 look_before(code)
+                expect_imports(code)
+                Told.waiting += take_untested_notes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception), no_interrupts(repeat=True):
                 Loaded.count, Loaded.coming = len(sys.modules), []
@@ -242,6 +250,8 @@ def install():
     shell['nbos_apply_request'] = answering(handle_apply)
     shell['nbos_path_request'] = answering(handle_path)
     shell['nbos_collect_request'] = answering(handle_collect)
+    shell['nbos_describe_request'] = answering(handle_describe)
+    shell['nbos_compare_request'] = answering(handle_compare)
     for handlers in (shell, control):
         handlers['nbos_status_request'] = answering(handle_status)
         handlers['nbos_ping_request'] = answering(handle_ping)

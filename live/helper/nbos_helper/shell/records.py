@@ -1,8 +1,10 @@
 """Records: what changed, written whole to the spool before the agent hears of it."""
 
+import contextlib
 import json
 import os
 import time
+from collections.abc import Iterator
 
 from .activity import activity, mark_gone, open_controls, pins
 from ..process.ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
@@ -24,18 +26,34 @@ from ..namespace.registry import Registry
 from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
+from ..process.untested import find_untested, untested_libraries
 from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies, PutOff
 from ..gpu.parking import why_not_park
 from ..gpu.reach import LastOutputs
-from .told import note_jobs, note_unreplicated
+from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
+from ..verify.failures import failed_units, remaining_failures, take_notes
 
 REGISTRY = Registry(places=PLACES, attached=attached_values)
 TRACKER = BufferTracker()
 
 
+@contextlib.contextmanager
+def marked_as_recording() -> Iterator[None]:
+    """If the process dies meanwhile, the agent sees from this file that no code of the cell ran."""
+    path = os.path.join(HELPER.directory, 'recording')
+    with contextlib.suppress(OSError):
+        os.truncate(path, 1)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            os.truncate(path, 0)
+
+
+@marked_as_recording()
 def capture_delta(reached, copies, goes_on=False):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
@@ -56,16 +74,35 @@ def capture_delta(reached, copies, goes_on=False):
     BACKLOG.saved(REGISTRY, copies, goes_on)
     if len(REGISTRY.idle_workers) > idle_workers:
         before = activity(REGISTRY.idle_workers)
+    with contextlib.suppress(Exception):
+        find_untested(delta['units'])
     mark_gone(delta['unreplicated'])
     note_unreplicated(delta['unreplicated'], REGISTRY.remarks)
     note_jobs()
+    failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
+    if HELPER.cell is not None:
+        Told.waiting += take_notes(HELPER.shell.user_ns)[:NAMES_SHOWN]
     delta['units'] = capture_history() + capture_ambient() + capture_set_up() + delta['units']
-    delta['pinned'] = before + (pins(delta['unreplicated']) or open_controls())
+    HELPER.pins = [
+        *(('unverified', '%s: %s' % each) for each in failures.items()),
+        *(('activity', reason) for reason in before),
+        *(pins(delta['unreplicated']) or [('widget', reason) for reason in open_controls()]),
+    ]
+    delta.update(pin_fields(HELPER.pins))
+    delta['unreplicated'] = [
+        *({'name': name, 'reason': reason} for name, reason in failures.items()),
+        *(each for each in delta['unreplicated'] if each['name'] not in failures),
+    ]
     HELPER.unreplicated = delta['unreplicated']
-    HELPER.pinned = delta['pinned']
     HELPER.state_bytes = delta['stateBytes']
     LOADED_PACKAGES.look()
     return delta
+
+
+def pin_fields(found: list[tuple[str, str]]) -> dict[str, list[str]]:
+    """The fields of a delta for pins, which are given as (kind, reason)."""
+    kinds = {'pinKinds': [kind for kind, _ in found]} if found else {}
+    return {'pinned': [reason for _, reason in found], **kinds}
 
 
 def write_record(name, reached):
@@ -105,9 +142,9 @@ def delta_after_cell(reached):
             return with_unsent(capture_delta(reached, copies))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
-    pinned = [] if CARDS.error else BACKLOG.lag() + HELPER.pinned
+    pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
-    return {'units': [], 'dropped': [], 'pinned': pinned, 'stateBytes': HELPER.state_bytes,
+    return {'units': [], 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
             'unreplicated': [{**each, **gone} for each in HELPER.unreplicated]}
 
 
@@ -130,6 +167,11 @@ def make_record(take_delta):
         forget_captured()
     if CARDS.state() != 'off':
         record['gpu'] = cuda_facts()
+    rechecks = REGISTRY.rechecks | failed_units(REGISTRY)
+    if rechecks:
+        record['rechecks'] = sorted(rechecks)
+    if untested_libraries():
+        record['hasUntested'] = True
     record['captureMs'] = (time.perf_counter() - started) * 1000
     return record
 
@@ -183,7 +225,7 @@ def collect_record(is_flush=False):
         CARDS.synchronize()
     if CARDS.error:
         return None
-    told = BACKLOG.lag() + HELPER.pinned, HELPER.unreplicated
+    told = BACKLOG.lag() + HELPER.pins, HELPER.unreplicated
     with HELPER.lock, no_interrupts(), contexts_aside():
         started = time.perf_counter()
         try:
@@ -196,7 +238,7 @@ def collect_record(is_flush=False):
         except Exception:
             forget_captured()
             raise
-        holds_the_same = (delta['pinned'], delta['unreplicated']) == told
+        holds_the_same = (HELPER.pins, delta['unreplicated']) == told
         if holds_the_same and not delta['units'] and not delta['dropped']:
             return None
         name = 'collect-%x' % time.time_ns()

@@ -117,8 +117,9 @@ def user_status():
 
     `gpus` is what the running cell holds on `host`, `notebook_gpus` what a cell without a hint
     takes, and `most_gpus` what one can have. `gpu_hours_used` counts all your notebooks over seven
-    days; `gpu_hours_left` is None without a limit. These six are None outside a cell's main thread,
-    and while the gateway does not answer.
+    days; `gpu_hours_left` is None without a limit. `saving` is the state that the toolbar shows,
+    such as 'saved', 'verifying' or 'failed'. These seven are None outside a cell's main thread, and
+    while the gateway does not answer.
 
     `unreplicated` maps the names that cannot be saved to the reason, `pinned` lists why the
     kernel stays on its host, `state_bytes` is the size of what is saved, `excluded` the names
@@ -135,8 +136,9 @@ def user_status():
         'host': told.get('host'),
         'gpu_hours_used': rounded(hours.get('used')),
         'gpu_hours_left': rounded(hours.get('left')),
+        'saving': told.get('variables', {}).get('saving', {}).get('state'),
         'unreplicated': {each['name']: each['reason'] for each in HELPER.unreplicated},
-        'pinned': list(HELPER.pinned),
+        'pinned': [reason for _, reason in HELPER.pins],
         'state_bytes': HELPER.state_bytes,
         'excluded': sorted(HELPER.excluded),
         'unsaved_cells': list(range(first, last + 1)),

@@ -27,6 +27,10 @@ from .elements import (  # noqa: F401 Pickles look for them here.
     element_at, parse_element, tree_of,
 )
 from .errors import make_error, set_error  # noqa: F401 Pickles look for them here.
+from .libraries import (  # noqa: F401 Pickles look for them here.
+    NAMED_FILES, make_dispatcher, make_mapped_table, register_generic_model, set_dispatcher,
+    set_each_plain,
+)
 from .modules import (  # noqa: F401 Pickles look for them here.
     ORIGINALS, ModuleSpace, list_module, original_function,
 )
@@ -36,7 +40,7 @@ from .idle import (  # noqa: F401 Pickles look for them here.
 )
 from .objects import (  # noqa: F401 Pickles look for them here.
     ended_cursor, ended_generator, is_blank, library_table, make_alias, make_prepared,
-    register_pytree, set_alias, set_whole, with_64_bits,
+    register_pytree, set_alias, set_items, set_own_dict, set_whole, with_64_bits,
 )
 from .operators import (  # noqa: F401 Pickles look for them here.
     make_operator, operator_named, set_operator,
@@ -328,6 +332,7 @@ def class_methods(class_id, methods):
 
 def class_rest(content, state):
     fill_class(content.cls, *state)
+    register_generic_model(content.cls)
 
 
 def class_registered(content, state):

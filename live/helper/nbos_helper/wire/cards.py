@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import sys
 from typing import Any
 
 from ..buffers.memory import untyped_storage
@@ -18,8 +19,10 @@ class NeedsCards(Exception):
 class Uploads:
     """The cards of one apply."""
 
-    def __init__(self, cards: int) -> None:
-        self.cards = cards
+    def __init__(self, cards: int, is_on_host: bool = False) -> None:
+        # Verification loads all values into host memory, whatever GPUs they need.
+        self.is_on_host = is_on_host
+        self.cards = sys.maxsize if is_on_host else cards
         # (device, address in host memory) -> that memory, and its copy on the device
         self.moved: dict[tuple, tuple] = {}
         self.fell_back = False
@@ -28,6 +31,8 @@ class Uploads:
         """The device for a value that was on `name`: the CPU where the lease has no real card."""
         if not name.startswith('cuda'):
             return name or 'cpu'
+        if self.is_on_host:
+            return 'cpu'
         needed = int(name.partition(':')[2] or 0) + 1
         if needed > self.cards:
             raise NeedsCards(needed)

@@ -15,7 +15,7 @@ TypeAliasType: Any = getattr(typing, 'TypeAliasType', None)
 
 
 def is_blank(value: Any) -> bool:
-    if isinstance(value, dict):
+    if issubclass(type(value), dict):
         return not dict.__len__(value)
     return value is None or (type(value) in (list, tuple, set) and not value)
 
@@ -32,13 +32,25 @@ def set_whole(obj: Any, whole: tuple) -> None:
         obj.__setstate__(state)
     elif state is not None:
         state, slots = state if type(state) is tuple else (state, {})
-        vars(obj).update(state or {})
+        if state:
+            vars(obj).update(state)
         for key, value in slots.items():
             setattr(obj, key, value)
     attributes = getattr(obj, '__dict__', None)
     for key, value in extra.items() if type(attributes) is dict else ():
         if is_users or is_blank(attributes.get(key)) or type(attributes[key]) in SCALARS:
             attributes[sys.intern(key) if type(key) is str else key] = value
+
+
+def set_items(container: Any, content: tuple) -> None:
+    """Fills a subclass of dict or list without calling the methods that it overrides."""
+    items, state = content
+    (dict.update if isinstance(container, dict) else list.extend)(container, items)
+    set_whole(container, (state, None, {}, False))
+
+
+def set_own_dict(obj: object, attributes: dict) -> None:
+    object.__setattr__(obj, '__dict__', attributes)
 
 
 def make_prepared(cls: type, names: tuple) -> object:

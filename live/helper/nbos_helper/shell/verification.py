@@ -1,0 +1,132 @@
+"""The requests `describe` and `compare`; see Verification in docs/helper-protocol.md."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import json
+import pickle
+from collections.abc import Iterator
+from typing import Any
+
+from ..gpu.backlog import BACKLOG
+from ..gpu.cards import CARDS
+from ..kernel import HELPER, no_interrupts, no_output, no_warnings
+from ..namespace.apply import Missing, apply_state
+from ..namespace.registry import Registry
+from ..namespace.units import is_output
+from ..process.streams import put_streams
+from ..process.torch_contexts import contexts_aside
+from ..verify.failures import Failure, Failures
+from ..verify.fingerprint import (
+    MOST_REFERENCES, class_name, differences, fingerprint, variables_by_id,
+)
+from ..verify.shapes import reader_of
+from .activity import activity
+from .records import REGISTRY, TRACKER, marked_as_recording
+
+REASON_CHARS = 200
+
+
+@contextlib.contextmanager
+def reading_variables() -> Iterator[None]:
+    with HELPER.lock, no_interrupts(), no_warnings(), contexts_aside(), marked_as_recording():
+        try:
+            yield
+        finally:
+            reader_of.cache_clear()
+
+
+def values_of(record: Any, namespace: dict) -> dict[str, Any]:
+    """A value that a cell only displayed is left out, because it must not pin the kernel."""
+    return {name: namespace[name] for kind, name in record.roots
+            if kind == 'n' and name in namespace and not is_output(name)}
+
+
+def handle_describe(request: dict) -> dict:
+    """Describes the first units of `ids`, as many as fit into one answer."""
+    with reading_variables():
+        namespace, registry, unloadable = HELPER.shell.user_ns, REGISTRY, set()
+        if any(record.is_waiting for record in map(REGISTRY.units.get, request['ids']) if record):
+            namespace, registry, unloadable = load_on_host(request['units'])
+        variables, copies, size = variables_by_id(namespace), {}, 0
+        for unit_id in request['ids']:
+            record = registry.units.get(unit_id)
+            if record is None or record.is_waiting or unit_id in unloadable:
+                copies[unit_id] = {}
+            elif isinstance(record.witness, Missing):
+                copies[unit_id] = {'error': record.witness.placeholder._nbos_reason}
+            else:
+                copies[unit_id] = fingerprint(values_of(record, namespace), variables)
+                size += copies[unit_id]['size']
+            if size >= MOST_REFERENCES:
+                break
+    return {'copies': json.dumps(copies, separators=(',', ':'))}
+
+
+def load_on_host(units: list[dict]) -> tuple[dict, Registry, set[str]]:
+    """Loads units that wait for a GPU into host memory, in a namespace that is then discarded.
+
+    Returns that namespace, its registry, and the ids of the units that only load on a GPU.
+    """
+    namespace, registry = dict(HELPER.shell.user_ns), copy.copy(REGISTRY)
+    for name, table in vars(REGISTRY).items():
+        if isinstance(table, (dict, set, list)):
+            setattr(registry, name, copy.copy(table))
+    # These classes are created anew. Updating them would bind their methods to this namespace.
+    for class_id in REGISTRY.waiting_classes:
+        registry.class_refs.pop(class_id, None)
+    registry.waiting_classes, registry.waiting = {}, {}
+    portable = [unit for unit in units
+                if not pickle.loads(TRACKER.read_blob(unit['skeleton'])).get('needsGpu')]
+    update = {'reset': False, 'units': portable, 'dropped': [], 'onHost': True}
+    with no_output(), HELPER.shell.builtin_trap:
+        failed = apply_state(namespace, update, registry, TRACKER.read_blob)['failed']
+    put_streams()
+    if failed:
+        CARDS.look(may_have_tried=True)
+    # Code that asks for CUDA while it is loaded fails here, but works under a lease.
+    needs_gpu = CARDS.state() != 'off' or len(portable) < len(units)
+    return namespace, registry, {each['unit'] for each in failed if needs_gpu}
+
+
+def handle_compare(request: dict) -> dict:
+    """Gives each described unit an outcome: `checked`, `skipped` or `outdated`."""
+    before, outcomes = dict(Failures.found), {}
+    with reading_variables():
+        variables = variables_by_id(HELPER.shell.user_ns)
+        for unit_id, described in json.loads(request['copies']).items():
+            record = REGISTRY.units.get(unit_id)
+            if record is None or record.version != request['versions'].get(unit_id):
+                outcomes[unit_id] = 'outdated'
+            else:
+                outcomes[unit_id] = check_unit(record, described, variables)
+    if Failures.found != before:
+        # The next `collect` must make a record, although no code has run.
+        HELPER.verified = False
+    return {'outcomes': outcomes}
+
+
+def check_unit(record: Any, described: dict, variables: dict[int, str]) -> str:
+    values = values_of(record, HELPER.shell.user_ns)
+    if not described:
+        return 'skipped' if values else 'checked'
+    if 'error' in described:
+        error = described['error'][:REASON_CHARS].strip().partition('\n')[0]
+        reasons = {name: f'another process cannot load this {class_name(type(value))}: {error}'
+                   for name, value in values.items()}
+    else:
+        found = differences(values, variables, described)
+        reasons = {name: f'{owner}: {path} {problem} in another process'
+                   for name, (path, owner, problem) in found.items()}
+        # A difference proves nothing if the original may have changed since it was recorded.
+        if reasons and activity(REGISTRY.idle_workers):
+            return 'skipped'
+        if reasons and (HELPER.foreign or BACKLOG.cells or record.id in BACKLOG.unchecked):
+            return 'outdated'
+    for name, value in values.items():
+        if name in reasons:
+            Failures.found[name] = Failure(reasons[name], id(value), (record.id, record.version))
+        else:
+            Failures.found.pop(name, None)
+    return 'checked'

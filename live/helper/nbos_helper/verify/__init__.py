@@ -1,0 +1,1 @@
+"""Checks that a variable which another process has loaded matches the original."""

@@ -1,0 +1,84 @@
+"""Variables that failed verification. Each pins the kernel until it is deleted or passes."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from ..process.ambient import adapter
+from ..wire import Placeholder
+
+PINNED = (
+    '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate while '
+    'the variable exists. Write what you need of it to a file, and delete it when you are done.'
+)
+DAMAGED = (
+    '`%s` was not saved correctly (%s), and the process that had the original has ended. '
+    'Create the variable again.'
+)
+UNLOADED = (
+    '`%s` could not be loaded in this process (%s). It is still saved: remove the cause, run '
+    '`nbos sleep`, and then a cell.'
+)
+
+
+class Failure(NamedTuple):
+    reason: str
+    # A failure lasts while the variable has the same object, or the same saved content.
+    object_id: int
+    unit: tuple[str, int]
+
+
+@adapter('verification')
+class Failures:
+    """The reasons are saved too, so that a process which takes over can warn the user."""
+
+    found: dict[str, Failure] = {}
+    inherited: dict[str, str] = {}
+    told: set[str] = set()
+    # The first variable of each unit that this process could not load, with the error.
+    unloaded: dict[str, str] = {}
+
+    @staticmethod
+    def take() -> dict[str, str]:
+        own = {name: each.reason for name, each in Failures.found.items()}
+        return {**Failures.inherited, **own}
+
+    @staticmethod
+    def give(reasons: dict[str, str]) -> None:
+        Failures.found, Failures.inherited = {}, dict(reasons)
+
+
+def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
+    """Forgets variables that were deleted, replaced or excluded. Returns the others' reasons."""
+    for name, failure in list(Failures.found.items()):
+        record = registry.units.get(registry.unit_of.get(('n', name)))
+        is_same = record is not None and (
+            id(user_ns.get(name)) == failure.object_id
+            or (record.id, record.version) == failure.unit)
+        if not is_same:
+            del Failures.found[name]
+    return {name: failure.reason for name, failure in Failures.found.items()}
+
+
+def failed_units(registry: Any) -> set[str]:
+    return {registry.unit_of[root] for name in Failures.found
+            if (root := ('n', name)) in registry.unit_of}
+
+
+def remember_unloaded(failed: list[dict]) -> None:
+    for each in failed:
+        names = [name for name in each['names'] if name.isidentifier() and name[:1] != '_']
+        if names:
+            Failures.unloaded[names[0]] = each['message'].partition('\n')[0]
+
+
+def take_notes(user_ns: dict) -> list[str]:
+    """One note for each failure that the user has not been told of."""
+    inherited, Failures.inherited = Failures.inherited, {}
+    fresh = [name for name in Failures.found if name not in Failures.told]
+    Failures.told = set(Failures.found)
+    unloaded, Failures.unloaded = Failures.unloaded, {}
+    return [*(DAMAGED % each for each in inherited.items()),
+            *(UNLOADED % (name, error) for name, error in unloaded.items()
+              if name not in inherited and type(user_ns.get(name)) is Placeholder),
+            *(PINNED % (name, Failures.found[name].reason) for name in fresh)]

@@ -1,0 +1,59 @@
+# loaded: pydantic yaml tqdm.auto joblib
+
+# case: pydantic models
+# classes: pydantic.BaseModel pydantic.TypeAdapter pydantic.SecretStr
+import pydantic
+class Run(pydantic.BaseModel, validate_assignment=True):
+    rate: float = pydantic.Field(0.1, gt=0)
+    tags: list[str] = []
+    _steps: int = 0
+    @pydantic.field_validator('tags')
+    @classmethod
+    def lower(cls, tags):
+        return [tag.lower() for tag in tags]
+run, runs, word = Run(), pydantic.TypeAdapter(list[Run]), pydantic.SecretStr('word')
+# %%
+run.tags, run._steps = ['A'], 3
+# %%
+try:
+    run.rate = -1
+except pydantic.ValidationError as error:
+    print(error.error_count())
+print(run.model_dump_json(exclude_unset=True), run._steps, word.get_secret_value())
+print(isinstance(runs.validate_python([{'tags': ['B']}])[0], Run))
+
+# case: YAML tags
+# runs: nightly
+# classes: yaml.YAMLObject
+import yaml
+class Step(yaml.YAMLObject):
+    yaml_tag, yaml_loader = '!step', yaml.SafeLoader
+step = yaml.safe_load('!step {size: 1}')
+# %%
+step.size += 1
+yaml.SafeLoader.add_constructor('!twice', lambda loader, node: 2 * int(node.value))
+# %%
+print(yaml.dump(step), yaml.safe_load('!twice 4'), isinstance(yaml.safe_load('!step {}'), Step))
+
+# case: progress bar
+# classes: tqdm.tqdm
+import io
+from tqdm import tqdm
+bar = tqdm(total=10, file=io.StringIO())
+# %%
+bar.update(3)
+bar.set_postfix(loss=0.5, refresh=False)
+# %%
+bar.update(2)
+print(bar.n, bar.total, bar.postfix)
+bar.close()
+
+# case: cached and parallel calls
+# classes: joblib.Memory joblib.Parallel
+import joblib, math
+memory, parallel = joblib.Memory('cache', verbose=0), joblib.Parallel(n_jobs=2, backend='threading')
+cached = memory.cache(math.factorial)
+# %%
+print(cached(5), parallel(joblib.delayed(abs)(at) for at in (-1, -2)))
+# %%
+print(cached.check_call_in_cache(5), parallel(joblib.delayed(abs)(at) for at in (-3, -4)))

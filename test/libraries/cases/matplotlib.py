@@ -1,0 +1,36 @@
+# loaded: matplotlib.pyplot matplotlib.backends.backend_agg
+import hashlib
+import matplotlib as mpl, matplotlib.pyplot as plt, numpy as np
+def pixels(figure):
+    figure.canvas.draw()
+    return hashlib.sha256(figure.canvas.buffer_rgba()).hexdigest()
+
+# case: figure
+# classes: matplotlib.figure.Figure matplotlib.axes.Axes matplotlib.lines.Line2D
+# classes: matplotlib.legend.Legend
+plt.rcParams['lines.linewidth'] = 4
+figure, axes = plt.subplots(figsize=(2, 2))
+line, = axes.plot([1, 3, 2], label='loss')
+# %%
+line.set_ydata([2, 1, 3])
+plt.plot([3, 2, 1], label='accuracy')
+legend = axes.legend()
+# %%
+plt.title('run')
+print(pixels(figure), plt.gcf() is figure, len(legend.get_texts()))
+
+# case: image with a color bar
+# runs: nightly
+# classes: matplotlib.image.AxesImage matplotlib.colorbar.Colorbar matplotlib.colors.Normalize
+# classes: matplotlib.colors.ListedColormap matplotlib.collections.PathCollection
+figure, axes = plt.subplots(figsize=(2, 2))
+norm, colors = mpl.colors.Normalize(0, 9), mpl.colors.ListedColormap(['red', 'green', 'blue'])
+image = axes.imshow(np.arange(9).reshape(3, 3), norm=norm, cmap=colors)
+bar, dots = figure.colorbar(image), axes.scatter([0, 1], [1, 2])
+# %%
+image.set_data(np.eye(3) * 9)
+dots.set_sizes([5, 90])
+bar.set_label('value')
+# %%
+image.set_clim(0, 20)
+print(pixels(figure), norm.vmax, bar.vmax)

@@ -1,0 +1,49 @@
+# loaded: pyarrow pyarrow.compute pyarrow.dataset pyarrow.parquet polars duckdb
+
+# case: Arrow tables
+# classes: pyarrow.Table pyarrow.RecordBatch pyarrow.ChunkedArray pyarrow.Schema
+import pyarrow as pa
+schema = pa.schema([('x', pa.int32()), ('name', pa.string())], {'unit': 'm'})
+batch = pa.record_batch([[1, 2], ['a', None]], schema=schema)
+table = pa.Table.from_batches([batch, batch])
+# %%
+column = pa.compute.multiply(table['x'], 2)
+table = table.append_column('y', column).slice(1)
+# %%
+print(table.to_pydict(), column.num_chunks, table.schema.metadata, batch.schema == schema)
+
+# case: Parquet data set
+# runs: nightly
+# classes: pyarrow.dataset.FileSystemDataset pyarrow.compute.Expression pyarrow.DictionaryArray
+import pyarrow as pa, pyarrow.dataset, pyarrow.parquet
+names = pa.array(['a', 'b', 'a']).dictionary_encode()
+pa.parquet.write_table(pa.table({'x': [1, 2, 3], 'name': names}), 'a.parquet')
+data, wanted = pa.dataset.dataset('a.parquet'), pa.compute.field('x') > 1
+# %%
+wanted &= pa.compute.field('x') < 3
+# %%
+print(data.to_table(filter=wanted).to_pydict(), names.indices.to_pylist())
+
+# case: Polars frames
+# classes: polars.DataFrame polars.Series polars.LazyFrame polars.Expr
+import polars as pl
+series = pl.Series('x', [1.0, 2.0, None])
+frame = pl.DataFrame({'kind': pl.Series(['a', 'b', 'a'], dtype=pl.Categorical), 'x': series})
+total = pl.col('x').sum()
+# %%
+series[2], frame[0, 'x'] = 5, 7
+lazy = frame.lazy().group_by('kind', maintain_order=True).agg(total)
+# %%
+print(lazy.collect(), series.to_list(), frame.schema)
+
+# case: DuckDB connection
+# classes: duckdb.DuckDBPyConnection duckdb.DuckDBPyRelation
+# pins: `connection`
+import duckdb
+connection = duckdb.connect()
+connection.sql('create table t as select 1 as x')
+rows = connection.table('t')
+# %%
+connection.sql('insert into t values (2)')
+# %%
+print(rows.sum('x').fetchall())
