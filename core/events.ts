@@ -3,11 +3,11 @@ import type { ResourceVector } from './books/resources.ts';
 import type { CardWork, KeptCards, ProcessFacts } from './cards/kept.ts';
 
 /**
- * What happened: requests of clients, outcomes of effects, timers, changes of hosts. Every event
- * carries `at`, integer ms on the driver's clock, never less than that of the event before it.
- * `host`, `container`, `execution` are the numbers that effects handed out; `session` is a small
- * dense integer that the driver allocates. An outcome whose `ticket` or container is no longer
- * current is ignored, so a driver need not cancel what it has under way.
+ * Input to the scheduler: client requests, outcomes of effects, timers and host changes. Every
+ * event carries `at`, in integer ms on the driver's clock, which never decreases. `host`,
+ * `container` and `execution` are ids that effects assigned; `session` is a small dense integer
+ * that the driver allocates. An outcome whose `ticket` or container is stale is ignored, so a
+ * driver need not cancel work in progress.
  */
 export type Event =
   | ClusterStarted
@@ -34,6 +34,7 @@ export type Event =
   | CellCancelled
   | MoveRequested
   | SessionPinned
+  | SessionLimited
   | CardsKept
   | KernelStored
   | PrewarmedTaken
@@ -72,15 +73,15 @@ export interface HostReleased {
   at: number;
   host: number;
 }
-/** A host and all that ran on it are gone. */
+/** A host is gone, with everything that ran on it. */
 export interface HostLost {
   kind: 'host-lost';
   at: number;
   host: number;
 }
 /**
- * A host was not heard for a moment, or (`on` false) is heard again. In between it gets no cells
- * and no replicas. What is there stays, and is lost only by `container-lost` or `host-lost`.
+ * A host has been silent briefly, or (`on` false) responds again. While suspected, it gets no new
+ * cells or replicas. Its existing work stays until `container-lost` or `host-lost`.
  */
 export interface HostSuspected {
   kind: 'host-suspected';
@@ -88,7 +89,7 @@ export interface HostSuspected {
   host: number;
   on: boolean;
 }
-/** A host is there beyond those that were asked for: core asks for it too, up to the maximum. */
+/** An unrequested host is available. The scheduler provisions it too, up to the host limit. */
 export interface HostOffered {
   kind: 'host-offered';
   at: number;
@@ -121,15 +122,15 @@ export interface SessionOpened {
   kind: 'session-opened';
   at: number;
   session: number;
-  /** what its replicas subscribe to: the maximum over its cells */
+  /** resources that each replica subscribes to: the maximum over the session's cells */
   need: Readonly<ResourceVector>;
-  /** GPU model it must have; '' is any */
+  /** required GPU model; '' for any */
   gpuType: string;
-  /** for a kernel whose state cannot be replicated: 1; else the configured number */
+  /** 1 for a kernel whose state cannot be replicated; defaults to the configured number */
   replicas?: number;
-  /** a number that the sessions of one user share; only policies and fair turns read it */
+  /** id of the session's user; only policies and fair sharing read it */
   user?: number | undefined;
-  /** its kernel is stored elsewhere, as after `kernel-stored` */
+  /** the kernel starts out in the store, as after `kernel-stored` */
   isStored?: boolean;
 }
 export interface SessionClosed {
@@ -143,17 +144,17 @@ export interface CellSubmitted {
   at: number;
   session: number;
   cell: number;
-  /** when the client sent it; the hop until `at` is the step `gateway` */
+  /** when the client sent the cell; the time until `at` counts as the step `gateway` */
   submittedAt: number;
   need: Readonly<ResourceVector>;
   /** run time if the client knows it, else -1; only queue orders read it */
   expectedMs: number;
   /**
-   * runs elsewhere than the cell before it, if another replica can and the kernel is not pinned;
-   * for trying failovers
+   * Failover testing: run on a different replica than the previous cell, if one is able and the
+   * kernel is not pinned.
    */
   moves?: boolean;
-  /** it takes only GPUs that would idle, where users take turns */
+  /** under fair sharing, the cell uses only GPUs that would otherwise be idle */
   background?: boolean;
   job?: JobFacts | undefined;
 }
@@ -179,13 +180,13 @@ export interface ReplicaJoined {
   kind: 'replica-joined';
   at: number;
   container: number;
-  /** how the time since `join-replica` divides; the two add up to it */
+  /** breakdown of the time since `join-replica`; the two fields add up to that time */
   migrationMs: number;
   stateReadMs: number;
 }
 /**
- * The replica takes part in its kernel's log, but its process does not run: not yet, or not again.
- * It counts for the majority and cannot lead, until `container-started` says that it runs.
+ * The replica's Raft log is active while its process is down. The replica counts toward the
+ * majority, but cannot execute cells until `container-started`.
  */
 export interface ReplicaRecovering {
   kind: 'replica-recovering';
@@ -193,8 +194,8 @@ export interface ReplicaRecovering {
   container: number;
 }
 /**
- * A kernel that was there before this scheduler: a gateway without memory takes it over. Its hosts
- * must be up. What it lacks in replicas is placed as after a loss.
+ * A gateway that has lost its state takes over an existing kernel. The kernel's hosts must be up.
+ * Missing replicas are replaced as if they had been lost.
  */
 export interface SessionAdopted {
   kind: 'session-adopted';
@@ -202,9 +203,9 @@ export interface SessionAdopted {
   session: number;
   need: Readonly<ResourceVector>;
   gpuType: string;
-  /** by replica index; container numbers are the driver's choice, unused so far */
+  /** by replica index; the driver chooses container ids that are still unused */
   replicas: readonly { container: number; host: number; state: 'ready' | 'recovering' }[];
-  /** as of `session-opened`, which was of the scheduler before */
+  /** `replicas` of the original `session-opened`, which the previous scheduler received */
   replicaCount?: number;
   user?: number | undefined;
   /** index of the last executor, -1 before the first cell */
@@ -212,17 +213,17 @@ export interface SessionAdopted {
   executed: number;
 }
 /**
- * A cell that runs already. The effect `execute` tells its execution and ticket; the driver must
- * not start it again. Its outcome events are as always.
+ * Takes over a cell that is already running. The `execute` effect reports its execution id and
+ * ticket, but the driver must not start the cell again. The usual outcome events follow.
  */
 export interface ExecutionAdopted {
   kind: 'execution-adopted';
   at: number;
   session: number;
   cell: number;
-  /** index of the replica that runs it; 0 where containers are of executions */
+  /** index of the replica that runs the cell; 0 if each execution has its own container */
   replica: number;
-  /** the container that runs it, where it is no replica's: a number unused so far, and its host */
+  /** for a cell that runs outside a replica: an unused container id, and the container's host */
   container?: number;
   host?: number;
   submittedAt: number;
@@ -231,7 +232,7 @@ export interface ExecutionAdopted {
   /** the device ids that it holds, as a bit set; 0 with `deviceIds` off */
   devices: number;
   background?: boolean;
-  /** it is suspended in place: it holds nothing, and needs `devices` to go on */
+  /** the cell is suspended in place: it holds no resources, and needs `devices` to resume */
   isSuspended?: boolean;
 }
 /** The run ended without a result and must not run again: its executor's process is gone. */
@@ -241,7 +242,7 @@ export interface ExecutionFailed {
   execution: number;
   ticket: number;
 }
-/** The client does not want a waiting cell any more. One that runs goes on to its own outcome. */
+/** The client cancels a waiting cell. A cell that is already running is not affected. */
 export interface CellCancelled {
   kind: 'cell-cancelled';
   at: number;
@@ -249,8 +250,8 @@ export interface CellCancelled {
   cell: number;
 }
 /**
- * An operator moves a replica, `host` -1 for a host of the scheduler's choice. Without a legal
- * target nothing happens; `whyNotMoved` says why.
+ * An operator moves a replica; `host` -1 lets the scheduler choose. Without a valid target nothing
+ * happens, and `whyNotMoved` gives the reason.
  */
 export interface MoveRequested {
   kind: 'move-requested';
@@ -259,24 +260,29 @@ export interface MoveRequested {
   replica: number;
   host: number;
 }
-/** The last executor holds what cannot be carried elsewhere: it is preferred, for a while. */
+/** The last executor holds state that cannot move, so cells wait for it for a limited time. */
 export interface SessionPinned {
   kind: 'session-pinned';
   at: number;
   session: number;
   pinned: boolean;
+  /**
+   * `preferred`: the policy does not move the last executor, but cells and operators may.
+   * `required`: nothing moves it, and cells wait for it without the limit `pinWaitMs`.
+   */
+  stays?: 'preferred' | 'required';
 }
-/** What a replica's process keeps of its host's GPUs, where the books say otherwise. */
+/** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
 export interface CardsKept {
   kind: 'cards-kept';
   at: number;
   container: number;
-  /** left out: CUDA has not started in it */
+  /** omitted if the process has not initialized CUDA */
   kept?: KeptCards | undefined;
 }
 /**
- * The driver has stored the kernel of an idle session elsewhere: its containers stop. Others start
- * with its next cell, or when somebody needs the kernel (`on` false).
+ * The driver has saved an idle session's kernel to the store, so its containers stop. New ones
+ * start with the next cell, or when the kernel is needed again (`on` false).
  */
 export interface KernelStored {
   kind: 'kernel-stored';
@@ -305,7 +311,7 @@ export interface ExecutionReleased {
   at: number;
   execution: number;
   ticket: number;
-  /** the parts of the time since `execute`; they add up to it */
+  /** breakdown of the time since `execute`; the fields add up to that time */
   stateReadMs: number;
   electionMs: number;
   deviceLoadMs: number;
@@ -314,7 +320,7 @@ export interface ExecutionReleased {
   stateCommitMs: number;
   /** left out when no process was parked, restored or rebuilt for the cell */
   cards?: CardWork | undefined;
-  /** of the process, which stays on its cards; a live host tells that by `cards-kept` instead */
+  /** facts about the process, which stays on its GPUs; live hosts send `cards-kept` instead */
   keeps?: ProcessFacts | undefined;
 }
 /** The reply has left; the kernel is free for its next cell. */
@@ -327,7 +333,7 @@ export interface ExecutionReplied {
   stateCommitMs: number;
   replyMs: number;
 }
-/** A suspended execution has left its devices, its state is stored. */
+/** A suspended execution has released its devices and stored its state. */
 export interface ExecutionSuspended {
   kind: 'execution-suspended';
   at: number;
@@ -338,27 +344,27 @@ export interface ExecutionSuspended {
   electionMs: number;
   deviceLoadMs: number;
   runMs: number;
-  /** from there until now */
+  /** time from when user code stopped until this event */
   suspendMs: number;
 }
-/** The cell's process stands still on its host, and its cards are free. */
+/** The cell's process is paused on its host, and its GPUs are free. */
 export interface ExecutionParked {
   kind: 'execution-parked';
   at: number;
   execution: number;
   ticket: number;
-  /** GPU memory that is in host memory now, without contexts; left out: CUDA has not started */
+  /** GPU memory moved to host memory, excluding contexts; omitted if CUDA is not initialized */
   usedMb?: number | undefined;
-  /** the cards that it had, as a bit set, where its host may have chosen others than the books */
+  /** bit set of the GPUs that it held, if the host may have chosen others than the scheduler */
   devices?: number | undefined;
 }
-/** The cell was not suspended, and goes on. */
+/** The cell could not be suspended and keeps running. */
 export interface SuspensionRefused {
   kind: 'suspension-refused';
   at: number;
   execution: number;
   ticket: number;
-  /** `busy`: its code has not begun or is ending; `large`: it has `usedMb`, which is too much */
+  /** `busy`: user code has not begun or is ending; `large`: `usedMb` is too much GPU memory */
   why: 'busy' | 'large' | 'unparkable';
   usedMb?: number | undefined;
 }
@@ -370,13 +376,13 @@ export interface ExecutionResumed {
   ticket: number;
   cards?: CardWork | undefined;
 }
-/** The user has interrupted the session's cell. If that is suspended, it needs its GPUs to stop. */
+/** The user has interrupted the session's cell. A suspended cell needs its GPUs back to stop. */
 export interface CellInterrupted {
   kind: 'cell-interrupted';
   at: number;
   session: number;
 }
-/** What the operator has set for a user, whose sessions have this number. */
+/** The operator sets a user's fair-share weight and priority. */
 export interface UserShared {
   kind: 'user-shared';
   at: number;
@@ -384,10 +390,19 @@ export interface UserShared {
   /** above 0 */
   weight: number;
   priority: number;
-  /** mean GPUs that the user has had lately under an earlier scheduler, in thousandths */
+  /** the user's recent mean GPU usage under an earlier scheduler, in thousandths of a GPU */
   latelyGpuMillis?: number | undefined;
 }
-/** Ends a batch whose last event had `more` after all: see `Core.step`. */
+/** Sets a user's GPU quota: the most that the cells of all their sessions may hold at once. */
+export interface SessionLimited {
+  kind: 'session-limited';
+  at: number;
+  session: number;
+  user: number;
+  /** 0: unlimited */
+  gpuMillis: number;
+}
+/** Ends a batch whose last event was passed with `more` set. See `Core.step`. */
 export interface BatchEnded {
   kind: 'batch-ended';
   at: number;
@@ -400,9 +415,7 @@ export interface TimerFired {
   key: number;
 }
 
-/**
- * Timers by what they drive; those of 'scaling' fire after all other events of their millisecond.
- */
+/** Timer kinds. A 'scaling' timer fires after all other events of the same millisecond. */
 export const TIMER_KINDS = [
   'scaling',
   'empty-host',

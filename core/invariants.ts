@@ -12,7 +12,7 @@ import type { State } from './books/state.ts';
 import { assert } from './errors.ts';
 import { isFailing } from './kernels/kernel.ts';
 
-/** What must hold after every step; a violation is a bug. Costs a pass over all books. */
+/** Asserts the invariants that must hold after every step. Costs a pass over the whole state. */
 export function checkInvariants(state: State): void {
   const allocated = state.hosts.map(() => vector(0, 0, 0, 0));
   const subscribed = state.hosts.map(() => vector(0, 0, 0, 0));
@@ -88,6 +88,8 @@ function sumExecutions(
     );
     const isQueued = execution.state === 'gpu-wait' || execution.state === 'suspended';
     if (isQueued) waiting++;
+    const isHeldBack = execution.state !== 'quota-wait' || execution.isOverQuota === true;
+    assert(isHeldBack, `execution ${execution.id}: waits for a quota that has room for it`);
     if (execution.state === 'suspended') checkSuspended(state, execution);
     assert(execution.state !== 'new', `execution ${execution.id}: nothing will start it`);
     assert(

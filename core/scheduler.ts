@@ -8,6 +8,7 @@ import { noteKept } from './cards/keeping.ts';
 import { adoptExecution, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
 import { failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
+import { setQuota } from './cells/quota.ts';
 import { cancel, submit } from './cells/submit.ts';
 import { hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
 import type { Config } from './config/options.ts';
@@ -40,7 +41,7 @@ import { armTurnTimer, setShare } from './turns/ranks.ts';
 type EventOf<K extends EventKind> = Extract<Event, { kind: K }>;
 type Handlers = { readonly [K in EventKind]: (state: State, event: EventOf<K>) => void };
 
-/** What each event does to the books, and what it marks for `settle`. */
+/** One handler per event kind. Handlers update the state and mark work for `settle`. */
 const HANDLERS: Handlers = {
   'cluster-started': (state) => {
     for (let count = 0; count < state.bounds.initial; count++) provision(state, ZERO, '');
@@ -96,10 +97,14 @@ const HANDLERS: Handlers = {
   'execution-failed': (state, event) => failed(state, event),
   'cell-cancelled': (state, { session, cell }) => cancel(state, session, cell),
   'move-requested': (state, event) => requestMove(state, event),
-  'session-pinned': (state, { session, pinned }) => {
+  'session-pinned': (state, { session, pinned, stays }) => {
     const known = state.sessions[session];
-    if (known !== undefined) known.pinned = pinned;
+    if (known === undefined) return;
+    if (known.stays === 'required' && stays !== 'required') markActive(state, known);
+    known.pinned = pinned;
+    if (known.stays !== stays) known.stays = stays;
   },
+  'session-limited': (state, event) => setQuota(state, event),
   'cards-kept': (state, { container, kept }) => noteKept(state, container, kept),
   'kernel-stored': (state, { session, on }) => {
     const known = state.sessions[session];
@@ -169,12 +174,12 @@ export class Core {
     this.state = state;
   }
 
-  /** A scheduler with empty books; the first event must be `cluster-started`. */
+  /** Creates a scheduler with empty state. The first event must be `cluster-started`. */
   static create(config: Config, policy: Policy, options: CoreOptions = {}): Core {
     return new Core(newState(config, policy, placementOf(config), options));
   }
 
-  /** A scheduler that goes on from a snapshot taken under the same policy and configuration. */
+  /** Restores a scheduler from a snapshot taken under the same policy and configuration. */
   static restore(
     snapshot: Snapshot,
     config: Config,
@@ -187,10 +192,11 @@ export class Core {
   }
 
   /**
-   * Takes one event and returns the effects to perform, in order; the list is valid until the next
-   * step. `more`: another event of the same batch follows, and nothing is decided before the last.
-   * A driver batches the events of one ms, whose order then does not matter. Throws `event-invalid`
-   * for an event that contradicts the books, `policy-failed` for a policy that breaks its contract.
+   * Handles one event and returns the effects to perform, in order. The list is valid until the
+   * next step. `more` means that another event of the same batch follows; decisions wait for the
+   * last one. A driver batches the events of one ms, so that their order does not matter. Throws
+   * `event-invalid` for an event that contradicts the scheduler's state, and `policy-failed` for a
+   * policy that breaks its contract.
    */
   step(event: Event, more = false): readonly Effect[] {
     const { state } = this;
@@ -212,12 +218,12 @@ export class Core {
     return state.effects;
   }
 
-  /** Plain JSON data from which `restore` goes on. */
+  /** Returns the state as plain JSON data, for `restore`. */
   snapshot(): Snapshot {
     return takeSnapshot(this.state);
   }
 
-  /** Throws `invariant-violated` when the books contradict themselves; inside a batch they may. */
+  /** Throws `invariant-violated` if the state is inconsistent. Skipped in the middle of a batch. */
   check(): void {
     if (!this.state.inBatch) checkInvariants(this.state);
   }

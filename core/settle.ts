@@ -1,4 +1,5 @@
 import type { State } from './books/state.ts';
+import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
 import { fillPools } from './hosts/pool.ts';
@@ -8,12 +9,12 @@ import { scale } from './kernels/scaling.ts';
 import { makeWay } from './turns/claims.ts';
 import { rankCells } from './turns/ranks.ts';
 
-/** Each round answers, places or starts something: no step comes near it. */
+/** Guards against an endless loop. Every round makes progress, so no real step comes near this. */
 const MOST_ROUNDS = 1_000_000;
 
 /**
- * The scheduler's decisions, in their order. Handlers of events only change the books and mark what
- * to look at; what follows from that is decided here, until nothing is marked any more.
+ * Makes all of the scheduler's decisions, in a fixed order. Event handlers only update the state
+ * and mark the kernels, cells and hosts to examine. This function repeats until no mark is left.
  */
 export function settle(state: State): void {
   const { marks } = state;
@@ -22,17 +23,19 @@ export function settle(state: State): void {
     marks.any = false;
     // Kernels get the replicas that they lack, on hosts that can take them.
     placeReplicas(state);
-    // Where users take turns, what they have had lately orders their cells.
+    // Hold back the cells that would exceed their user's limit on GPUs, and release the others.
+    if (state.hasQuotas) applyQuotas(state);
+    // With fair sharing, order the waiting cells by their users' recent GPU usage.
     if (state.takesTurns) rankCells(state);
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
-    // Running cells are suspended for those whose turn it is.
+    // Suspend running cells for waiting cells that outrank them.
     if (state.takesTurns) makeWay(state);
     // Prewarmed containers that were taken are replaced.
     fillPools(state);
-    // Hosts on their way out lose their replicas to others, and are given back once empty.
+    // Move replicas off draining hosts, and release the hosts that are empty.
     emptyHosts(state);
-    // Hosts are asked for or given back, as the load says.
+    // Scale the cluster out or in to match the load.
     scale(state);
   }
 }

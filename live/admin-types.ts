@@ -1,4 +1,6 @@
 import type { KeptCards } from '../core/cards/kept.ts';
+import type { PinKind } from './log/pins.ts';
+import type { SavingStatus } from './saving-status.ts';
 import type { ProcessState } from './wire/messages.ts';
 
 export type { JournalLine } from '../core/record/journal.ts';
@@ -8,19 +10,22 @@ export type { JournalLine } from '../core/record/journal.ts';
 /** GET /nbos/status */
 export interface SystemStatus {
   gateway: { pid: number; url: string; version: string; policy: string; startedAt: string };
-  /** who asks */
+  /** the caller */
   user?: { id: string; admin: boolean };
-  /** has signed in with an OpenID provider, and makes tokens at /nbos/account */
+  /** the caller logged in through OpenID, and can create tokens at /nbos/account */
   hasAccount?: boolean;
-  /** notebooks of all users by what they do, also of those that this user may not see */
+  /** kernel counts by state, including kernels that the caller may not see */
   totals?: Record<'running' | 'waiting' | 'idle' | 'asleep', number>;
   hosts: HostStatus[];
   kernels: KernelStatus[];
 }
 
 /**
- * up: has work, or may get some; draining: is being emptied; drained: an operator has taken it out
- * of service; idle: there, and not needed now; down: not heard
+ * - up: in use, or available for work
+ * - draining: being emptied
+ * - drained: taken out of service by an operator
+ * - idle: connected, but not needed now
+ * - down: no heartbeats
  */
 export type HostState = 'up' | 'draining' | 'drained' | 'idle' | 'down';
 
@@ -31,20 +36,20 @@ export interface HostStatus {
   state: HostState;
   gpus: number;
   gpusCommitted: number;
-  /** of `gpusCommitted`, those that run cells now; the others are kept for open notebooks */
+  /** the part of `gpusCommitted` that runs cells now; the rest is reserved for open notebooks */
   gpusRunning?: number;
-  /** numbers of GPUs that are not to be used; left out: none */
+  /** numbers of the excluded GPUs; omitted if there are none */
   excludedGpus?: number[];
   /** an operator has taken it out of service, whether its agent runs or not */
   isDrained?: true;
-  /** silent for a moment: it gets nothing new */
+  /** it has missed heartbeats, and gets no new work */
   isSuspect?: true;
   /** its next free GPUs are for a cell that has waited too long */
   isReserved?: true;
   replicas: number;
   /** why it is not used, or '' */
   note: string;
-  /** why nothing keeps kernels from GPUs that they have no lease for; left out where something does */
+  /** why this host cannot enforce GPU leases; omitted if it can */
   unguardedGpus?: string;
 }
 
@@ -59,18 +64,21 @@ export interface KernelStatus {
   replicas: ReplicaStatus[];
   unreplicated: { name: string; reason: string }[];
   pinned: string[];
+  /** the kind of each of `pinned`; left out by gateways of 0.2, as is `saving` */
+  pinKinds?: PinKind[];
+  saving?: SavingStatus;
   stateBytes: number;
   /** ms that the last cell's reply waited while its changes were recorded and replicated */
   savedMs: number;
-  /** undefined where there is no store, or nobody leads the kernel at the moment */
+  /** undefined if there is no store, or the kernel has no Raft leader now */
   store?: StoreStanding;
-  /** GPUs that a cell of it takes, unless the cell says otherwise */
+  /** default number of GPUs for its cells */
   gpus?: number;
   /** ms since anybody used it */
   idleMs?: number;
-  /** days for which its variables are kept when it is shut down; left out: none */
+  /** days for which its variables are retained after a shutdown; omitted if they are not */
   keptDays?: number;
-  /** why it cannot be put to sleep now; left out: it can */
+  /** why it cannot hibernate now; omitted if it can */
   noSleep?: string;
   /** GPUs of the executor's host that the running cell holds */
   devices: number[];
@@ -78,36 +86,36 @@ export interface KernelStatus {
   queue: {
     cell: number;
     state: 'waiting' | 'running';
-    /** a majority of the kernel's hosts has it: it is answered whatever happens to this gateway */
+    /** committed to the kernel's log, so it is answered even if this gateway fails */
     isAccepted: boolean;
     reason: string;
     sinceMs: number;
   }[];
 }
 
-/** How far what the store has of a kernel is behind. */
+/** How far the store's copy of a kernel lags behind. */
 export interface StoreStanding {
   saved: boolean;
   /** ms that it has been behind, 0 when it is not */
   behindMs: number;
-  /** of files that are not there yet */
+  /** size of the files that are not saved yet */
   bytes: number;
 }
 
 export interface ReplicaStatus {
-  /** "KERNEL/MEMBER" shortened to what is unique */
+  /** "KERNEL/MEMBER", with the first 8 characters of the kernel's id */
   id: string;
   host: string;
-  /** of the kernel process, 0 when there is none */
+  /** pid of the kernel process, 0 when there is none */
   pid: number;
   role: 'leader' | 'follower' | 'learner' | 'candidate' | 'gone';
   applied: number;
   process: ProcessState;
-  /** what the process keeps of its host's GPUs; left out until CUDA has started in it */
+  /** what the process holds on its host's GPUs; omitted until it has initialized CUDA */
   kept?: KeptCards;
 }
 
-/** POST /nbos/workspace {mark}: of each host that is up. */
+/** POST /nbos/workspace {mark}: whether a host that is up sees the gateway's workspace. */
 export interface HostSight {
   host: string;
   /** unknown: its kernels have a volume, or it did not answer */
@@ -126,34 +134,34 @@ export type FaultRequest =
 
 /** POST /nbos/kernels/ID/migrate */
 export interface MigrateRequest {
-  /** replica to move, else the one the core would */
+  /** replica to move; by default, a standby if possible */
   replica?: string;
-  /** host to move to, else the core's choice */
+  /** host to move to; by default, the scheduler chooses */
   to?: string;
 }
 
 /** POST /nbos/kernels/ID/sleep */
 export interface SleepRequest {
-  /** also when it holds something that cannot be brought back, such as a socket */
+  /** hibernate even if that loses something that cannot be restored, such as a socket */
   force?: boolean;
 }
 
-/** POST /nbos/kernels/ID/recover: of a kernel that has lost most of its replicas for good. */
+/** POST /nbos/kernels/ID/recover, for a kernel that has permanently lost its majority. */
 export interface RecoverRequest {
-  /** id of the replica that is all of the kernel from now on, or 'store' for what was saved */
+  /** id of the replica to continue from, or 'store' for the saved copy */
   from: string;
 }
 
 export interface RecoverAnswer {
   kernel: string;
-  /** id that the replica has now, and its host; '' when the next cell brings it back */
+  /** the replica's new id, and its host; '' if the kernel's next cell restores it */
   replica: string;
   host: string;
 }
 
 export interface MigrateAnswer {
   kernel: string;
-  /** id of the replica that came */
+  /** id of the new replica */
   replica: string;
   from: string;
   to: string;
@@ -172,19 +180,35 @@ export interface CellRecord {
   cellId?: string;
 }
 
-/** What a user may have and has; `most` 0 is without limit. */
+/** A user's usage and quotas. A `most` of 0 means unlimited. */
 export interface UserUsage {
   name: string;
   kernels: Used;
-  /** that the kernels may bind, together */
+  /** GPUs of all the user's kernels together */
   gpus: Used;
-  /** in which cells held GPUs, in the last seven days */
+  /** GPU-hours in the last seven days */
   gpuHours: Used;
   /** variables of all kernels, MB */
   stateMb: Used;
-  /** under policy `fair`: the user's share among those who all want more, and who comes first */
+  /** for the policy `fair`: the user's share under contention, and the user's priority */
   weight: number;
   priority: number;
+}
+
+/** A setting or option of a running gateway. */
+export interface EffectiveSetting {
+  name: string;
+  /** URLs are shown without credentials */
+  value: unknown;
+  /** `remembered`: from an earlier start. `default` includes what the policy chooses. */
+  from: 'flag' | 'site file' | 'remembered' | 'default';
+}
+
+/** GET /nbos/settings */
+export interface EffectiveSettings {
+  settings: EffectiveSetting[];
+  /** about settings that have no effect, wait for a restart, or are only remembered */
+  warnings: string[];
 }
 
 /** One row of GET /nbos/usage. */
@@ -200,7 +224,7 @@ export interface Used {
   most: number;
 }
 
-/** PUT /nbos/users/NAME: new limits of one user; null brings back the one of all users. */
+/** PUT /nbos/users/NAME: changes one user's quotas. null restores the default. */
 export type QuotaChange = { [Kind in keyof Omit<UserUsage, 'name'>]?: number | null };
 
 /** A secret of a user, without its value. */
@@ -211,17 +235,17 @@ export interface SecretRecord {
 
 export interface TokenRecord {
   name: string;
-  /** tells several tokens of one user apart; left out: the first one */
+  /** distinguishes a user's tokens; omitted for the first token */
   label?: string;
   admin: boolean;
   /** ISO time */
   createdAt: string;
-  /** ISO time; left out for the first admin's, which has no end */
+  /** ISO time of expiry; omitted for the first admin's token, which never expires */
   endsAt?: string;
-  /** only in the answer that makes it */
+  /** only in the response that creates the token */
   token?: string;
-  /** also there: the user's folders at the top of the workspace; left out: all of it */
+  /** likewise: the user's top-level workspace folders; omitted for the whole workspace */
   folders?: readonly string[];
-  /** the first of them held something before */
+  /** the user's own folder already had files */
   isFolderFound?: boolean;
 }

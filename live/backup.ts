@@ -9,25 +9,26 @@ import { writeFirst, writeWhole } from './write-whole.ts';
 
 const FORMAT = 1;
 const KIND = 'nbos-backup';
-/** What of DATA/gateway cannot be made again from what hosts report. */
+/** The files in DATA/gateway that cannot be rebuilt from hosts' reports. */
 const GATEWAY_FILES = [
   'removed-kernels',
   'drained-hosts.json',
   'stored-kernels.json',
   'quotas.json',
   'accounts.json',
+  'secret-names.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
-/** A backup has the key to these, so it must not have them. A standby gateway gets them. */
+/** Not backed up, because a backup contains its key. It is replicated to a standby gateway. */
 export const SECRETS_FILE = 'gateway/secrets.json';
-/** Everything that a restored data directory gets, seen from its top. */
+/** The top-level entries of a data directory that a restore replaces. */
 const TOP = ['cluster.json', 'keys', 'gateway'];
 const FILE_NAME = /^(cluster\.json|(keys|gateway)(\/[A-Za-z0-9_-][A-Za-z0-9._-]*)+)$/;
 
 const HEAD = z.object({ kind: z.literal(KIND), v: z.int(), bytes: z.int(), sha256: z.string() });
 const BODY = z.object({
   createdAt: z.string(),
-  /** where the variables of notebooks are, which no backup holds */
+  /** where notebooks' variables are stored; the backup does not contain them */
   state: z.object({
     hosts: z.array(z.string()),
     store: z.string(),
@@ -41,20 +42,20 @@ const BODY = z.object({
 });
 
 /**
- * All that a lost gateway machine would take with it: options, keys, tokens, and what is known of
- * hosts out of service and of kernels that are on no host. The file's first line says how long the
- * rest is and what its checksum is.
+ * The state that would be lost with the gateway's machine: options, keys, tokens, and the lists of
+ * drained hosts and archived kernels. The file's first line holds the length and checksum of the
+ * rest.
  */
 export type Backup = z.infer<typeof BODY>;
 type Outside = NonNullable<Backup['outside']>;
 
-/** Reads the files of a data directory; its gateway may go on meanwhile. */
+/** Creates a backup of a data directory. Its gateway may keep running. */
 export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
   const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE);
   return { state, createdAt: new Date().toISOString(), files };
 }
 
-/** Those of a data directory that no host has, as far as `isWanted` says so, with their content. */
+/** Reads the files of a data directory that no host has, filtered by `isWanted`. */
 export async function backedUpFiles(
   data: string,
   isWanted: (name: string) => boolean,
@@ -72,7 +73,7 @@ export async function backedUpFiles(
   return files;
 }
 
-/** Links are left out, and so is what is being written. */
+/** Lists files recursively, without symbolic links and the temporary files of pending writes. */
 async function filesIn(data: string, folder: string): Promise<string[]> {
   const found = await readdir(join(data, folder), { withFileTypes: true }).catch(() => []);
   const names = await Promise.all(
@@ -85,7 +86,10 @@ async function filesIn(data: string, folder: string): Promise<string[]> {
   return names.flat();
 }
 
-/** Writes a backup for its owner only, whole or not at all. @throws NbosError file-unwritable */
+/**
+ * Writes a backup atomically, readable only by its owner.
+ * @throws NbosError file-unwritable
+ */
 export async function writeBackup(path: string, backup: Backup): Promise<void> {
   const body = `${JSON.stringify(backup, null, 1)}\n`;
   const head = { kind: KIND, v: FORMAT, bytes: Buffer.byteLength(body), sha256: sumOf(body) };
@@ -119,8 +123,8 @@ export async function readBackup(path: string): Promise<Backup> {
 }
 
 /**
- * Puts a backup into a data directory that no gateway uses. What was there of the same names is
- * moved to the folder that is returned; undefined when there was nothing.
+ * Restores a backup into a data directory that no gateway is using. Returns the folder that the
+ * replaced entries were moved to, or undefined if there were none.
  */
 export async function restoreBackup(data: string, { files }: Backup): Promise<string | undefined> {
   const mark = randomBytes(4).toString('hex');
@@ -147,7 +151,7 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
   }
 }
 
-/** Reads files that lie outside the data directory. `onUnread` hears of those that are left out. */
+/** Reads files outside the data directory. Calls `onUnread` for each one that is skipped. */
 export async function readOutside(
   paths: readonly string[],
   onUnread: (path: string, error: Error) => void,
@@ -162,7 +166,7 @@ export async function readOutside(
   return outside;
 }
 
-/** Puts back the outside files that are missing, and replaces none. Says what became of each. */
+/** Restores missing outside files, but overwrites none. Returns messages for the operator. */
 export async function restoreOutside(data: string, { outside = {} }: Backup): Promise<string[]> {
   const told: string[] = [];
   for (const [path, { text, mode }] of Object.entries(outside)) {

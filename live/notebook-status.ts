@@ -1,3 +1,5 @@
+import type { SavingStatus } from './saving-status.ts';
+
 /** What the gateway tells a notebook about its own kernel. docs/notebooks.md has the messages. */
 
 /** In `supported_features` of a kernel_info_reply: the gateway answers `NOTEBOOK_REQUEST`. */
@@ -21,7 +23,7 @@ export interface NotebookStatus {
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
   /** why the first cell waits or is suspended; '' otherwise */
   reason: string;
-  /** of the process that runs cells; '' when there is none */
+  /** host of the process that runs cells; '' when there is none */
   host: string;
   gpus: {
     /** what a cell without a hint takes */
@@ -35,20 +37,23 @@ export interface NotebookStatus {
     canChange: boolean;
   };
   /**
-   * While a cell holds whole GPUs, what is in use of their `ofMb`. Otherwise what the process had
-   * after its last cell, `parked` in host memory or not; null until CUDA has started.
+   * While a cell holds whole GPUs: the memory in use, out of `ofMb`. Otherwise: what the process
+   * held after its last cell, and whether that is `parked` in host memory. null until CUDA is
+   * initialized.
    */
   gpuMemory: { mb: number; ofMb: number | null; parked: boolean } | null;
   variables: {
     /** false for languages other than Python */
     replicated: boolean;
     bytes: number;
-    /** what exists only in this process, or is not saved yet, for people */
+    /** descriptions of the variables that exist only in this process, or are not saved yet */
     unsaved: string[];
     /** what keeps the kernel on its host and awake; '' for nothing */
     pin: string;
+    /** left out by gateways of 0.2 */
+    saving?: SavingStatus;
   };
-  /** of the user's GPUs in the last seven days; `left` is null without a limit */
+  /** the user's GPU-hours in the last seven days; `left` is null without a quota */
   hours: { used: number; left: number | null };
   /** why the kernel cannot hibernate now, even by force; '' when it can */
   noHibernation: string;

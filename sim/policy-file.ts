@@ -65,7 +65,7 @@ export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): 
       `queueOrder=policy: the policy ${policy.name} has no function \`order\``,
       'Choose fifo or sjf, or a policy that has one.',
     );
-  // A policy without options of its own may be compared with one that has them.
+  // A policy without options accepts any, so it can be compared with a policy that has them.
   const own = Object.keys(policy.options ?? config.policyOptions);
   const unknown = Object.keys(config.policyOptions).find((name) => !own.includes(name));
   if (unknown !== undefined)
@@ -88,7 +88,7 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
   if (!existsSync(file)) throw new NbosError('file-not-found', `${path}: no such policy file`);
   let loaded: unknown;
   try {
-    // Of tsx's two ways this one keeps file and line in the stack of errors, whatever the package.
+    // Of tsx's two loaders, this one keeps file and line in stack traces in any kind of package.
     const { require } = await import('tsx/cjs/api');
     loaded = require(file, import.meta.url);
   } catch (error) {
@@ -209,7 +209,7 @@ function impossibleTrait(policy: Policy): string | undefined {
 function contradiction(policy: Policy): string | undefined {
   // Files written for 0.1.0 may have taken these names before they were built in.
   const isTaken =
-    Object.hasOwn(POLICIES, policy.name) && !['culling', 'ahead'].includes(policy.name);
+    Object.hasOwn(POLICIES, policy.name) && !['culling', 'ahead', 'fair'].includes(policy.name);
   if (isTaken && POLICIES[policy.name] !== policy)
     return `name: "${policy.name}" is a built-in policy; choose another name`;
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))

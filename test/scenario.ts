@@ -26,7 +26,7 @@ import { parseSettings } from './scenario-settings.ts';
  *   AT adopt SESSION GPUS EXECUTED LAST CONTAINER@HOST=ready|recovering …
  *   AT adopt-run SESSION CELL GPUS REPLICA DEVICES
  *   AT cancel SESSION CELL
- *   AT pin SESSION yes|no
+ *   AT pin SESSION yes|no [preferred|required]
  *   AT move SESSION REPLICA [HOST]
  *   AT run-failed SESSION
  *   AT yielded|released|replied SESSION
@@ -155,8 +155,11 @@ function liveEventOf(core: Core, command: string): Event {
       return adoptionOf(command);
     case 'cancel':
       return { kind: 'cell-cancelled', at, session: id, cell: Number(second) };
-    case 'pin':
-      return { kind: 'session-pinned', at, session: id, pinned: second === 'yes' };
+    case 'pin': {
+      const stays = (['preferred', 'required'] as const).find((each) => each === third);
+      const event = { kind: 'session-pinned', at, session: id, pinned: second === 'yes' } as const;
+      return { ...event, ...(stays && { stays }) };
+    }
     case 'store':
     case 'wanted':
       return { kind: 'kernel-stored', at, session: id, on: word === 'store' };

@@ -1,6 +1,7 @@
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import type { CellRecord } from '../live/admin-types.ts';
+import { SAVING_LABELS } from '../live/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';
@@ -12,16 +13,16 @@ import { choose, State } from './state.tsx';
 import { bytesText, gpusText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
-/** what the gateway knows of the cells of one notebook */
+/** the gateway's cell records for the selected notebook */
 const records = signal<{ id: string; cells: readonly CellRecord[] }>({ id: '', cells: [] });
 
-/** The notebook that is chosen: what it does, what can be done to it, and its cells. */
+/** Details of the selected notebook: its state, actions and cells. */
 export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly CellView[] }) {
   const { id, name, held, kernel } = row;
   const isLive = kernel !== undefined;
   const newest = cells[0];
   const section = useFocus();
-  // Asked for whenever another cell has come, or has begun or ended.
+  // Refetch whenever the newest cell or its status changes.
   useEffect(() => {
     if (!isLive) return;
     void ask<CellRecord[]>(`nbos/kernels/${id}/cells`).then(
@@ -81,7 +82,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   );
 }
 
-/** Those who use keys go on in the details, and come back to where they were. */
+/** Moves keyboard focus into the details, and restores it when they close. */
 function useFocus() {
   const section = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -90,7 +91,7 @@ function useFocus() {
     current?.focus({ preventScroll: true });
     return () => {
       const { activeElement: now, body } = document;
-      // Who has chosen another notebook is there already.
+      // Leave the focus alone if the user has moved it, as by selecting another notebook.
       if (now === body || current?.contains(now)) before?.focus({ preventScroll: true });
     };
   }, []);
@@ -113,7 +114,8 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
 }
 
 function Facts({ row }: { row: NotebookRow }) {
-  const { user, hosts, host, gpus, bytes } = row;
+  const { user, hosts, host, gpus, bytes, kernel } = row;
+  const saving = kernel?.saving;
   const size = bytesText(bytes);
   const none = view.value?.note ? 'not recorded' : 'no host now';
   return (
@@ -131,6 +133,15 @@ function Facts({ row }: { row: NotebookRow }) {
         <>
           <dt>Variables</dt>
           <dd>{size}</dd>
+        </>
+      )}
+      {saving !== undefined && (
+        <>
+          <dt>Saving</dt>
+          <dd>
+            {SAVING_LABELS[saving.state]}
+            {saving.reason !== '' && `: ${saving.reason}`}
+          </dd>
         </>
       )}
     </dl>

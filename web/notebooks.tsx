@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { SAVING_LABELS, type SavingState } from '../live/saving-status.ts';
 import { Outcome } from './actions.tsx';
 import { colourOf } from './colours.ts';
 import { chosen } from './model/model.ts';
@@ -7,7 +8,7 @@ import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
 import { bytesText, timeText } from './words.ts';
 
-/** Rows that are shown at first: the parts below stay near, and a thousand would make a page slow. */
+/** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;
 const isWhole = signal(false);
 const wanted = signal('');
@@ -82,7 +83,11 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   );
 }
 
-function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, held }: NotebookRow) {
+/** States that need no attention are shown only in a notebook's details. */
+const CALM: readonly SavingState[] = ['saved', 'verifying', 'unverified', 'unsupported'];
+
+function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, kernel }: NotebookRow) {
+  const saving = state === 'asleep' ? undefined : kernel?.saving;
   const isChosen = chosen.value === id;
   return (
     <tr class={isChosen ? 'marked' : ''}>
@@ -91,7 +96,11 @@ function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, held }: No
           <i class={`dot ${colourOf(id)}`} />
           {name}
         </button>
-        {held.length > 0 && <small>Keeps something that cannot move: {held[0]}</small>}
+        {saving !== undefined && !CALM.includes(saving.state) && (
+          <small>
+            {SAVING_LABELS[saving.state]}: {saving.reason}
+          </small>
+        )}
         <Outcome id={id} />
       </td>
       <td class="in-user">{user}</td>

@@ -11,6 +11,7 @@ import { hostRows, notebookRows } from './rows.ts';
 import { Time, TimeBar } from './time.tsx';
 import { Workloads } from './workloads/workloads.tsx';
 
+/** The root component of the dashboard, for a live system or a finished run. */
 export function Page() {
   const now = view.value;
   const told = status.value;
@@ -18,7 +19,7 @@ export function Page() {
   const isPast = isOver.value || now?.isPast === true;
   const hosts = hostRows(now, told);
   const notebooks = notebookRows(now, told);
-  // The books of the past do not know what others' notebooks did.
+  // The gateway's total covers all users but only the present, so count rows for the past.
   const sleeping = notebooks.filter(({ state }) => state === 'asleep').length;
   const asleep = isPast ? sleeping : (told?.totals?.asleep ?? sleeping);
   const open = notebooks.find(({ id }) => id === chosen.value);
@@ -36,7 +37,7 @@ export function Page() {
         <span class="help who">
           {told?.user !== undefined &&
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
-          {told?.hasAccount === true && <a href="nbos/account">Connect JupyterLab</a>}
+          {told?.hasAccount === true && <a href="nbos/account">Connect JupyterLab, or sign out</a>}
         </span>
       </header>
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>

@@ -2,11 +2,11 @@ import type { HostStatus, KernelStatus, SystemStatus } from '../live/admin-types
 import type { GpuView, HostView, NotebookView, View } from './model/view.ts';
 import { gpusText, nameOf } from './words.ts';
 
-/** A host as the page shows it: from the scheduler's books, and from what only the gateway knows. */
+/** A host as the page shows it, merged from the scheduler's state and the gateway's status. */
 export interface HostRow {
   readonly id: string;
   readonly state: HostRowState;
-  /** more about the state, '' for nothing */
+  /** details on the state; '' if none */
   readonly note: string;
   readonly gpus: readonly GpuView[];
   /** ids of notebooks that have a copy there */
@@ -38,9 +38,9 @@ export interface NotebookRow {
   readonly gpus: number;
   readonly bytes: number;
   readonly idleMs: number;
-  /** what stays behind when it moves or sleeps */
+  /** values that cannot be saved, and so do not survive a migration or hibernation */
   readonly held: readonly string[];
-  /** what the gateway says of it now; undefined for a moment of the past */
+  /** the gateway's current status of the kernel; undefined for a past moment */
   readonly kernel: KernelStatus | undefined;
 }
 
@@ -55,7 +55,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
     booked.delete(host.id);
     return liveHost(host, seen);
   });
-  // The scheduler asks for a host in place of each that is lost: that is no other one.
+  // The scheduler requests a replacement for each lost host. Do not list it as an extra host.
   let missing = rows.filter(({ state }) => state === 'lost').length;
   const others = [...booked.values()]
     .map(bookedHost)
@@ -116,13 +116,13 @@ export function notebookRows(
   return [...rows, ...[...kernels.values()].map(liveNotebook)];
 }
 
-/** Hosts of the copies; one that waits for a host has none. */
+/** The replicas' hosts, sorted. Replicas that still wait for a host are skipped. */
 function inOrder(replicas: readonly { host: string }[]): string[] {
   const hosts = replicas.map(({ host }) => host).filter((host) => host !== '');
   return hosts.sort(NATURAL.compare);
 }
 
-/** The scheduler counts on copies that sleep as on those whose processes start again. */
+/** Detects hibernation, which the scheduler sees only as replicas that are `recovering`. */
 function sleepsOr(
   { state, replicas }: NotebookView,
   kernel: KernelStatus | undefined,
@@ -136,12 +136,12 @@ function sleepsOr(
 function ofKernel(kernel: KernelStatus | undefined) {
   const { stateBytes = 0, idleMs = 0, unreplicated = [], pinned = [] } = kernel ?? {};
   const named = unreplicated.map(({ name, reason }) => `${name}: ${reason}`);
-  // What could not be kept ended with the processes.
+  // A hibernated kernel has already lost the values that could not be saved.
   const held = kernel?.state === 'asleep' ? [] : [...new Set([...named, ...pinned])];
   return { bytes: stateBytes, idleMs, held };
 }
 
-/** The scheduler's books do not have it yet, or not any more. */
+/** A row for a kernel that the gateway lists but the scheduler's state does not. */
 function liveNotebook(kernel: KernelStatus): NotebookRow {
   const { id, user, state, replicas, executor, gpus = 0 } = kernel;
   const now = { 'lost-quorum': 'lost', asleep: 'asleep', idle: 'idle' } as const;
@@ -181,11 +181,27 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
       what: lost.length === 1 ? `Host ${lost[0]} is lost.` : `Hosts are lost: ${lost.join(', ')}.`,
       advice: 'Notebooks go on from their copies on other hosts. Look whether the machine runs.',
     });
+  else if (
+    hosts.every(({ state }) => state === 'unused' || state === 'coming' || state === 'draining')
+  )
+    faults.push({
+      what: 'No host is in service, so no cell can start.',
+      advice: 'An admin starts "nbos agent" on a host, or undoes a drain with "nbos hosts enable".',
+    });
   const broken = notebooks.filter(({ state }) => state === 'lost').map(({ name }) => name);
   if (broken.length > 0)
     faults.push({
       what: `Too few copies are left of ${broken.join(', ')}.`,
       advice: 'Bring lost hosts back. If they are gone for good, an admin uses "nbos recover".',
+    });
+  const unsaved = notebooks.filter(({ state, kernel }) => {
+    const saving = kernel?.saving?.state;
+    return state !== 'asleep' && (saving === 'not-saved' || saving === 'failed');
+  });
+  if (unsaved.length > 0)
+    faults.push({
+      what: `Variables are not saved correctly in ${unsaved.map(({ name }) => name).join(', ')}.`,
+      advice: 'They exist in one process only. Write them to files; the table gives the reasons.',
     });
   return faults;
 }

@@ -12,6 +12,8 @@ import {
   SECRETS_FILE,
   writeBackup,
 } from '../../live/backup.ts';
+import { SECRET_NAMES } from '../../live/gateway/grants/secret-names.ts';
+import { usersIn } from '../../live/gateway/users.ts';
 import {
   type Arguments,
   demandedText,
@@ -24,9 +26,9 @@ import { assumedStores, usedStores } from './options/used-stores.ts';
 import { dataFolder, knownCluster, servedFolder } from './serve/cluster-file.ts';
 import { lockData } from './serve/data-lock.ts';
 import { outsideFiles } from './site/remembered.ts';
-import { gatewayData } from './site/site-flags.ts';
+import { gatewayData } from './site/site-file.ts';
 
-/** `nbos backup FILE`: what a lost gateway machine would take with it. */
+/** `nbos backup FILE`: saves the state that would be lost with the gateway's machine. */
 export async function backUp(given: Arguments): Promise<void> {
   const data = servedFolder(gatewayData(given));
   const cluster = knownCluster(data);
@@ -48,13 +50,14 @@ export async function backUp(given: Arguments): Promise<void> {
 }
 
 /**
- * `nbos restore FILE`: a data directory with which a gateway takes up where the lost one left.
+ * `nbos restore FILE`: creates a data directory from a backup, for a replacement gateway.
  * @throws NbosError file-corrupt, format-version, file-exists, data-locked: nothing is changed
  */
 export async function restore(given: Arguments): Promise<void> {
   const data = dataFolder(textOf(given, 'data'));
   const path = resolve(demandedText(given, 'file'));
   const backup = await readBackup(path);
+  const { users, missingSecrets } = peopleIn(path, backup);
   const there = await readdir(data).catch(() => []);
   if (there.length > 0 && !isSet(given, 'replace'))
     throw new NbosError(
@@ -68,10 +71,27 @@ export async function restore(given: Arguments): Promise<void> {
   if (before !== undefined) lines.push(`What was there is in ${before}.`);
   lines.push(
     ...(await restoreOutside(data, backup)),
+    `These users can get in again: ${users.join(', ') || 'none'}.`,
+    'Remove those who have left since the backup: nbos token remove NAME.',
+    'Secrets are not in a backup, so users must set theirs again.',
+    ...missingSecrets.map(({ user, names }) => `  ${user} lacks ${names.join(', ')}`),
     `Variables of notebooks come back from where they are: ${placesOf(backup.state)}.`,
     `Start the gateway: nbos gateway --data ${data}`,
   );
-  printResult(given, lines.join('\n'), { data, before, ...backup.state });
+  printResult(given, lines.join('\n'), { data, before, ...backup.state, users, missingSecrets });
+}
+
+/** The users in a backup, and the names of their secrets. Backups from 0.2.0 lack the names. */
+function peopleIn(path: string, { files }: Backup) {
+  const [tokens, secrets] = [files['keys/tokens.json'], files['gateway/secret-names.json']];
+  const users = tokens === undefined ? [] : usersIn(`${path}: keys/tokens.json`, tokens);
+  const all = secrets === undefined ? [] : SECRET_NAMES.parse(JSON.parse(secrets)).names;
+  const set = all.filter(({ goneAt }) => goneAt === undefined);
+  const missingSecrets = [...new Set(set.map(({ user }) => user))].sort().map((user) => ({
+    user,
+    names: set.filter((each) => each.user === user).map(({ name }) => name),
+  }));
+  return { users, missingSecrets };
 }
 
 function placesOf({ hosts, store, stores = [store] }: Backup['state']): string {

@@ -8,23 +8,24 @@ import {
   flag,
   type OptionTable,
   type Program,
-  tcpPort,
   word,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
-import { DOCKER_FLAGS } from './options/docker-flags.ts';
-import { COMMAND_FLAG, MIN_HOSTS_FLAG } from './options/elastic-flags.ts';
-import { JOIN_FLAGS } from './options/join-flags.ts';
-import { SECOND_GATEWAY_FLAGS } from './options/second-gateway-flags.ts';
-import { SIGN_IN_FLAGS } from './options/sign-in-flags.ts';
 import type { LoadPolicy } from './options/system-options.ts';
 import { addReplay } from './replay-commands.ts';
-import { SITE_FLAG } from './site/flag.ts';
+import {
+  AGENT_FLAGS,
+  CLUSTER_FLAGS,
+  DOCKER_FLAGS,
+  GATEWAY_FLAGS,
+  SHARED_FLAGS,
+  SITE_FLAG,
+} from './site/flags.ts';
 import { addUpkeepCommands } from './upkeep-commands.ts';
 
-/** What the live commands take from the folders above them. */
+/** Simulator and experiment functions that are injected into the live commands. */
 export interface LiveParts {
-  /** makes reports of a recorded journal */
+  /** writes a run folder with reports from a recorded journal */
   writeRun: WriteRun;
   loadPolicy: LoadPolicy;
 }
@@ -38,9 +39,10 @@ type Changing =
   | 'addToken'
   | 'listTokens'
   | 'removeToken'
+  | 'releaseName'
   | 'openShell';
 
-/** The actions load much; only the one that is wanted pays for it. */
+/** Imports the actions lazily, because they are slow to load. */
 function inspect(action: Inspecting): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./inspect/inspect-actions.ts'))[action](given);
 }
@@ -57,68 +59,9 @@ const KERNEL: OptionTable = {
   },
 };
 
-const DATA = word('data directory (default ~/.local/share/nbos)');
+const DATA = GATEWAY_FLAGS['data']!;
 
-/** What a gateway can be told, alone or in `nbos up`. */
-export const GATEWAY_FLAGS: OptionTable = {
-  port: tcpPort(0, 'TCP port of the Jupyter API (default: the previous one, else a free one)'),
-  host: word('address to listen on (default 127.0.0.1)'),
-  data: DATA,
-  policy: word('name of a policy (default notebookos), or the path of a .ts or .js file'),
-  replicas: count('replicas', 1, 'replicas of a kernel: 1, 3 or 5 (default 3, on fewer hosts 1)'),
-  ...MIN_HOSTS_FLAG,
-  config: word('site file: settings and options as JSON (default: the previous one)'),
-  set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
-  'enable-faults': flag(
-    'let an administrator cause faults (nbos fault); --no-enable-faults: no more',
-  ),
-  'move-every-cell': flag(
-    'run each cell on another host than the last, as long as nothing keeps it there',
-  ),
-  'trust-users': flag('allow several users though kernels are processes: they trust each other'),
-  'shared-workspace': flag('give every user all of the workspace, not NAME/ and shared/ alone'),
-  traces: {
-    type: 'array',
-    string: true,
-    requiresArg: true,
-    describe: 'folders whose traces admins may play as workloads, besides what they upload',
-  },
-  url: word('where users find the gateway, such as https://example.org/notebooks; none: no more'),
-  'tls-cert': word('PEM file of a certificate; needed beyond loopback; none: no more'),
-  'tls-key': word('PEM file of its key'),
-  'behind-proxy': flag('allow an address beyond loopback without TLS: a proxy has it'),
-  ...SIGN_IN_FLAGS,
-};
-
-export const HOST_FLAGS: OptionTable = {
-  'gpus-per-host': count(
-    'gpus-per-host',
-    0,
-    'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
-  ),
-  'gpu-device': {
-    type: 'array',
-    string: true,
-    requiresArg: true,
-    describe:
-      "devices for hosts' GPUs: /dev/PATH (pretend ones), uuids of NVIDIA's, or nvidia: all",
-  },
-  python: word('Python that kernels run in (default: the one with ipykernel that is found first)'),
-  'kernel-env': {
-    type: 'array',
-    string: true,
-    requiresArg: true,
-    describe: "names of further variables that kernels get from their host's environment, or none",
-  },
-  'kernel-spec': word('kernelspec to use when a client names none'),
-  workspace: word('folder that all kernels work in (default: the current one)'),
-  store: word('where state outlives its hosts: file:DIR, s3://, redis://, webhdfs:// or none'),
-};
-
-/**
- * `nbos up | gateway | agent | keys | doctor | status | hosts | kernels | migrate | sleep |
- * recover | fault | token | kernelspec | image | logs | output | shell | replay`.
- */
+/** Adds the commands that start, inspect and administer a live system. */
 export function addLiveCommands(program: Program, { writeRun, loadPolicy }: LiveParts): void {
   addServing(program, loadPolicy);
   addInspecting(program);
@@ -143,9 +86,8 @@ function addServing(program: Program, load: LoadPolicy): void {
     'up',
     'start a gateway and hosts on this machine',
     {
-      hosts: count('hosts', 1, 'number of hosts (default 4, or as before)'),
       ...GATEWAY_FLAGS,
-      ...HOST_FLAGS,
+      ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
       split: flag('gateway and each host as a process of its own'),
     },
@@ -155,34 +97,14 @@ function addServing(program: Program, load: LoadPolicy): void {
     program,
     'gateway',
     'start a gateway; it resumes from an existing data directory',
-    {
-      ...GATEWAY_FLAGS,
-      ...HOST_FLAGS,
-      ...DOCKER_FLAGS,
-      hosts: count('hosts', 1, 'number of hosts; with --listen the most that may join (16)'),
-      ...COMMAND_FLAG,
-      listen: word('ADDRESS:PORT on which hosts of other machines join, with keys of nbos keys'),
-      ...SECOND_GATEWAY_FLAGS,
-      keys: word('gateway.keys of nbos keys, where those were made in another data directory'),
-    },
+    { ...GATEWAY_FLAGS, ...CLUSTER_FLAGS, ...SHARED_FLAGS, ...DOCKER_FLAGS },
     async (given) => (await import('./serve/serve-actions.ts')).serveGateway(given, load),
   );
   addCommand(
     program,
     'agent',
     'start one host: by NBOS_INVITATION, by a site file or --join, or for a gateway of the same data',
-    {
-      host: word('id of the host, such as h1 (with --join: that of its keys)'),
-      data: DATA,
-      ...JOIN_FLAGS,
-      'gpus-per-host': HOST_FLAGS['gpus-per-host']!,
-      'gpu-device': HOST_FLAGS['gpu-device']!,
-      python: HOST_FLAGS['python']!,
-      'kernel-env': HOST_FLAGS['kernel-env']!,
-      workspace: HOST_FLAGS['workspace']!,
-      store: HOST_FLAGS['store']!,
-      ...DOCKER_FLAGS,
-    },
+    { ...AGENT_FLAGS, ...SHARED_FLAGS, ...DOCKER_FLAGS },
     async (given) => (await import('./serve/serve-actions.ts')).serveAgent(given),
   );
   addCommand(
@@ -207,6 +129,8 @@ function addServing(program: Program, load: LoadPolicy): void {
       data: word('data directory of the gateway (default: that of the running one)'),
       config: SITE_FLAG,
       for: duration('for', 'how long hosts may join with it', { default: '1h' }),
+      list: flag('list the invitations that are still valid'),
+      withdraw: word('withdraw the invitation with this id'),
     },
     async (given) => (await import('./site/invite.ts')).invite(given),
   );
@@ -305,10 +229,18 @@ function addChanging(program: Program): void {
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
     addCommand(group, 'list', 'list tokens', {}, change('listTokens'));
+    addCommand(
+      group,
+      'release <name>',
+      "free a user's name for somebody else, and delete the user's retained variables and quota",
+      { 'keep-files': flag("whoever gets the name also gets the user's files and variables") },
+      change('releaseName'),
+      name,
+    );
     return addCommand(
       group,
       'remove <name>',
-      'remove a user: revoke the tokens and shut the kernels down; with --label, revoke one token',
+      'remove a user: end tokens, logins, secrets and kernels; with --label, revoke one token',
       { label, 'keep-kernels': flag('leave the kernels running, as when a token is replaced') },
       change('removeToken'),
       name,
@@ -393,7 +325,7 @@ function addKernelspecGroup(program: Program): void {
     );
     return addCommand(
       group,
-      // What clients add for ipykernel (nbclient: --HistoryManager…) comes after a --.
+      // Arguments that clients add for ipykernel (nbclient: --HistoryManager…) follow a --.
       'run <file> [ignored..]',
       'the program that the kernelspec starts',
       { spec: word('kernelspec of the gateway') },

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { STANDARD_DOCKER } from '../../live/agent/container/docker-settings.ts';
-import { type Engine, engineAt } from '../../live/agent/container/engine.ts';
+import { engineAt } from '../../live/agent/container/engine.ts';
 import { findSystem, plainUrl, runningSystems } from '../../live/client/running.ts';
 import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
 import { examine } from '../../live/doctor/doctor.ts';
@@ -14,12 +14,11 @@ import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
 import { dataFolder, servedFolder } from './serve/cluster-file.ts';
 import { storedArguments } from './site/joined.ts';
-import { readSite } from './site/site-file.ts';
-import { hostArguments } from './site/site-flags.ts';
+import type { Settings } from './site/settings.ts';
+import { hostSettings, readSite } from './site/site-file.ts';
 
-/** `nbos doctor`: looks at this host, or at what died; 1 is the exit code of a problem. */
-export async function examineHost(typed: Arguments): Promise<void> {
-  const given = hostArguments(storedArguments(typed) ?? typed);
+/** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
+export async function examineHost(given: Arguments): Promise<void> {
   const tell = (finding: Finding): void => {
     if (!isSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
@@ -29,25 +28,28 @@ export async function examineHost(typed: Arguments): Promise<void> {
 }
 
 async function lookedAt(given: Arguments, tell: (finding: Finding) => void): Promise<Finding[]> {
+  const host = hostSettings(storedArguments(given) ?? given);
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
-  if (kernel === undefined && container === undefined) return examine(described(given), tell);
+  if (kernel === undefined && container === undefined) return examine(described(given, host), tell);
   const findings: Finding[] = [];
-  if (kernel !== undefined)
-    findings.push(...(await deathsOf(servedFolder(textOf(given, 'data')), kernel)));
+  if (kernel !== undefined) findings.push(...(await deathsOf(servedFolder(host.data), kernel)));
   if (container !== undefined)
-    findings.push(...(await containerDeath(engineOf(given, STANDARD_DOCKER.engine), container)));
+    findings.push(
+      ...(await containerDeath(
+        engineAt(host.docker ?? STANDARD_DOCKER.engine, process.env),
+        container,
+      )),
+    );
   findings.forEach(tell);
   return findings;
 }
 
-function engineOf(given: Arguments, standard: string): Engine {
-  return engineAt(textOf(given, 'docker') ?? standard, process.env);
-}
-
-/** What of the site's gateway can be checked from here: its files, and with a token its hosts. */
-function ofGateway(given: Arguments): Pick<Subject, 'certificate'> & { url?: string | undefined } {
-  const file = textOf(given, 'config');
-  const { url, tlsCert, tlsKey, behindProxy } = (file && readSite(file).settings.gateway) || {};
+/** What this machine can check of the site's gateway: its TLS files and, with a token, its URL. */
+function ofGateway({
+  config,
+}: Settings): Pick<Subject, 'certificate'> & { url?: string | undefined } {
+  const gateway = config === undefined ? {} : readSite(config).gateway;
+  const { url, 'tls-cert': tlsCert, 'tls-key': tlsKey, 'behind-proxy': behindProxy } = gateway;
   const isHere = url !== undefined && runningSystems().some((each) => each.url === plainUrl(url));
   const name = url === undefined || behindProxy ? '' : new URL(url).hostname;
   const hasFiles = tlsCert !== undefined && tlsKey !== undefined && existsSync(tlsCert);
@@ -58,31 +60,31 @@ function ofGateway(given: Arguments): Pick<Subject, 'certificate'> & { url?: str
 }
 
 /** @throws NbosError usage, config-bad-value */
-function described(given: Arguments): Subject {
-  const docker = describedDocker(given, undefined);
-  const { certificate, url } = ofGateway(given);
+function described(given: Arguments, host: Settings): Subject {
+  const docker = describedDocker(host, undefined);
+  const { certificate, url } = ofGateway(host);
   const gateway = textOf(given, 'gateway') ?? url;
   const port = numberOf(given, 'port');
-  const store = textOf(given, 'store') ?? '';
-  if (docker !== undefined && textOf(given, 'python') !== undefined)
+  const store = host.store ?? '';
+  if (docker !== undefined && host.python !== undefined)
     throw new NbosError('usage', '--python is of no use with --docker: the image has its own');
   return {
     engine: docker && engineAt(docker.engine, process.env),
     docker,
-    workspace: resolve(textOf(given, 'workspace') ?? process.cwd()),
-    data: dataFolder(textOf(given, 'data')),
+    workspace: resolve(host.workspace ?? process.cwd()),
+    data: dataFolder(host.data),
     store: store === 'none' ? '' : store,
-    join: textOf(given, 'join') ?? '',
-    keys: textOf(given, 'keys') ?? '',
+    join: host.join?.join(',') ?? '',
+    keys: host.keys ?? '',
     gateway:
       gateway === undefined
         ? undefined
         : findSystem({ ...process.env, NBOS_URL: plainUrl(gateway, '--gateway') }),
     ports: port === undefined ? [] : [port],
-    python: textOf(given, 'python') ?? '',
+    python: host.python ?? '',
     env: process.env,
     certificate,
-    grants: describedGrants(given),
+    grants: describedGrants(host),
     triesGpus: isSet(given, 'gpu'),
   };
 }

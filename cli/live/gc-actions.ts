@@ -7,12 +7,12 @@ import { type Arguments, isSet, numberOf, printNote, printResult } from '../argu
 import { kernelStoreOf } from './options/system-options.ts';
 import { assumedStores, usedStores } from './options/used-stores.ts';
 import { knownCluster, servedFolder } from './serve/cluster-file.ts';
-import { gatewayData } from './site/site-flags.ts';
+import { gatewayData } from './site/site-file.ts';
 
 const DAY_MS = 86_400_000;
 const BYTES_PER_MB = 1e6;
 
-/** `nbos gc`: removes what nobody needs any more; with --dry-run it only says what. */
+/** `nbos gc`: removes data that is no longer needed; --dry-run only lists it. */
 export async function collectGarbage(given: Arguments): Promise<void> {
   const data = servedFolder(gatewayData(given));
   const keepMs = numberOf(given, 'keep-days')! * DAY_MS;

@@ -17,15 +17,16 @@ import { type Arguments, commaList, isSet, printResult, textOf } from '../argume
 import { clusterOf } from './cluster-api.ts';
 import { makeSecret } from './keys-secret.ts';
 import { dataFolder } from './serve/cluster-file.ts';
-import { gatewayData } from './site/site-flags.ts';
+import { gatewayData } from './site/site-file.ts';
 
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 const GATEWAY = 'gateway';
 
 /**
- * `nbos keys`: on the gateway's machine, what hosts need to join: OUT/ID.keys for each that is
- * named, and OUT/agents.keys for hosts that cannot have one each. Pairs that are there stay.
- * OUT/gateway.keys has all that is the gateway's, for where it runs without this folder.
+ * `nbos keys`, run on the gateway's machine: writes the key files that hosts need to join.
+ * OUT/ID.keys is for each named host, and OUT/agents.keys for hosts that must share a key. Existing
+ * key pairs are kept. OUT/gateway.keys holds the gateway's own keys, for a gateway that runs
+ * without this data directory.
  * @throws NbosError usage, file-exists, file-unwritable, key-invalid
  */
 export async function makeKeys(given: Arguments): Promise<void> {
@@ -52,7 +53,7 @@ export async function makeKeys(given: Arguments): Promise<void> {
   const known = list.names();
   for (const [id, pair] of pairs) known.set(id, pair.publicKey);
   for (const [id, pair] of pairs) {
-    // First the file: a key that is let in and that nobody has would have to be renewed.
+    // Write the file before allowing the key: an allowed key without a file needs --renew.
     const hosts = Object.fromEntries([...known].filter(([name]) => name !== id));
     const host = id === SHARED_KEYS ? '' : id;
     const keys: HostKeys = { v: HOST_KEYS_FORMAT, host, pair, gateway, hosts, seal };
@@ -87,7 +88,7 @@ function namedHosts(text: string | undefined): string[] {
   return ids;
 }
 
-/** The pair that the host has, as its file here says; a new one when there is none, or to renew. */
+/** The host's existing key pair from its file, or a new pair if it has none or with `renew`. */
 async function pairFor(
   id: string,
   out: string,

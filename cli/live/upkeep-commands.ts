@@ -8,7 +8,7 @@ import {
   type Program,
   word,
 } from '../arguments.ts';
-import { SITE_FLAG } from './site/flag.ts';
+import { SITE_FLAG } from './site/flags.ts';
 
 const DATA = word('data directory of the gateway (default ~/.local/share/nbos)');
 const SERVED = word('data directory of the gateway (default: that of the running one)');
@@ -16,7 +16,9 @@ const FILE: OptionTable = {
   file: { type: 'string', describe: 'the backup', demandOption: true },
 };
 
-/** `nbos backup | restore | gc | users | quota`: what those do who run a system for months. */
+/**
+ * Adds the administration commands: `nbos backup | restore | gc | users | usage | quota | secret`.
+ */
 export function addUpkeepCommands(program: Program): void {
   const backup = (action: 'backUp' | 'restore') => async (given: Arguments) =>
     (await import('./backup-actions.ts'))[action](given);
@@ -94,7 +96,7 @@ function addUserCommands(program: Program): void {
     "set a user's quotas (0: unlimited; default: the general limit)",
     {
       kernels: word('most kernels'),
-      gpus: word('most GPUs that the kernels may bind, together'),
+      gpus: word('most GPUs that cells hold at once, and that kernels are started with'),
       'gpu-hours': word('most GPU-hours in seven days'),
       'state-mb': word('most MB of variables'),
       weight: word('under policy fair: share of the GPUs when all want more (others have 1)'),

@@ -17,7 +17,7 @@ import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
 type Action = 'simulateOne' | 'explainOne' | 'listPolicies' | 'showConfig';
 
-/** The actions load the simulator; only the one that is wanted pays for it. */
+/** Imports the actions lazily, because they load the simulator. */
 function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
@@ -89,8 +89,14 @@ export function addSimulationCommands(program: Program): void {
     program,
     'config',
     'list every option with its unit, default, legal values, source and meaning',
-    { defaults: flag('show the defaults, which is also done without it') },
-    run('showConfig'),
+    {
+      defaults: flag('show the defaults, which is also done without it'),
+      effective: flag('show the values in force on the running gateway, and their origins'),
+    },
+    async (given) =>
+      isSet(given, 'effective')
+        ? (await import('../live/config-actions.ts')).showEffective(given)
+        : run('showConfig')(given),
   );
 }
 

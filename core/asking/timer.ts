@@ -3,13 +3,13 @@ import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import { drainForPolicy, goOnDraining } from '../kernels/drains.ts';
-import { requestMove } from '../kernels/moves.ts';
+import { prefersToStay, requestMove } from '../kernels/moves.ts';
 import type { PolicyAction } from '../policies/policy.ts';
 import { timerView } from './looks.ts';
 
 /** The policy's own timer, which fires on multiples of its period, and the actions that it returns. */
 
-/** Sets the timer when there is a reason and none is set; called after every step. */
+/** Sets the policy's timer if it is needed and not already set. Called after every step. */
 export function armPolicyTimer(state: State): void {
   const { everyMs, onTimer, whileIdle } = state.policy;
   if (everyMs === undefined || onTimer === undefined || state.policyTimerArmed) return;
@@ -29,11 +29,14 @@ export function runPolicyTimer(state: State): void {
   goOnDraining(state);
   // The policy may have changed what its order depends on.
   state.queue.sortAgain();
-  // … and who comes first.
+  // Another cell may now be first in the queue, so retry the waiting work.
   markClaims(state);
 }
 
-/** An action that names nothing real is a fault. One that the rules forbid now is left undone. */
+/**
+ * Performs a policy's action. Throws if the action names an unknown session, host or execution;
+ * ignores an action that the rules forbid at the moment.
+ */
 function act(state: State, action: PolicyAction): void {
   switch (action.kind) {
     case 'suspend':
@@ -46,7 +49,7 @@ function act(state: State, action: PolicyAction): void {
         throw fault(state, `moves a replica from host ${action.from}`, 'its `hosts`');
       const isPinned = session.pinned && replica === session.lastReplica;
       const move = { session: session.id, replica, host: hostOf(state, action.to).id };
-      if (!isPinned) requestMove(state, move);
+      if (!isPinned && !prefersToStay(session, replica)) requestMove(state, move);
       break;
     }
     case 'hibernate': {

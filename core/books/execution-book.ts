@@ -12,14 +12,22 @@ export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])
 };
 
 /**
- * Where an execution stands: about to be looked at; waiting for its kernel, for GPUs, or for a
- * container or a moved replica; running (from `execute` to release); suspending; suspended in place
- * (in the queue again); replying (its devices are free, its reply is under way); done.
+ * The stages of an execution:
+ * - `new`: not yet examined by `settle`
+ * - `kernel-wait`, `gpu-wait`: waiting for its kernel, or for GPUs
+ * - `quota-wait`: waiting, outside the queue, for other cells of its user to release GPUs
+ * - `container-wait`: waiting for a container to start or a replica to migrate
+ * - `running`: from the effect `execute` until the GPUs are released
+ * - `suspending`: the driver has been asked to suspend it
+ * - `suspended`: paused in its process, and back in the wait queue
+ * - `replying`: the GPUs are free and the reply is on its way
+ * - `done`: answered
  */
 export type ExecutionState =
   | 'new'
   | 'kernel-wait'
   | 'gpu-wait'
+  | 'quota-wait'
   | 'container-wait'
   | 'running'
   | 'suspending'
@@ -27,7 +35,7 @@ export type ExecutionState =
   | 'replying'
   | 'done';
 
-/** What an execution holds on one host. */
+/** The resources and container that an execution holds on one host. */
 export interface Part extends Lease {
   readonly host: number;
   readonly need: Readonly<ResourceVector>;
@@ -49,20 +57,23 @@ export const NO_JOB_FACTS: JobFacts = { model: '', user: '', priority: 0, deadli
 
 /** One execution of a cell. Plain data; records are reused once replied. */
 export interface Execution extends Lease {
-  /** place in the book; what effects and events call `execution` */
+  /** index in `ExecutionBook.slots`; effects and events call this number `execution` */
   readonly slot: number;
   /** grows with arrival; the tie-break of queue orders */
   id: number;
   session: number;
   cell: number;
   state: ExecutionState;
-  /** of its latest run, 0 while it has none; outcomes of older runs are ignored */
+  /** identifies the current run, or 0 if there is none; outcomes with another ticket are ignored */
   ticket: number;
   need: Readonly<ResourceVector>;
   gpuType: string;
   submittedAt: number;
   expectedMs: number;
-  /** from the kernel's last answer to this submission; below 0 when it waited for that answer */
+  /**
+   * time from the kernel's previous reply to this submission; negative if the cell was queued
+   * behind the previous one
+   */
   idleMs: number;
   /** ms charged to each step so far */
   readonly steps: number[];
@@ -70,7 +81,7 @@ export interface Execution extends Lease {
   step: number;
   stepSince: number;
   attempt: number;
-  /** how often the policy suspended it; with `attempt`, the key of its draws */
+  /** how often the policy suspended the cell; with `attempt`, keys the random draws */
   suspensions: number;
   migrations: number;
   /** GPUs are committed on this host; -1 when none are */
@@ -86,22 +97,24 @@ export interface Execution extends Lease {
   started: boolean;
   executedAt: number;
   servedMs: number;
-  /** not on the last executor, if another replica can */
+  /** run on a replica other than the last executor, if possible */
   moves: boolean;
-  /** it has waited for the cards that its kernel's process is bound to */
+  /** the cell has waited for the GPUs that its kernel's process is bound to */
   awaitedOwnCard: boolean;
   /** replicas may be placed or moved for it above the subscription limit */
   isOverLimit: boolean;
+  /** the cell may not take GPUs now, because of its user's quota; set by `applyQuotas` */
+  isOverQuota?: boolean;
   /** replicas that yielded this attempt, as a bit set */
   yielded: number;
-  /** pending host that is counted on for it; -1 for none */
+  /** the pending host that is expected to serve this execution; -1 for none */
   nominated: number;
-  /** since when it waits for GPUs; -1 when it does not */
+  /** when the execution began to wait for GPUs; -1 if it is not waiting */
   waitingSince: number;
-  /** since when it has been the one that waits longest; -1 when it is not */
+  /** when the execution was first found starving as the longest waiter; -1 otherwise */
   firstSince: number;
   rate: number;
-  /** hosts whose next GPUs are for it alone, after a long wait */
+  /** hosts whose next free GPUs are reserved for this execution */
   readonly reserved: number[];
   /**
    * Set for a gang, a job with more GPUs than any host has: the parts of its latest attempt. `host`
@@ -109,7 +122,7 @@ export interface Execution extends Lease {
    */
   parts: readonly Part[] | undefined;
   job: JobFacts | undefined;
-  /** set where users take turns, and for a cell that was adopted while it was suspended */
+  /** fair-sharing state; also set for a cell that was adopted while it was suspended */
   turn: Turn | undefined;
 }
 
@@ -118,7 +131,7 @@ export function partsOf(execution: Execution): readonly Part[] {
   return execution.parts ?? [execution];
 }
 
-/** Whether a run of the cell is under way in its container, if only standing still. */
+/** Whether the cell has a run in progress in its container, even a suspended one. */
 export function isUnderWay({ state }: Execution): boolean {
   return state === 'running' || state === 'suspending' || state === 'suspended';
 }
@@ -215,6 +228,7 @@ export function allocateExecution(book: ExecutionBook): Execution {
   execution.moves = false;
   execution.idleMs = 0;
   execution.isOverLimit = false;
+  if (execution.isOverQuota) execution.isOverQuota = false;
   execution.awaitedOwnCard = false;
   execution.yielded = 0;
   execution.nominated = -1;

@@ -18,16 +18,20 @@ import { fact, type State } from './state.ts';
  * to runs of cells or to whole sessions; *bound* is what running cells use.
  */
 
-/** Whether the host could give `need` away now, to the execution with this id (-1: to none). */
+/**
+ * Whether the host can allocate `need` now. A reserved host serves only the execution that it is
+ * reserved for; pass -1 as `executionId` if the allocation is not for an execution.
+ */
 export function canAllocate(
   state: State,
   host: Host,
   need: Readonly<ResourceVector>,
   executionId: number,
+  isOpen = host.state === 'up',
 ): boolean {
   return (
     fitsIn(need, host.idle) &&
-    host.state === 'up' &&
+    isOpen &&
     !host.isSuspect &&
     (host.reservedFor === -1 || host.reservedFor === executionId) &&
     (!state.config.deviceIds || devicesServe(host, need.gpuMillis))
@@ -93,7 +97,7 @@ function countAllocated(
   fact(state, sign === 1 ? 'allocate' : 'release', host.id, session, cell, gpuMillis, '');
 }
 
-/** Users pay for these GPUs from now on, or (below 0) no more, at the price of their host. */
+/** Starts billing these GPUs at their host's price, or stops if `gpuMillis` is negative. */
 function bill(state: State, host: Host, gpuMillis: number): void {
   const { gpus, pricePerHour } = state.hostTypes[host.type]!;
   if (gpus > 0) state.totals.billedPricePerHour += (gpuMillis / 1000 / gpus) * pricePerHour;
@@ -136,7 +140,7 @@ export function unreserve(state: State, session: Session, replica: Replica, host
   state.index.touch(host);
 }
 
-/** Makes `devices` the cards that are allocated to processes and to no cell. All must be unleased. */
+/** Sets the GPUs that processes hold outside any lease. None of `devices` may be leased. */
 export function holdDevices(state: State, host: Host, devices: number): void {
   if (devices === host.heldDevices) return;
   const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
@@ -151,7 +155,7 @@ export function holdDevices(state: State, host: Host, devices: number): void {
   state.index.touch(host);
 }
 
-/** Counts a placed replica's claim, which may exceed the host. */
+/** Adds a replica's subscription to the host, which may become oversubscribed. */
 export function subscribe(state: State, host: Host, need: Readonly<ResourceVector>): void {
   addInto(host.subscribed, need);
   state.totals.subscribedGpuMillis += need.gpuMillis;

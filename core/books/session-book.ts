@@ -5,8 +5,9 @@ import type { ResourceVector } from './resources.ts';
 export type ReplicaState = 'missing' | 'starting' | 'joining' | 'recovering' | 'ready';
 
 /**
- * One copy of a kernel, with the GPUs it holds where placements commit. `missing`: it has no
- * container and waits for a host. `recovering`: it votes, but its process is not up.
+ * One copy of a kernel. Its lease is used only by policies that allocate GPUs at placement. A
+ * `missing` replica has no container and waits for a host. A `recovering` replica votes in the Raft
+ * log, but its process is down.
  */
 export interface Replica extends Lease {
   container: number;
@@ -19,7 +20,7 @@ export interface Migration {
   replica: number;
   container: number;
   host: number;
-  /** execution it is for, by slot; -1 when the old host is being drained */
+  /** slot of the execution that waits for the migration; -1 if none does, as in a drain */
   execution: number;
 }
 
@@ -38,47 +39,54 @@ export interface Session {
   gpuType: string;
   /** sessions of one user have the same number; -1 where it is not known */
   user: number;
-  /** what its latest cell asked for; before the first, what the session did */
+  /** GPUs that the latest cell asked for; before the first cell, the session's request */
   lastGpuMillis: number;
   openedAt: number;
   /** `idle`: no containers, by policy or reclaimed; `placed`: its replicas have or await hosts */
   kernel: 'idle' | 'placed';
   replicas: Replica[];
-  /** how many it is to have while it is placed */
+  /** number of replicas that the kernel should have while it is placed */
   readonly replicaCount: number;
   migrations: Migration[];
   /** execution under way, by slot; -1 for none */
   active: number;
-  /** executions that wait for it, by slot, oldest first */
+  /** slots of the executions queued behind `active`, oldest first */
   queue: number[];
-  /** replica, host and container of the last execution; -1 before the first */
+  /** replica and container of the last execution; -1 before the first */
   lastReplica: number;
   lastContainer: number;
   executed: number;
   deviceLoaded: boolean;
   /** the kernel's state is in the store and must be read before use */
   checkpointed: boolean;
-  /** last moment at which it was created, submitted to, started or ended something */
+  /** when the session was opened, or a cell was last submitted, started or ended */
   lastActiveAt: number;
-  /** its last executor holds what cannot be carried elsewhere */
+  /** the last executor holds a value that cannot move to another replica */
   pinned: boolean;
+  /** see SessionPinned; only the live system sets it */
+  stays?: 'preferred' | 'required' | undefined;
+  /** see SessionLimited; only the live system sets it */
+  quota?: { readonly user: number; readonly gpuMillis: number };
   /** attempt number of placements, a key of random choices */
   placements: number;
   /** since when its replicas wait for hosts; -1 when they do not */
   waitingSince: number;
-  /** since when it has been the one that waits longest; -1 when it is not */
+  /** when the session was first found starving at the head of the placement queue; -1 otherwise */
   firstSince: number;
-  /** what they wait as: new kernels with equal needs share one word, since they fail together */
+  /**
+   * grouping key in the placement queue; new kernels with equal needs share a key, because if one
+   * cannot be placed, none can
+   */
   waitingAs: string;
-  /** hosts whose next claims are for it alone, after a long wait */
+  /** hosts on which only this session may place replicas, after a long wait */
   readonly reserved: number[];
-  /** containers of its replicas that failed to start since one last did */
+  /** failed container starts since a replica last became ready */
   failedStarts: number;
-  /** hosts that come last for its containers, and not before `until` */
+  /** hosts that failed to start a container: skipped until `until`, and tried last afterwards */
   avoided: Avoided[];
-  /** why its kernel will not come, for the cells that wait for it; '' when it may */
+  /** why the kernel could not be started, for rejecting its waiting cells; '' otherwise */
   refused: Reason | '';
-  /** pending host that is counted on for its placement; -1 for none */
+  /** the pending host that is expected to take this kernel; -1 for none */
   nominated: number;
   migrated: number;
 }
@@ -147,7 +155,7 @@ export function votingReplicas(session: Session): number {
   return voting;
 }
 
-/** Whether a majority of its replicas can agree on an executor, and one of them can be it. */
+/** Whether the kernel can run a cell: a majority of replicas vote, and at least one is ready. */
 export function isUsable(session: Session): boolean {
   const { length } = session.replicas;
   return readyReplicas(session) > 0 && votingReplicas(session) * 2 > length;

@@ -51,7 +51,7 @@ export function takeSnapshot(state: State): Snapshot {
     version: SNAPSHOT_VERSION,
     policy: state.policy.name,
     now: state.now,
-    // Places in the index are its own and are given anew.
+    // Index leaves are not saved: `restoreState` assigns new ones.
     hosts: state.hosts.map((host) => ({ ...host, leaf: -1 })),
     up: state.up,
     pending: state.pending,
@@ -126,6 +126,7 @@ export function restoreState(state: State, source: Snapshot): void {
   state.reservations = copy.reservations;
   for (const share of copy.turns?.shares ?? []) state.shares.set(share.user, share);
   state.turnTimerArmed = copy.turns?.isTimerArmed ?? false;
+  state.hasQuotas = copy.sessions.some((session) => session?.quota !== undefined);
   for (const host of state.hosts) {
     if (host.state !== 'gone') state.index.expect(host);
     if (host.state === 'up') state.index.add(host);

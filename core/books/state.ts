@@ -25,13 +25,13 @@ import {
   WaitQueue,
 } from './wait-queue.ts';
 
-/** What the scaling rounds remember. Plain data. */
+/** The autoscaler's state between scaling rounds. Plain data. */
 export interface Scaling {
   /** demanded / busy GPUs at the last rounds, newest last */
   samples: number[];
   /** highest subscription ratio that a host may have: the mean of the samples, within bounds */
   limit: number;
-  /** since when more hosts are up than the load needs; -1 when they are not */
+  /** since when the cluster has had more hosts than the load needs; -1 if it has no excess */
   excessSince: number;
   /** whether the timer of the next round is set */
   armed: boolean;
@@ -39,9 +39,9 @@ export interface Scaling {
   releasing: number;
   /** no host is asked for before this moment, because the last request failed */
   backOffUntil: number;
-  /** an empty host had to stay when its time was over: it may go when more hosts are up */
+  /** an empty host has outlasted `emptyHostHoldMs`, and is released as soon as that is allowed */
   keptEmpty: boolean;
-  /** the fewest and the most hosts, as the policy has last said; null where it says nothing */
+  /** the range of host counts that the policy last asked for; null if it has no preference */
   wanted: readonly [least: number, most: number] | null;
 }
 
@@ -56,7 +56,9 @@ export interface PoolEstimate {
   previousCompleted: number;
 }
 
-/** Everything that core knows. The books are plain data; index and queues are rebuilt from them. */
+/**
+ * The scheduler's whole state. Records are plain data; the index and queues are rebuilt from them.
+ */
 export interface State {
   readonly config: Config;
   readonly policy: Policy;
@@ -71,7 +73,7 @@ export interface State {
   /** whether kernels live as long as their sessions, and whether they reserve their GPUs */
   readonly keepsKernels: boolean;
   readonly reserves: boolean;
-  /** whether the books follow what idle processes keep on their cards */
+  /** whether the scheduler tracks the GPU memory that idle processes keep */
   readonly keepsCards: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
@@ -90,7 +92,7 @@ export interface State {
   readonly containers: Map<number, Container>;
   nextContainer: number;
   readonly sessions: (Session | undefined)[];
-  /** ids of those that are not closed, ascending; kept only for a policy that could read them */
+  /** ids of sessions that are not closed, ascending; maintained only if `seesCluster(policy)` */
   readonly openSessions: number[];
   readonly executions: ExecutionBook;
   readonly totals: Totals;
@@ -98,20 +100,22 @@ export interface State {
   readonly pool: PoolEstimate;
   /** ids of sessions whose replicas wait for hosts, oldest first */
   readonly placementQueue: number[];
-  /** how many of them there are of each `waitingAs` */
+  /** number of sessions in `placementQueue` for each `waitingAs` key */
   readonly placementNeeds: Map<string, number>;
   policyTimerArmed: boolean;
   /** by user; kept only where users take turns */
   readonly shares: Map<number, Share>;
   turnTimerArmed: boolean;
+  /** whether any session has had a `quota` */
+  hasQuotas: boolean;
   readonly marks: Marks;
-  /** events of a batch have come and its last has not: `settle` waits */
+  /** true in the middle of a batch of events; `settle` runs only after the last one */
   inBatch: boolean;
 
   readonly index: HostIndex;
   readonly orders: Readonly<Record<HostOrder, number>>;
   readonly queue: WaitQueue;
-  /** hosts that are reserved for executions which waited too long */
+  /** number of hosts that are reserved for waiting executions */
   reservations: number;
 }
 
@@ -187,6 +191,7 @@ export function newState(
     policyTimerArmed: false,
     shares: new Map(),
     turnTimerArmed: false,
+    hasQuotas: false,
     marks: newMarks(),
     inBatch: false,
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
@@ -196,7 +201,7 @@ export function newState(
   };
 }
 
-/** Only the orders that are searched: each costs time whenever a host changes. */
+/** The host orders that the index must maintain. Each costs time whenever a host changes. */
 function ordersUsed(policy: Policy, placement: Placement): readonly HostOrder[] {
   const commits = policy.commit === 'placement';
   const own = commits ? placement.commitOrder : placement.claimOrder;
@@ -230,7 +235,7 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     expectedMs: execution.expectedMs,
     gpuMillis: execution.need.gpuMillis,
     servedMs: execution.servedMs + (running ? now - execution.executedAt : 0),
-    // The order of the queue must not change while an execution leaves it.
+    // Comparators see -1 even after allocation, so that the queue can still find the entry.
     host: running ? execution.host : -1,
     model,
     user,
@@ -255,7 +260,7 @@ export function knowsUsers({ takesTurns, policy }: State): boolean {
   return takesTurns || seesCluster(policy);
 }
 
-/** Enters a session that was opened or adopted. */
+/** Registers a session that was opened or adopted. */
 export function addSession(state: State, session: Session): void {
   const { totals, openSessions } = state;
   state.sessions[session.id] = session;

@@ -7,23 +7,35 @@ import type { Replica, Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { cardsFor, isMovable, suits, takenCards, usedMbOf } from './keeping.ts';
 
-/** A process is bound to its cards. Whether a cell can have them, and how long it waits for them. */
+/**
+ * A CUDA process is bound to its GPUs. These functions decide whether a cell can have its process's
+ * GPUs, and how long it waits for them.
+ */
 
-/** Whether the replica's host has what the cell needs, with the cards that are held for it. */
-export function hasRoomFor(state: State, replica: Replica, { need, id }: Execution): boolean {
+/** Whether the replica's host has room for the cell, counting the GPUs held for the replica. */
+export function hasRoomFor(state: State, replica: Replica, execution: Execution): boolean {
+  const { need, id } = execution;
   const host = state.hosts[replica.host]!;
+  const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
   const keeper = host.heldDevices === 0 ? undefined : keeperOf(host, replica.container);
-  if (keeper === undefined || keeper.held === 0) return canAllocate(state, host, need, id);
+  if (keeper === undefined || keeper.held === 0) return canAllocate(state, host, need, id, isOpen);
   const lacking = Math.max(0, cardsFor(need.gpuMillis) - countBits(keeper.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
-  if (lacking > 0) return canAllocate(state, host, rest, id);
-  // Whoever has reserved the host waits for this kernel to end, and must not keep it from that.
-  return fitsIn(rest, host.idle) && host.state === 'up' && !host.isSuspect;
+  if (lacking > 0) return canAllocate(state, host, rest, id, isOpen);
+  // Ignore reservations: the cell that reserved the host may be waiting for this kernel to finish.
+  return fitsIn(rest, host.idle) && isOpen && !host.isSuspect;
+}
+
+/** A replica that cannot leave a draining host still runs cells: its user must rescue the values. */
+function blocksDrain(state: State, { session }: Execution, replica: Replica): boolean {
+  const { stays, replicas, lastReplica } = state.sessions[session]!;
+  const isDraining = state.hosts[replica.host]!.state === 'draining';
+  return isDraining && stays === 'required' && replicas[lastReplica] === replica;
 }
 
 /**
- * The last executor's process, if the cell can simply have all its cards again. Most cells can, so
- * this spares them the choice of an executor and of cards, which would come to the same.
+ * Fast path: returns the last executor's process if the cell can have all its GPUs again. Most
+ * cells can, and the full choice of executor and GPUs would give the same result.
  */
 export function homeOf(state: State, session: Session, execution: Execution) {
   const { lastReplica, replicas, migrations } = session;
@@ -84,7 +96,10 @@ export function startEstimateMs(state: State, session: Session, index: number, g
   return Math.round(ms + (hasEmpty ? 0 : parkMs));
 }
 
-/** About what it saves the cell to run in its own process: a rebuild, or loading into a standby. */
+/**
+ * Estimates the time saved by running in the kernel's own process, compared with rebuilding it or
+ * loading the state into a standby.
+ */
 function savedMs(state: State, session: Session, execution: Execution, keeper: BookedKeeper) {
   const { config } = state;
   const usedMb = usedMbOf(state, keeper);
@@ -119,8 +134,9 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
 }
 
 /**
- * Another process could not have the last cell's changes for so long. Where a neighbour can be
- * suspended in far less time, the cell spends it claiming its own cards.
+ * The time left until the last cell's changes are saved, before which no other process could run
+ * the cell. If suspending a neighbour is much faster, the cell spends this time claiming its own
+ * GPUs; otherwise the result is 0.
  */
 function unsavedMs(state: State, { idleMs }: Execution, keeper: BookedKeeper): number {
   const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
@@ -130,7 +146,10 @@ function unsavedMs(state: State, { idleMs }: Execution, keeper: BookedKeeper): n
   return leftMs > 3 * swapMs ? leftMs : 0;
 }
 
-/** The longer a cell has run, the longer it will: one that began before `since` is not awaited. */
+/**
+ * Whether the process's GPUs are unlikely to be free soon: a stuck process holds them, or a cell
+ * that began before `since`. The longer a cell has run, the longer it is expected to go on.
+ */
 function isTakenForLong(state: State, host: Host, own: BookedKeeper, since: number): boolean {
   for (const other of host.keepers) {
     if (other === own || (other.devices & own.devices) === 0) continue;

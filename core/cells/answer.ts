@@ -6,7 +6,7 @@ import { closeSession } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
 import type { Reason } from '../record/reasons.ts';
 
-/** Heaviest last: an execution's reason is the heaviest thing that had to happen to it. */
+/** Reasons in ascending order of weight. An execution reports the heaviest that applied to it. */
 const REASON_WEIGHT: readonly Reason[] = [
   'immediate',
   'executor-reused',
@@ -17,6 +17,7 @@ const REASON_WEIGHT: readonly Reason[] = [
   'waited-for-own-card',
   'migrated',
   'waited-for-gpus',
+  'waited-for-quota',
   'scaled-out',
   'suspended',
   'restarted',
@@ -28,7 +29,7 @@ export function noteReason(execution: Execution, reason: Reason): void {
   }
 }
 
-/** Answers an execution, and turns its kernel to the next one. */
+/** Replies to an execution, and advances its kernel to the next queued cell. */
 export function answer(
   state: State,
   execution: Execution,

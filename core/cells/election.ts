@@ -1,16 +1,16 @@
 import { askExecutor } from '../asking/choices.ts';
 import type { Execution } from '../books/execution-book.ts';
 import { keeperOf } from '../books/keeper-book.ts';
-import { ZERO } from '../books/resources.ts';
+import { fitsIn, ZERO } from '../books/resources.ts';
 import { isBeingMoved, type Replica, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { hasRoomFor, shutOut } from '../cards/own-card.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 
 /**
- * Which replica runs an execution. The scheduler names the target from its books, and one commit in
- * the kernel's log makes it so; a target that cannot after all yields, then the others are asked in
- * turn, and when all have yielded one replica is moved (`migration`).
+ * Executor election. The scheduler picks a replica, and one commit in the kernel's log confirms the
+ * choice. A replica that turns out to be unable to run the cell yields, and the others are tried in
+ * turn. When all have yielded, one replica is migrated (see `migration`).
  */
 
 function canLead(state: State, session: Session, index: number, execution: Execution): boolean {
@@ -20,20 +20,20 @@ function canLead(state: State, session: Session, index: number, execution: Execu
     !isBeingMoved(session, index) &&
     (execution.yielded & (1 << index)) === 0 &&
     hasRoomFor(state, replica, execution) &&
-    // A process that cannot be restarted would yield on other cards.
+    // A process that cannot be restarted would yield if it were given other GPUs.
     shutOut(state, replica, execution.need.gpuMillis)?.canRestart !== false
   );
 }
 
-/** Whether the replica's process would have to be restarted on other cards. */
+/** Whether the replica's process would have to be restarted on other GPUs. */
 function mustRebuild(state: State, session: Session, index: number, { need }: Execution): boolean {
   return shutOut(state, session.replicas[index]!, need.gpuMillis) !== undefined;
 }
 
 /**
- * The replica to run on: the last executor if it has room now, else the one whose host has most
- * idle GPUs, then the lowest subscription ratio, then the lowest host id; -1 when none can. A
- * replica whose process has lost its cards to a running cell comes after all others.
+ * Chooses the replica that runs the cell: the last executor if it has room now, else the one whose
+ * host has the most idle GPUs, then the lowest subscription ratio, then the lowest host id. A
+ * replica whose process has lost its GPUs to a running cell ranks last. -1 if none is able.
  */
 export function chooseExecutor(state: State, session: Session, execution: Execution): number {
   const last = session.lastReplica;
@@ -67,12 +67,14 @@ function policyExecutor(state: State, session: Session, execution: Execution): n
   return isPinned ? lastReplica : askExecutor(state, session, execution, able);
 }
 
-/** Whether the cell still waits for the pinned executor, which is there but cannot commit now. */
+/** Whether the cell should keep waiting for its pinned executor, which is up but has no room. */
 export function awaitsPinned(state: State, session: Session, execution: Execution): boolean {
   const last = session.lastReplica;
   if (!session.pinned || last === -1 || canLead(state, session, last, execution)) return false;
   const replica = session.replicas[last]!;
   if (replica.state !== 'ready' || (execution.yielded & (1 << last)) !== 0) return false;
+  if (session.stays === 'required' && fitsIn(execution.need, state.hosts[replica.host]!.spec))
+    return true;
   const { waitingSince } = execution;
   return waitingSince === -1 || state.now - waitingSince < state.config.pinWaitMs;
 }

@@ -13,6 +13,7 @@ import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
 import { noteReason, reject, retry } from './answer.ts';
 import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
+import { awaitQuota } from './quota.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {
@@ -26,8 +27,8 @@ import {
 } from './waiting.ts';
 
 /**
- * Starts the cells that were marked and, where GPUs came back, those that wait: all in the order of
- * the queue, so that neither overtakes the other.
+ * Starts the marked cells and, if GPUs were freed, the waiting cells. Both kinds are merged in
+ * queue order, so that neither overtakes the other.
  */
 export function startCells(state: State): void {
   const { marks } = state;
@@ -37,14 +38,14 @@ export function startCells(state: State): void {
     if (!state.takesTurns) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
-  // First, because reservations that end give hosts back to the queue.
+  // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
   const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
   if (cells.length === 1) {
-    // Nearly always: no list, no sorting.
+    // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);
   } else if (cells.length > 1) {
     const executions = takeMarks(cells).map((slot) => state.executions.slots[slot]!);
@@ -60,10 +61,16 @@ export function startCells(state: State): void {
   }
 }
 
-/** The queue looks only at hosts that are up, and a drain must wait for the cells on its host. */
+/**
+ * Serves suspended cells on draining hosts, and cells of kernels that must stay there. The queue
+ * considers only hosts that are up, and a drain cannot finish until these cells have.
+ */
 function resumeOnDraining(state: State): void {
   for (const execution of state.executions.slots) {
-    const isThere = execution.state === 'suspended' && state.draining.includes(execution.ranOn);
+    const { stays, replicas = [], lastReplica = -1 } = state.sessions[execution.session] ?? {};
+    const mustStay = execution.state === 'gpu-wait' && stays === 'required';
+    const host = mustStay ? (replicas[lastReplica]?.host ?? -1) : execution.ranOn;
+    const isThere = (mustStay || execution.state === 'suspended') && state.draining.includes(host);
     if (isThere && serve(state, execution, null) === 'served') stopWaiting(state, execution);
   }
 }
@@ -73,20 +80,20 @@ function startNext(state: State, execution: Execution, hasRoom: boolean, only: H
   look(state, execution);
 }
 
-/** Whatever the execution waited for may be there: starts it, or says what it waits for now. */
+/** Examines a marked execution: starts it if possible, or updates what it is waiting for. */
 function look(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   const { state: at } = execution;
   if (at === 'container-wait') {
     runWhenReady(state, session, execution);
-  } else if (at === 'new' || at === 'kernel-wait' || at === 'gpu-wait') {
+  } else if (at === 'new' || at === 'kernel-wait' || at === 'gpu-wait' || at === 'quota-wait') {
     if (session.refused !== '') refuseAll(state, session);
     else if (!state.keepsKernels) startOrWait(state, execution);
     else if (kernelServes(state, session, execution)) startOrWait(state, execution);
   }
 }
 
-/** The container that was started for the execution, or the replica that was moved, may be there. */
+/** Begins the run if its new container or migrated replica is ready. */
 function runWhenReady(state: State, session: Session, execution: Execution): void {
   const container = state.containers.get(execution.container);
   if (container?.state !== 'ready') return;
@@ -107,7 +114,7 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
   }
 }
 
-/** The kernel will not come: everything that waits for it is answered. */
+/** Rejects all cells of a session whose kernel could not be started. */
 function refuseAll(state: State, session: Session): void {
   const reason = session.refused;
   session.refused = '';
@@ -120,7 +127,7 @@ function refuseAll(state: State, session: Session): void {
   }
 }
 
-/** Whether the kernel can run cells now; else it is opened or repaired, and the execution waits. */
+/** Whether the kernel can run cells now. If not, opens or repairs it and makes the cell wait. */
 function kernelServes(state: State, session: Session, execution: Execution): boolean {
   if (execution.state === 'new') {
     const { need, gpuType } = execution;
@@ -131,7 +138,7 @@ function kernelServes(state: State, session: Session, execution: Execution): boo
     if (session.kernel === 'idle') {
       openKernel(state, session);
     } else if (isFailing(state, session)) {
-      // A new cell is reason enough to try again what has failed too often.
+      // A new cell resets the count of failed starts, so that the kernel is tried again.
       session.failedStarts = 0;
       markKernel(state, session.id);
     }
@@ -154,6 +161,10 @@ function startOrWait(state: State, execution: Execution): void {
     }
     execution.parts ??= [];
   }
+  if (execution.isOverQuota) {
+    awaitQuota(state, execution);
+    return;
+  }
   // Before the attempt, which may change the books by moving a replica.
   if (state.explain !== null) explainRefusals(state, execution);
   const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
@@ -163,8 +174,8 @@ function startOrWait(state: State, execution: Execution): void {
 }
 
 /**
- * Serves what waits and fits now: by the GPUs of one host, or anywhere when null; with `before`
- * only what comes before that execution.
+ * Serves the waiting cells that now fit on `host`, or on any host if it is null. With `before`,
+ * only cells ahead of that execution are tried.
  */
 function serveQueue(state: State, host: Host | null, before: Execution | null): void {
   if (state.queue.size === 0) return;
@@ -186,7 +197,7 @@ function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null):
   return host === null ? state.index.mayFit(need) : fitsIn(need, host.idle);
 }
 
-/** Hosts that are reserved serve whom they are reserved for, whatever his place in the queue. */
+/** Serves the executions that have reserved hosts, whatever their place in the queue. */
 function serveReserved(state: State): void {
   let hosts = state.reservations;
   for (const execution of state.executions.slots) {

@@ -21,8 +21,10 @@ import { rateOf, updateRates } from './rates.ts';
 const ASK_AGAIN_MS = 1_000;
 /** Backoff after a host has said that the cell cannot be parked. */
 const REFUSED_MS = 600_000;
+/** An interrupted cell must run its handlers and record its variables, however short a slice is. */
+const TO_STOP_MS = 20_000;
 
-/** The cell has its GPUs from now on, which counts against its user's share. */
+/** Starts charging the cell's GPUs to its user's share. */
 export function beginTurn(state: State, execution: Execution): void {
   const { turn, need } = execution;
   if (turn === undefined) return;
@@ -32,7 +34,8 @@ export function beginTurn(state: State, execution: Execution): void {
   share.charged += turn.charged;
   turn.runsSince = now;
   const isRescued = turn.urgency <= URGENCY.starved;
-  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, ASK_AGAIN_MS);
+  const leastMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
+  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, leastMs);
   if (turn.interrupt !== 'none') turn.interrupt = 'served';
   if (config.timeSliceMs === 0 || turn.isBackground) return;
   if (execution.suspensions > 0 && !isRescued) return;
@@ -52,7 +55,7 @@ export function endTurn(state: State, { turn, need, session }: Execution): void 
   turn.earlyUntil = -1;
 }
 
-/** Time since `execute` in which the cell's code has stood still. */
+/** Time that the cell has spent suspended since `execute`. */
 export function stoodStillMs({ turn }: Execution, now: number): number {
   if (turn === undefined) return 0;
   return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
@@ -72,7 +75,7 @@ function asked(state: State, event: { execution: number; ticket: number }, at: E
   return isCurrent && (execution.turn?.stoppedAt ?? -1) !== -1 ? execution : undefined;
 }
 
-/** The cell goes on running, and never stood still. */
+/** The host refused to suspend the cell, which keeps running. Backs off before asking again. */
 export function suspensionRefused(state: State, event: SuspensionRefused): void {
   const execution = asked(state, event, 'suspending');
   if (execution === undefined) return;
@@ -82,13 +85,13 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.usedMb = event.usedMb ?? turn.usedMb;
   turn.refusedUntil = state.now + (event.why === 'unparkable' ? REFUSED_MS : ASK_AGAIN_MS);
   if (event.why !== 'unparkable' || !turn.isBackground) return;
-  // It keeps its GPUs like any other cell, and so it counts like any other.
+  // A background cell that cannot be suspended is charged in full, like an ordinary cell.
   const share = shareOf(state, userOf(state.sessions[execution.session]!));
   share.charged += execution.need.gpuMillis - turn.charged;
   turn.charged = execution.need.gpuMillis;
 }
 
-/** The cell's process stands still, and its cards are free. */
+/** The host has paused the cell's process. Releases its GPUs and puts the cell in the queue. */
 export function parked(state: State, event: ExecutionParked): void {
   const execution = asked(state, event, 'suspending');
   if (execution === undefined) return;
@@ -113,7 +116,7 @@ export function giveBack(state: State, execution: Execution): void {
   release(state, execution);
 }
 
-/** Queues a suspended cell. No limit refuses it, and no new host can serve it. */
+/** Queues a suspended cell. `queueLimit` does not apply, and no host is provisioned for it. */
 export function awaitTurn(state: State, execution: Execution, devices: number): void {
   execution.turn!.devices = devices;
   execution.state = 'suspended';
@@ -140,11 +143,11 @@ export function resume(state: State, execution: Execution): Served {
   const { need, slot, ticket, session, cell, container, id } = execution;
   const turn = execution.turn!;
   const host = state.hosts[execution.ranOn]!;
-  if (state.now < turn.refusedUntil) return 'blocked-self';
+  if (state.now < turn.refusedUntil || execution.isOverQuota) return 'blocked-self';
   if (host.isSuspect || (host.reservedFor !== -1 && host.reservedFor !== id)) return 'blocked-self';
   const keeper = keeperOf(host, container);
   if (keeper !== undefined && keeper.held !== 0) {
-    // A heartbeat has said that the process is on its cards after all.
+    // A heartbeat reported the process as still on its GPUs. Release the hold, to lease them below.
     holdDevices(state, host, host.heldDevices & ~keeper.held);
     markHost(state, host.id);
   }
@@ -178,7 +181,7 @@ export function resumed(state: State, event: ExecutionResumed): void {
   state.totals.restarts += event.cards?.restarts ?? 0;
 }
 
-/** The user wants the kernel's cell to stop, which only a cell that runs can do. */
+/** Handles an interrupt: a suspended cell must resume before it can stop, so make it urgent. */
 export function hurry(state: State, session: number): void {
   const turn = state.executions.slots[state.sessions[session]?.active ?? -1]?.turn;
   if (turn === undefined || turn.stoppedAt === -1) return;

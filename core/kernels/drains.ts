@@ -5,11 +5,11 @@ import type { State } from '../books/state.ts';
 import type { DrainRequested } from '../events.ts';
 import { askForHosts, mayProvision } from '../hosts/demand.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
-import { drainTarget, startMove, whyStuck } from './moves.ts';
+import { drainTarget, prefersToStay, startMove, whyStuck } from './moves.ts';
 
-/** Hosts on their way out: their replicas move to others, then they are given back. */
+/** Drains hosts: migrates their replicas to other hosts, then releases them. */
 
-/** Takes a host out of service, or lets one that is on its way out stay. */
+/** Starts or cancels a drain on an operator's request. */
 export function requestDrain(state: State, { host: id, on }: DrainRequested): void {
   const host = state.hosts[id];
   if (host === undefined || (host.state !== 'up' && host.state !== 'draining')) return;
@@ -18,17 +18,21 @@ export function requestDrain(state: State, { host: id, on }: DrainRequested): vo
   else if (host.state === 'up') startDrain(state, host);
 }
 
-/** The policy wants a host out, which the fewest hosts and pinned kernels may forbid. */
+/**
+ * Drains a host for the policy, unless the cluster is at its minimum or a kernel there is pinned.
+ */
 export function drainForPolicy(state: State, host: Host): void {
   const isPinned = host.containers.some((id) => {
     const session = state.sessions[state.containers.get(id)!.session];
-    return session?.pinned === true && session.lastContainer === id;
+    return session?.lastContainer === id && (session.pinned || session.stays !== undefined);
   });
   if (host.state !== 'up' || state.up.length <= state.bounds.min || isPinned) return;
   if (host.keepers.every(({ canRestart }) => canRestart)) startDrain(state, host);
 }
 
-/** Moves what can go off the hosts that the policy drains. One that cannot be emptied stays. */
+/**
+ * Continues the drains that no operator ordered. A drain is cancelled if a replica has no target.
+ */
 export function goOnDraining(state: State): void {
   for (const id of [...state.draining]) {
     const host = state.hosts[id]!;
@@ -36,7 +40,9 @@ export function goOnDraining(state: State): void {
   }
 }
 
-/** Releases the hosts that are empty, and goes on emptying those that an operator wants out. */
+/**
+ * Releases the draining hosts that are empty, and continues the drains that an operator ordered.
+ */
 export function emptyHosts(state: State): void {
   if (state.draining.length === 0) return;
   for (const id of [...state.draining]) {
@@ -60,7 +66,7 @@ function moveWhatCan(state: State, host: Host): void {
   }
 }
 
-/** The replica that a container is; undefined where it is something else. */
+/** The session and replica index of a container; undefined if it is not a replica. */
 function placeOf(
   state: State,
   container: number,
@@ -71,20 +77,23 @@ function placeOf(
 }
 
 /**
- * Has all replicas of an idle host move away, so that it can be released. False, with the books as
- * they were, when one of them cannot go.
+ * Migrates all replicas off an idle host, so that it can be released. If any replica cannot move,
+ * changes nothing and returns false.
  */
 export function drainWhole(state: State, host: Host): boolean {
   const moves: { session: Session; replica: number; target: Host }[] = [];
   for (const container of host.containers) {
     const placed = placeOf(state, container);
-    const isFree = placed !== undefined && whyStuck(state, placed.session, placed.replica) === '';
+    const isFree =
+      placed !== undefined &&
+      !prefersToStay(placed.session, placed.replica) &&
+      whyStuck(state, placed.session, placed.replica) === '';
     const target = isFree ? drainTarget(state, host, placed.session) : undefined;
     if (target === undefined) {
       for (const move of moves) unsubscribe(state, move.target, move.session.need);
       return false;
     }
-    // Claimed at once, so that the next replica sees it.
+    // Subscribe tentatively, so that the next replica's search sees this load.
     subscribe(state, target, placed!.session.need);
     moves.push({ ...placed!, target });
   }

@@ -130,7 +130,10 @@ export function moveFailed(state: State, session: Session, migration: Migration)
   return executionOf(state, migration);
 }
 
-/** Where a replica may go when nothing waits for it: the least subscribed host that takes it. */
+/**
+ * The target of a migration that no cell waits for: the policy's choice, or else the least
+ * subscribed host that admits the replica.
+ */
 export function drainTarget(state: State, from: Host, session: Session): Host | undefined {
   const accept = (host: Host) => host.id !== from.id && admitsReplica(state, host, session);
   const claim = session.need.gpuMillis;
@@ -159,12 +162,12 @@ function targetOf(state: State, session: Session, replica: number, host: number)
   return target !== undefined && admitsReplica(state, target, session) ? target : undefined;
 }
 
-/** Why the replica cannot be moved wherever it might go; '' when it can. */
+/** Why the replica cannot be moved to any host; '' if it can. */
 export function whyStuck(state: State, session: Session, replica: number): string {
   const moved = session.replicas[replica];
   if (!state.policy.migrates) return `policy ${state.policy.name} never moves a kernel`;
   if (moved === undefined) return 'the kernel has no such replica';
-  // Its log is enough: the process of a kernel that nobody uses may have ended.
+  // A replica without a process, as in a hibernated kernel, can move if its log has a majority.
   const rests =
     moved.state === 'recovering' && votingReplicas(session) * 2 > session.replicas.length;
   if (moved.state !== 'ready' && !rests)
@@ -175,7 +178,14 @@ export function whyStuck(state: State, session: Session, replica: number): strin
   if (activeCell(state, session)?.container === moved.container) {
     return 'the replica runs a cell; move it when the cell has ended';
   }
+  if (session.stays === 'required' && replica === session.lastReplica && !rests)
+    return 'the replica has the only working copy of a variable; `nbos status` names it';
   return '';
+}
+
+/** Whether the policy must leave the replica where it is. */
+export function prefersToStay(session: Session, replica: number): boolean {
+  return session.stays !== undefined && replica === session.lastReplica;
 }
 
 /** Why the replica cannot be moved there (`host` -1: anywhere), for people; '' when it can. */

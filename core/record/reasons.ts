@@ -11,6 +11,7 @@ export const REASONS = {
   migrated: 'none of its hosts had GPUs free, so a replica moved to one that had',
   'waited-for-own-card': "a neighbour's cell ran on the GPUs that its process is bound to",
   'waited-for-gpus': 'no host had enough GPUs free',
+  'waited-for-quota': "its user's other cells had all the GPUs that the user may hold at once",
   'scaled-out': 'it waited for a new host to start',
   'kernel-busy': 'it waited for an earlier cell of the same notebook',
   'kernel-starting': 'it waited for its kernel to start',

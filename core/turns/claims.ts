@@ -21,9 +21,9 @@ import { exceedsLimit } from '../hosts/subscription.ts';
 import { mostMbOf, type Verdict, verdictOn } from './victims.ts';
 
 /**
- * Waiting cells claim hosts in the order of the queue. A claim reserves its host, so that nobody
- * else takes the GPUs that become free there, and suspends the cells that are in the way. Claims
- * are made anew each time, so none outlives its reason.
+ * Preemption under fair sharing. Waiting cells claim hosts in queue order. A claim reserves its
+ * host, so that no other cell takes the GPUs freed there, and suspends the cells in the way. Claims
+ * are recomputed on every pass, so none goes stale.
  */
 
 /** Only so many waiting cells are looked at, which bounds the work for each event. */
@@ -32,9 +32,9 @@ const MOST_CLAIMANTS = 64;
 /** Where a cell could run. */
 interface Place {
   readonly host: Host;
-  /** the very cards that it needs, as a bit set; 0 for any */
+  /** the specific GPUs that the cell needs, as a bit set; 0 for any */
   readonly cards: number;
-  /** what a start there costs: nothing, loading its state, or moving a replica first */
+  /** the cost of starting there: 0 nothing, 1 loading the state, 2 migrating a replica first */
   readonly effort: 0 | 1 | 2;
 }
 
@@ -55,10 +55,10 @@ export function makeWay(state: State): void {
       if (running.get(id)?.some((each) => each.state === 'suspending'))
         claimants.set(state.hosts[id]!, execution);
   const served = new Set(claimants.values());
-  // Reserved GPUs idle, so only one cell at a time waits for the end of others' slices.
+  // Reserved GPUs stand idle, so only one cell at a time may wait for others' time slices to end.
   let mayAwait = true;
   for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
-    if (served.has(execution)) continue;
+    if (served.has(execution) || execution.isOverQuota) continue;
     const places = placesOf(state, execution).filter(({ host }) => !claimants.has(host));
     const claim = bestClaim(state, execution, places, running);
     if (claim === undefined) continue;
@@ -149,7 +149,7 @@ function bestClaim(
   return best?.claim;
 }
 
-/** Compared in order; less is better. */
+/** A claim's cost, compared element by element. Lower is better. */
 function costOf(state: State, claimant: Execution, claim: Claim): number[] {
   const { host, victims, isDue, effort } = claim;
   const ordinary = victims.filter(({ turn }) => !turn!.isBackground);
@@ -167,7 +167,10 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
   ];
 }
 
-/** The fewest running cells that must give way, those of the users who have had most first. */
+/**
+ * Finds a minimal set of running cells to suspend, preferring those of the heaviest users.
+ * Undefined if the claimant would not fit even so.
+ */
 function claimOn(
   state: State,
   claimant: Execution,
@@ -190,9 +193,10 @@ function claimOn(
 
 function verdictFor(state: State, victim: Execution, claimant: Execution): Verdict {
   const verdict = verdictOn(state, victim, claimant);
-  // A cell that starves waits for the end of those that cannot be suspended.
+  // A starved claimant may reserve the host and wait for a cell that cannot be suspended to end.
   if (verdict === 'never') return claimant.turn!.urgency === URGENCY.starved ? 'later' : verdict;
-  // A process that cannot be parked would not give the cards back before its cell ends.
+  // If the claimant's own process cannot be parked, the victim could not resume until the claimant
+  // ends. Allow that only for a background victim or a starved claimant.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
   const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
@@ -212,7 +216,9 @@ function bySacrifice(a: Execution, b: Execution): number {
   );
 }
 
-/** Whether the cell would fit if these had given their GPUs back. Works on a copy of the host. */
+/**
+ * Whether the claimant would fit if the victims released their GPUs. Works on a copy of the host.
+ */
 function fitsWithout(claimant: Execution, { host, cards }: Place, victims: readonly Execution[]) {
   const { need, session } = claimant;
   const held = 1000 * countBits(host.heldDevices);

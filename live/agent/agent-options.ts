@@ -13,13 +13,13 @@ import type { GatewayPlace } from './links/gateway-link.ts';
 import type { Blobs, LogStore, Peers, Replica, Room, Tell } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 
-/** Who belongs to the system, and whose keys were shut out of it. */
+/** The system's hosts, and the revoked public keys. */
 export interface HostsKnown {
   readonly hosts: readonly HostAddress[];
   readonly revoked: readonly string[];
 }
 
-/** What a host has to give. */
+/** The resources that a host offers to kernels. */
 export interface Capacity {
   gpus: number;
   cpuMillis: number;
@@ -27,15 +27,13 @@ export interface Capacity {
   vramMb: number;
 }
 
-/** Addresses of a host among others. */
+/** Where an agent listens for peers, and the address that it advertises to them. */
 export interface Reach {
-  /** address to listen on */
   listen: string;
-  /** 0: the port of before if it is free, else any */
+  /** 0 reuses the previous port if it is free, and otherwise takes any. */
   port: number;
-  /** address by which others know it */
   advertise: string;
-  /** 0: the one that is listened on */
+  /** 0 advertises the listening port. */
   advertisePort: number;
 }
 
@@ -46,7 +44,7 @@ export const LOOPBACK: Reach = {
   advertisePort: 0,
 };
 
-/** What one replica is made with. */
+/** The dependencies that an agent gives each replica. */
 export interface ReplicaParts {
   kernel: string;
   store: LogStore;
@@ -62,12 +60,13 @@ export interface ReplicaParts {
   outputs: string;
   devices: KernelDevices;
   saver: Saver | undefined;
-  /** A process that is not started; the first one may be a pooled one. */
+  /** Creates a runtime without starting it. The `first` one may use a prewarmed process. */
   makeRuntime(
     meta: KernelMeta,
     niced: boolean,
     first: boolean,
     events: KernelEvents,
+    isTemporary?: boolean,
   ): KernelRuntime;
 }
 
@@ -80,8 +79,8 @@ export interface FreshReplica {
 }
 
 /**
- * Makes a replica and starts it; without `fresh` from what the store has. Resolves once its Raft
- * member exists; its process is started behind that.
+ * Creates and starts a replica; without `fresh`, from its log on this host. Resolves once the Raft
+ * member exists. The process starts in the background.
  */
 export type OpenReplica = (
   parts: ReplicaParts,
@@ -93,48 +92,49 @@ export interface AgentOptions {
   host: string;
   /** DATA/hosts/ID: log, blobs, outputs */
   folder: string;
-  /** 0700, with a short path: folders of processes with their sockets */
+  /** Holds each process's directory and sockets. Must have mode 0700 and a short path. */
   runtimeDir: string;
   gateway: GatewayPlace;
   keys: KeyPair;
-  /** what else of the system is in this process; undefined for nothing */
+  /** Other servers of the system in this process, if any. */
   nearby?: Nearby | undefined;
   /** agents that may connect */
   allowed: Gatekeeper;
-  /** folder that its kernels work in, when the gateway is to compare it with the others' */
+  /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
-  /** where other agents are heard and how they reach it; the loopback when left out */
+  /** Defaults to the loopback interface. */
   reach?: Reach | undefined;
-  /** Who else belongs to the system: what was remembered, then what the gateway says. */
+  /** Receives the list of hosts: first the copy on disk, then each update from the gateway. */
   onHosts?: ((known: HostsKnown, from: 'memory' | 'gateway') => void) | undefined;
-  /** The gateway does not let this host in; it is asked again. */
+  /** The gateway has refused this host. The agent keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
   capacity: Capacity;
-  /** how kernels reach the GPUs of `capacity`; undefined where nothing keeps them from any */
+  /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
   gpuAccess?: GpuAccess | undefined;
   runtimes: RuntimeFactory;
-  /** the gateway is asked what each process gets; left out: they get nothing but their kernel's */
+  /** Ask the gateway for each process's grant. Otherwise processes get an empty one. */
   asksGrants?: boolean;
   openReplica: OpenReplica;
-  /** where state outlives the hosts that have it; undefined for nowhere */
+  /** The store in which kernel state survives the loss of its hosts, if there is one. */
   store?: KernelStore | undefined;
-  /** what the gateway is told of that store, where the gateway has not chosen it */
+  /** The store's URL to report to the gateway, unless the gateway chose the store. */
   storeUrl?: string;
   log: Logger;
   limits?: Partial<AgentLimits>;
 }
 
+/** A running agent, which manages the replicas and kernel processes of one host. */
 export interface Agent {
   readonly host: string;
   /** tcp endpoint for other agents */
   readonly peer: string;
   /**
-   * The host is to be left: resolves once its cells have ended and its kernels are elsewhere, or
-   * after `handOverMs`.
+   * Drains the host. Resolves once its cells have ended and its kernels have moved, or after
+   * `handOverMs`.
    */
   handOver(): Promise<void>;
   /** Ends processes and links; logs and blobs stay. */
   close(): Promise<void>;
-  /** Ends links at once and leaves processes alone, as when it is killed. */
+  /** Closes links at once and leaves processes running, as if the agent had been killed. */
   leave(): Promise<void>;
 }

@@ -32,8 +32,8 @@ import { Saver } from './saving/saver.ts';
 import { Vitals } from './vitals.ts';
 
 /**
- * Starts the agent of a host: takes up the kernels that are on it, then greets the gateway as soon
- * as it can be reached. Throws `data-locked`, `log-corrupt`, `port-taken`, `file-unwritable`.
+ * Starts a host's agent: reopens the replicas on its disk, then connects to the gateway in the
+ * background. Throws `data-locked`, `log-corrupt`, `port-taken`, `file-unwritable`.
  */
 export async function startAgent(options: AgentOptions): Promise<Agent> {
   const limits = { ...AGENT_LIMITS, ...options.limits };
@@ -88,7 +88,7 @@ class RunningAgent implements Agent {
   #restarts: Restarts | undefined;
   #vitals: Vitals | undefined;
   #gpuHealth: GpuHealth | undefined;
-  /** hosts have had time to be heard */
+  /** Silent peers are not reported before this time, so that they can connect first. */
   #watchesFrom = 0;
 
   constructor(options: AgentOptions, limits: AgentLimits, store: LevelStore) {
@@ -147,6 +147,7 @@ class RunningAgent implements Agent {
       stopped: () => replicas.stopped,
       storeLosses: () => saver?.losses ?? 0,
       unguarded: () => this.#unguarded(),
+      standbyEndpoint: () => this.#link?.standbyEndpoint,
     });
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;
     this.#timers = [
@@ -172,14 +173,14 @@ class RunningAgent implements Agent {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#stopClocks();
-    await this.#replicas?.close();
-    await this.#processes?.close();
+    await Promise.all([this.#replicas?.close(), this.#processes?.close()]);
+    await this.#options.runtimes.close?.();
     await this.#saver?.close();
     this.#cutLinks();
     await this.#store.close();
     const { runtimeDir } = this.#options;
     await removeTree(join(runtimeDir, this.host));
-    // The last host of the system here takes its folder away as well.
+    // Succeeds only for the last agent that uses the shared directory.
     await rmdir(runtimeDir).catch(() => undefined);
   }
 
@@ -205,7 +206,7 @@ class RunningAgent implements Agent {
     this.#faults.close();
   }
 
-  /** On the endpoint that the others know, if it is still free. */
+  /** Reuses the endpoint that peers already know, if it is still free. */
   async #listen(known: string): Promise<PeerLinks> {
     const { host, keys, allowed, log, nearby, reach = LOOPBACK } = this.#options;
     const on = `tcp://${bracketed(reach.listen)}:`;
@@ -218,6 +219,7 @@ class RunningAgent implements Agent {
       forwardMs: this.#limits.forwardMs,
       onRaft: (kernel, messages, from) => this.#replicas?.find(kernel)?.step(messages, from),
       onForward: (kernel, entries) => this.#proposeFor(kernel, entries),
+      onDescribe: (request) => this.#replicas?.find(request.kernel)?.describe(request),
       onBlob: (from, message, frames) => this.#blobs?.take(from, message, frames),
       onDown: (down) => this.#blobs?.linkDown(down),
       gatewayHeardAt: () => this.#link?.heardAt ?? Number.NEGATIVE_INFINITY,
@@ -275,6 +277,7 @@ class RunningAgent implements Agent {
       hasOtherGateways: (gateway.others ?? []).length > 0,
       ...(workspace === undefined ? {} : { workspace }),
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
+      hasContainers: this.#options.runtimes.hasContainers,
       suspends: true,
       ...capacity,
       ...this.#unguarded(),
@@ -293,7 +296,7 @@ class RunningAgent implements Agent {
     const { folder, log } = this.#options;
     const changed = JSON.stringify(known) !== JSON.stringify(this.#known);
     this.#known = known;
-    // Who is shut out must not find the door open when its link ends.
+    // Revoke keys before closing links, so that a revoked host cannot reconnect.
     this.#options.onHosts?.(known, 'gateway');
     this.#peers?.shutOut(known.revoked);
     this.#peers?.setHosts(known.hosts);
@@ -326,7 +329,7 @@ class RunningAgent implements Agent {
     this.#watchHosts();
   }
 
-  /** Groups at rest have no clock of their own: they are told of a host that fell silent. */
+  /** Tells replicas about hosts that stopped responding: idle Raft groups run no timers. */
   #watchHosts(): void {
     const peers = this.#peers;
     if (peers === undefined || performance.now() < this.#watchesFrom) return;
@@ -340,7 +343,7 @@ class RunningAgent implements Agent {
     }
   }
 
-  /** Of kernels that ended while this host was away. */
+  /** Deletes the blobs of kernels that ended while this host was down. */
   async #removeStrayBlobs(blobs: PeerBlobs, replicas: Replicas): Promise<void> {
     const unusable = new Set(Array.from(replicas.unusable(), ([kernel]) => kernel));
     for (const kernel of await blobs.kernels())

@@ -22,10 +22,10 @@ export interface DispatcherOf {
   log: Logger;
   answer(answer: Answer, request: Head): void;
   setHosts(known: HostsKnown): void;
-  /** folder that kernels work in; undefined where it is not known */
+  /** The kernels' workspace directory, if known. */
   workspace: string | undefined;
   reportBytes: number;
-  /** The disk takes no more writes; or it does again. */
+  /** Turns the simulation of a full disk on or off. */
   setFull(full: boolean): void;
 }
 
@@ -34,7 +34,7 @@ type RequestOf<Kind extends RequestKind> = Extract<GatewayRequest, { t: Kind }>;
 
 const MOST_FAULT_MS = 600_000;
 
-/** What the gateway says to this agent: each request is answered exactly once. */
+/** Routes the gateway's messages to the agent's parts, and answers each request exactly once. */
 export class Dispatcher {
   readonly #of: DispatcherOf;
   #fullTimer: NodeJS.Timeout | undefined;
@@ -68,6 +68,7 @@ export class Dispatcher {
       void this.#of.processes.start(pooled, spec, argv);
     },
     'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
+    'end-detached': ({ user }) => this.#of.processes.endDetached(user),
     'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
     'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
     report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),
@@ -83,12 +84,12 @@ export class Dispatcher {
     this.#of = of;
   }
 
-  /** Kernels are on their way from this host to others. */
+  /** Whether the gateway is migrating kernels away from this host. */
   get isMovedFrom(): boolean {
     return this.#isMovedFrom;
   }
 
-  /** Throws on a notice with wrong fields, which the link counts; a request is answered instead. */
+  /** Throws on a malformed notice, which the link logs. A bad request gets an error answer. */
   take(head: Head, frames: readonly Buffer[]): void {
     const { rq } = head;
     if (rq === undefined) {
@@ -112,7 +113,7 @@ export class Dispatcher {
         throw new NbosError('request-invalid', `agents do not answer '${request.t}'`);
       answer(answerOk(rq, await handle(request as never)), request);
     } catch (error) {
-      // A refusal is an answer; anything else is a fault of ours and worth a line.
+      // An NbosError is an expected refusal. Any other error is a bug, so log it.
       if (!(error instanceof NbosError))
         log.error({ err: error, kind: request.t }, 'request failed');
       answer(answerError(rq, asNbosError(error)), request);
@@ -159,7 +160,7 @@ export class Dispatcher {
     log.warn({ fault }, 'a fault was asked for');
     switch (fault.kind) {
       case 'disconnect':
-        // The answer leaves first.
+        // Delay the cut, so that the answer is sent first.
         setTimeout(() => faults.cut(boundedMs(fault.forMs)), 20);
         return;
       case 'slow':

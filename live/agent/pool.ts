@@ -6,6 +6,7 @@ import { POOLED_HASH_SEED } from '../log/entries.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
 import { EnvironmentPools } from './grants/environment-pools.ts';
+import { endProcessesOf } from './kernel/detached.ts';
 import type {
   KernelRuntime,
   PooledKernel,
@@ -14,15 +15,15 @@ import type {
 } from './kernel/runtime.ts';
 import { type KernelUser, OPERATOR, userOf } from './kernel/user-place.ts';
 
-/** Between two looks whether packages were installed since processes were started ahead. */
+/** Interval of checking whether prewarmed processes predate newly installed packages. */
 const REFRESH_MS = 2_000;
 /**
- * After so many looks the agent reports its prewarmed processes again. The gateway then ends those
- * whose replica never started, as when the disk was full or the request was lost.
+ * After this many checks the agent reports its prewarmed processes again. The gateway then ends
+ * those whose replica never started, as when the disk was full or the request was lost.
  */
 const LOOKS_A_REMINDER = 10;
 
-/** Processes of this host: those started ahead of their kernel, and folders for all. */
+/** Keeps this host's pool of prewarmed processes, and creates the runtimes of all replicas. */
 export class Processes {
   readonly #runtimes: RuntimeFactory;
   readonly #root: string;
@@ -35,12 +36,12 @@ export class Processes {
   readonly #pooled = new Map<string, PooledKernel>();
   readonly #starting = new Set<string>();
   readonly #promised = new Set<string>();
-  /** one starts after the other: kernels and their cells come first */
+  /** Prewarmed processes start one at a time, to leave CPU for kernels and their cells. */
   #starts: Promise<unknown> = Promise.resolve();
   #folders = 0;
   #looks = 0;
   readonly #timer: NodeJS.Timeout;
-  /** who had a process here last: the next one's is theirs more likely than anybody else's */
+  /** The user of the last process on this host, who is the most likely to need the next. */
   #user = OPERATOR;
 
   constructor(
@@ -67,7 +68,7 @@ export class Processes {
     this.#timer.unref();
   }
 
-  /** Ends processes that do not know of new packages; the gateway has others started. */
+  /** Ends prewarmed processes that predate new packages. The gateway orders replacements. */
   async #refresh(): Promise<void> {
     if (++this.#looks % LOOKS_A_REMINDER === 0)
       for (const pooled of this.names())
@@ -80,7 +81,12 @@ export class Processes {
     await this.environments.refresh();
   }
 
-  /** Pooled processes that wait for a kernel. */
+  /** Ends what the kernels of a removed user have left running. */
+  async endDetached(user: string): Promise<void> {
+    if (!this.#runtimes.hasContainers) await endProcessesOf(this.#root, user);
+  }
+
+  /** Names of the unassigned prewarmed processes. */
   names(): string[] {
     return [...this.#pooled.keys()];
   }
@@ -91,23 +97,28 @@ export class Processes {
     return start.finally(() => this.#promised.delete(pooled));
   }
 
-  /** A process that is not started; `pooled` names one to take, if it is there and fits. */
-  make(options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>, pooled: string): KernelRuntime {
+  /** Creates a runtime without starting it. Uses the prewarmed process `pooled` if it fits. */
+  make(
+    options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>,
+    pooled: string,
+    isTemporary = false,
+  ): KernelRuntime {
     const { userId: user, kernel, spec, isEnvironment = false } = options.meta;
     const own = this.environments.take(options.meta);
     const taken = own ?? this.#pooled.get(pooled);
-    // The scheduler has given its process away, and starts another one.
+    // The scheduler counts `pooled` as used and will start a replacement, so end it.
     if (own !== undefined) inBackground(this.#log, 'a process did not end', this.stop(pooled));
     this.#pooled.delete(pooled);
     this.#user = userOf(options.meta);
     const grants = this.#grants;
     const grant =
-      grants && ((stop: AbortSignal) => grants.of({ user, kernel, spec, isEnvironment }, stop));
+      grants &&
+      ((stop: AbortSignal) => grants.of({ user, kernel, spec, isEnvironment }, stop, isTemporary));
     const whole = { ...options, grant, directory: this.#folder(), orphanMs: this.#orphanMs };
     return this.#runtimes.make(whole, taken);
   }
 
-  /** Starts one ahead; `pooled-ready` or `pooled-failed` tells. */
+  /** Starts a prewarmed process, and reports `pooled-ready` or `pooled-failed`. */
   async start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
     if (this.#pooled.has(pooled) || this.#starting.has(pooled)) return;
     this.#starting.add(pooled);
@@ -135,18 +146,19 @@ export class Processes {
       directory: this.#folder(),
       niced: true,
       orphanMs: this.#orphanMs,
+      signal: this.#closed.signal,
     });
   }
 
   async #start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
-    // It may have been given up while it waited.
+    // The process may have been cancelled while it was queued.
     if (!this.#starting.has(pooled)) return;
     try {
       const env = this.environments.variablesOf(spec);
       const kernel = await this.#prewarm(pooled, { spec, argv, env }, this.#user, (message) => {
         if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message });
       });
-      // Or while it started.
+      // The process may have been cancelled while it was starting.
       if (!this.#starting.delete(pooled)) {
         await kernel.stop();
         return;
@@ -155,6 +167,7 @@ export class Processes {
       this.#tell({ t: 'pooled-ready', pooled });
     } catch (error) {
       this.#starting.delete(pooled);
+      if (this.#closed.signal.aborted) return;
       // This user may have lost their account.
       this.#user = OPERATOR;
       this.#log.warn({ err: error, pooled }, 'a pooled process did not start');
@@ -174,11 +187,11 @@ export class Processes {
     this.#starting.clear();
     this.#closed.abort();
     await this.environments.set([]);
-    // What is being started ends itself, once it can be ended.
+    // The abort above has ended any start in progress, which could take long on a busy host.
     await Promise.all([this.#starts, ...this.names().map((pooled) => this.stop(pooled))]);
   }
 
-  /** Short: paths of sockets have at most 107 bytes. */
+  /** A new process directory. The name is short, because socket paths have at most 107 bytes. */
   #folder(): string {
     return join(this.#root, (++this.#folders).toString(36));
   }

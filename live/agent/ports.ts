@@ -4,28 +4,28 @@ import type { Blob, LogEntry } from '../log/entries.ts';
 import type {
   AgentFault,
   AgentNotice,
+  DescribeRequest,
   KernelPosition,
   KernelReport,
   MemberAddress,
   ResumeAnswer,
   SaveAnswer,
+  StateReport,
   SuspendAnswer,
 } from '../wire/messages.ts';
 
-/**
- * How the parts of an agent meet. Each is made with the others' interfaces, never their classes.
- */
+/** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */
 
 /** Durable logs of all groups on this host. */
 export interface LogStore {
   kernels(): Promise<readonly string[]>;
   load(kernel: string): Promise<StoredGroup | undefined>;
-  /** First state of a group: its identity, and a snapshot or nothing. Durable when it resolves. */
+  /** Writes a new group's identity and optional snapshot. Durable when it resolves. */
   create(kernel: string, group: StoredGroup): Promise<void>;
   /**
-   * One Ready, made durable as a whole; synced when `mustSync`. Writes of several groups that are
-   * asked for in one turn of the loop share one batch and one sync. A failure is for good: the
-   * group must stop. Writes of one group are asked for one after the other.
+   * Writes one Raft Ready atomically, and syncs if `mustSync`. Writes of several groups in one
+   * event loop turn share a batch and a sync. After a failure the group must stop. A group must not
+   * overlap its own writes.
    */
   write(kernel: string, update: StoredUpdate): Promise<void>;
   remove(kernel: string): Promise<void>;
@@ -33,7 +33,7 @@ export interface LogStore {
 }
 
 export interface StoredGroup {
-  /** what the controller keeps beside the log, as JSON: own member id, addresses of members… */
+  /** The group's GroupIdentity as JSON: own member id, addresses of members… */
   identity: string;
   hardState: HardState;
   snapshot: Snapshot | undefined;
@@ -46,43 +46,47 @@ export interface StoredUpdate {
   snapshot?: Snapshot;
   /** `snapshot` came from the leader: it replaces the whole log, entries after it too */
   restored?: boolean;
-  /** in place of those stored at and after the first of them */
+  /** Replace the stored entries from the first one's index on. */
   entries?: readonly Entry[];
   /** entries up to here are not needed any more */
   compactTo?: number;
   mustSync: boolean;
 }
 
-/** The other agents. Sending never waits and may lose; the Raft groups above bear that. */
+/** The links to other agents. Sending never blocks and may lose messages, which Raft tolerates. */
 export interface Peers {
   readonly host: string;
   sendRaft(to: string, kernel: string, messages: readonly Message[]): void;
   /** Asks another agent to propose; rejects `peer-unreachable` after a time limit. */
   forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
-  /** performance.now() of the last word heard; -Infinity for none */
+  /**
+   * Calls `Replica.describe` on another agent. Undefined also if that is too old or unreachable.
+   */
+  describe(to: string, request: DescribeRequest, ms: number): Promise<string | undefined>;
+  /** performance.now() of the last message from the host, or -Infinity. */
   lastContact(host: string): number;
   /**
-   * ms for which the gateway may have been going on without this host; 0 while it is heard, and
-   * when it is down for everybody.
+   * How long the gateway may have been running without contact to this host. 0 while there is
+   * contact, and when the gateway is down for all hosts.
    */
   gatewaySilentMs(): number;
-  /** As far as that host has told within the last second. */
+  /** Whether that host has heard from the gateway within the last second, by its own report. */
   hearsGateway(host: string): boolean;
 }
 
 export interface ForwardAnswer {
   ok: boolean;
-  /** why not: 'not-leader', 'unknown-kernel', or one of the refusals of core/raft */
+  /** Reason for a refusal: 'not-leader', 'unknown-kernel', or a refusal of core/raft. */
   code: string;
-  /** host of the leader it knows, '' for none */
+  /** Host of the leader as far as the peer knows, or ''. */
   leader: string;
 }
 
-/** Blobs of state that are too large for an entry, by content, in files of this host. */
+/** This host's content-addressed files, for state that is too large for a log entry. */
 export interface Blobs {
   /** folder of a kernel, where runtimes put and read files named by hash */
   directory(kernel: string): string;
-  /** Durable here and on so many of `hosts` that `quorum` hold each, this host included. */
+  /** Resolves once each blob is durable on `quorum` of `hosts`, including this one. */
   replicate(
     kernel: string,
     blobs: readonly Blob[],
@@ -92,55 +96,63 @@ export interface Blobs {
   /** Fetches what is missing here from any of `hosts`; verified. Rejects `blob-lost`. */
   ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void>;
   /**
-   * Removes files of the kernel that are not in `keep` and were not touched for a while. `cellMs`:
-   * for how long a cell has been running; its files stay, since copying them may take minutes.
+   * Deletes the kernel's files that are not in `keep` and were not used recently. `cellMs` is the
+   * current cell's running time; its files stay, since copying them may take minutes.
    */
   collect(kernel: string, keep: ReadonlySet<string>, cellMs?: number): Promise<void>;
   remove(kernel: string): Promise<void>;
 }
 
-/** One kernel on this host: Raft member, state and process. Made by the agent, run by itself. */
+/** One kernel on this host: its Raft member, state and process. */
 export interface Replica {
   readonly kernel: string;
   readonly member: number;
-  /** `from`: host that sent them, where a member may be whose coming is not in the log here yet. */
+  /** Delivers Raft messages. `from` is the sender's host, which this log may not know yet. */
   step(messages: readonly Message[], from: string): void;
-  /** One raft tick; cheap when the group rests. */
+  /** One Raft tick. Cheap while the group is idle. */
   tick(): void;
-  /** A host is known gone: groups led from there do not wait for their election. */
+  /** Reports a host as down. If the leader was there, an election starts at once. */
   hostGone(host: string): void;
   /** Resolves when committed here; forwards to the leader. Refusals are NbosErrors. */
   propose(entries: readonly LogEntry[]): Promise<void>;
-  /** For a peer that forwards: proposes only if this member leads. */
+  /** Handles a proposal forwarded by a peer. Refuses it unless this member leads. */
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer>;
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void>;
   toKernel(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   interrupt(): Promise<void>;
-  /** Of the cell that runs here with this attempt; see Suspension. */
+  /** Suspends the cell that runs here with this attempt; see Suspension. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
   resume(attempt: number): Promise<ResumeAnswer>;
-  /** Resolves when all outputs from that number on have left. */
+  /** Resolves when all outputs from number `from` on have been sent. */
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;
-  /** Of a kernel that visits: it goes on from here. Starts its process, where there is none. */
+  /**
+   * Starts the process if there is none. A visiting kernel also reclaims its state in the store.
+   */
   wake(): void;
   /**
    * Ends the process and starts none by itself; resolves once it has ended. Without `force`,
-   * rejects and keeps the process when its last changes cannot be brought into the log.
+   * rejects and keeps the process when its last changes cannot be logged and verified.
    */
   rest(force?: boolean): Promise<void>;
-  /** Resolves once the log has all that the executor's process holds, on its cards too. */
-  flush(): Promise<void>;
-  /** Resolves once all that its log holds now is in the store, and was checked there. */
+  /** Commits and verifies all state of the executor's process, including GPU state. */
+  flush(): Promise<StateReport>;
+  /** Fingerprints of a standby's copies; undefined when it has no process that could load them. */
+  describe(request: DescribeRequest): Promise<string | undefined>;
+  /** Resolves once the log's current state is in the store and has been checked there. */
   save(): Promise<SaveAnswer>;
   report(): KernelReport;
   position(): KernelPosition;
   fault(fault: AgentFault): void;
-  /** Lets go of the process but leaves log and files (agent ends); or removes all of it. */
+  /**
+   * Ends the replica. 'leave' keeps its log and files, as on agent shutdown; 'purge' deletes them.
+   */
   stop(how: 'leave' | 'purge'): Promise<void>;
 }
 
-/** A notice to the gateway with its binary frames; kept until there is a link, in order. */
+/**
+ * Sends a notice with its binary frames to the gateway. Buffers in order while the link is down.
+ */
 export type Tell = (notice: AgentNotice, frames?: readonly Uint8Array[]) => void;
 
 /** Undefined while the link to the gateway has room for outputs; else resolves when it has. */

@@ -1,35 +1,38 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import type { HostVitals } from '../wire/messages.ts';
+import { gatewayAnswers } from './links/standby-probe.ts';
 
 export interface VitalsOf {
-  /** folder of the host's logs and files */
+  /** Directory of the host's logs and blobs. */
   readonly folder: string;
-  /** Longest sync of the logs since it was asked last, ms. */
+  /** Duration in ms of the longest log sync since the last call. */
   readonly longestSync: () => number;
-  /** replicas that stopped and wait for what stopped them to be over */
+  /** Number of replicas stopped by a failure, such as a full disk. */
   readonly stopped: () => number;
   readonly storeLosses: () => number;
   readonly unguarded: () => Pick<HostVitals, 'unguardedGpus'>;
+  readonly standbyEndpoint: () => string | undefined;
   readonly log: Logger;
-  /** ms between two ticks */
+  /** Interval of the agent's ticks. */
   readonly tickMs: number;
-  /** a turn of the loop that takes longer is logged, ms */
+  /** Event loop delays above this are logged. */
   readonly slowTurnMs: number;
 }
 
 const SLOW_TURN_EVERY_MS = 30_000;
 const LOOK_MS = 5_000;
 
-/** How this agent and its machine are, for whoever watches the system. */
+/** Measures the health of this agent and its machine, for monitoring. */
 export class Vitals {
   readonly #of: VitalsOf;
   #tickedAt = performance.now();
-  /** the latest that a tick has come since the last word, ms: what a turn took before it */
+  /** Longest tick delay since the last report, which measures event loop lag. */
   #latestMs = 0;
   #quietUntil = 0;
   #lookedAt = Number.NEGATIVE_INFINITY;
   #diskFreeBytes = -1;
+  #reachesStandby: boolean | undefined;
 
   constructor(of: VitalsOf) {
     this.#of = of;
@@ -41,18 +44,19 @@ export class Vitals {
     const lateMs = now - this.#tickedAt - this.#of.tickMs;
     this.#tickedAt = now;
     this.#latestMs = Math.max(this.#latestMs, lateMs);
-    // On a busy machine there are many.
+    // Rate-limit the warning: a busy machine has many slow turns.
     if (lateMs <= this.#of.slowTurnMs || now < this.#quietUntil) return;
     this.#quietUntil = now + SLOW_TURN_EVERY_MS;
     this.#of.log.warn({ ms: Math.round(lateMs) }, 'a slow turn of the loop');
   }
 
-  /** For a beat: nothing unless some time has passed since the last one that told. */
+  /** The vitals for a heartbeat. Empty if they were reported less than `LOOK_MS` ago. */
   next(): { vitals?: HostVitals } {
     const now = performance.now();
     if (now - this.#lookedAt < LOOK_MS) return {};
     this.#lookedAt = now;
     void this.#lookAtDisk();
+    void this.#probeStandby();
     const vitals = {
       diskFreeBytes: this.#diskFreeBytes,
       syncMs: this.#of.longestSync(),
@@ -61,9 +65,15 @@ export class Vitals {
       stopped: this.#of.stopped(),
       storeLosses: this.#of.storeLosses(),
       ...this.#of.unguarded(),
+      ...(this.#reachesStandby !== undefined && { reachesStandby: this.#reachesStandby }),
     };
     this.#latestMs = 0;
     return { vitals };
+  }
+
+  async #probeStandby(): Promise<void> {
+    const endpoint = this.#of.standbyEndpoint();
+    if (endpoint !== undefined) this.#reachesStandby = await gatewayAnswers(endpoint, LOOK_MS);
   }
 
   async #lookAtDisk(): Promise<void> {

@@ -2,6 +2,7 @@ import { isAbsolute, normalize } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type {
   CellRecord,
+  EffectiveSettings,
   FaultRequest,
   HostSight,
   HostStatus,
@@ -23,7 +24,7 @@ import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
 import type { Address } from './running.ts';
 
-/** A migration waits for a process to start; nothing else takes long. */
+/** Default timeout. Requests that wait for a process, and the journal, have longer ones. */
 const ANSWER_MS = 20_000;
 const MIGRATION_MS = MOST_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
@@ -35,12 +36,12 @@ interface Wanted {
   signal?: AbortSignal | undefined;
 }
 
-/** Failures of a connection that was never made: what was to be sent over it was not. */
+/** Connection errors which mean that the request was never sent, so a retry is safe. */
 const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT'];
 
 /**
- * The gateway's HTTP side, as the commands use it. Every failure is an NbosError. Of two gateways
- * it finds the one that serves.
+ * The HTTP client that commands use to call the gateway. Every failure is an NbosError. With two
+ * gateways, it fails over to the one that leads.
  */
 export class AdminClient {
   readonly #urls: string[];
@@ -51,7 +52,7 @@ export class AdminClient {
     this.token = address.token;
   }
 
-  /** the one of which it is not known that it does not serve */
+  /** The gateway that is tried first. */
   get url(): string {
     return this.#urls[0]!;
   }
@@ -60,16 +61,20 @@ export class AdminClient {
     return this.#urls.length > 1;
   }
 
-  /** Turns to the other gateway, if there is one. */
+  /** Switches to the other gateway, if there is one. */
   turn(): void {
     this.#urls.push(this.#urls.shift()!);
+  }
+
+  settings(): Promise<EffectiveSettings> {
+    return this.json('/nbos/settings');
   }
 
   status(): Promise<SystemStatus> {
     return this.json('/nbos/status');
   }
 
-  /** Ids of all kernels, those too that were shut down and may come back. */
+  /** Ids of all kernels, including retained ones. */
   knownKernels(): Promise<string[]> {
     return this.json('/nbos/kernels');
   }
@@ -121,11 +126,19 @@ export class AdminClient {
     return this.json('/nbos/tokens', { method: 'POST', body: { name, admin, days, label } });
   }
 
-  /** `label`: which one; undefined for all of the user's, whose kernels then end unless kept */
+  /**
+   * Revokes one token. Without `label`, removes the user and, unless `keepsKernels`, the kernels.
+   */
   async removeToken(name: string, label?: string, keepsKernels = false): Promise<void> {
     const all = keepsKernels ? '?keepKernels' : '';
     const which = label === undefined ? all : `?label=${encodeURIComponent(label)}`;
     await this.send(`/nbos/tokens/${encodeURIComponent(name)}${which}`, { method: 'DELETE' });
+  }
+
+  /** Removes a user, and frees the name for the next person. */
+  async releaseName(name: string, keepFiles: boolean): Promise<void> {
+    const path = `/nbos/tokens/${encodeURIComponent(name)}/release`;
+    await this.send(path, { method: 'POST', body: { keepFiles } });
   }
 
   secrets(): Promise<SecretRecord[]> {
@@ -172,7 +185,10 @@ export class AdminClient {
     }
   }
 
-  /** One request; an answer below 400, or an NbosError. */
+  /**
+   * Sends a request, with failover.
+   * @throws NbosError for a status of 400 or above
+   */
   async send(path: string, wanted: Wanted = {}, others = this.#urls.length - 1): Promise<Response> {
     const limit = AbortSignal.timeout(wanted.timeoutMs ?? ANSWER_MS);
     const signal = wanted.signal === undefined ? limit : AbortSignal.any([limit, wanted.signal]);
@@ -206,19 +222,18 @@ export class AdminClient {
 
 type Fits = (kernel: KernelStatus, word: string) => boolean;
 
-/** How a word may name a kernel; a later way counts when no earlier one does. */
+/** Ways in which a word can match a kernel, in order of precedence. */
 const WAYS: readonly Fits[] = [
   ({ id }, word) => id === word,
   ({ path }, word) => path !== '' && path === word,
   ({ id, path }, word) => id.startsWith(word) || endsWithPath(path, word),
-  // The gateway knows the path from the top of the workspace on.
+  // The gateway's paths are relative to the workspace.
   ({ path }, word) => isAbsolute(word) && endsWithPath(word, path),
 ];
 
 /**
- * The kernel that a person means: its id, the beginning of it, the path of its notebook, or the end
- * of that path.
- * @throws NbosError kernel-unknown, also when several fit
+ * Finds a kernel by its id, a prefix of its id, its notebook's path or a suffix of that path.
+ * @throws NbosError kernel-unknown, also if several match
  */
 export function kernelNamed(kernels: readonly KernelStatus[], word: string): KernelStatus {
   const named = normalize(word);

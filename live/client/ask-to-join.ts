@@ -1,18 +1,30 @@
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, isIP, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { connect as connectTls } from 'node:tls';
+import { connect as connectTls, TLSSocket } from 'node:tls';
 import { NbosError } from '../../core/errors.ts';
 import { unbracketed } from '../wire/addresses.ts';
-import { type Invitation, JOIN_ANSWER, type JoinAnswer, pinOf } from '../wire/invitation.ts';
+import {
+  certificateProof,
+  type Invitation,
+  JOIN_ANSWER,
+  type JoinAnswer,
+  pinOf,
+} from '../wire/invitation.ts';
 import { refusal, unreachable } from './failures.ts';
 
 const PATH = '/nbos/join';
 const ANSWER_MS = 10_000;
+const PROOF_MS = 5_000;
+const PROOF_BYTES = 4096;
 const ADVICE = 'Check that the gateway runs, and that this machine can reach its URL.';
 
-/** @throws NbosError gateway-unreachable, and what the gateway refuses with */
+/**
+ * Asks the gateway to enrol this host.
+ * @throws NbosError gateway-unreachable, or the gateway's error
+ */
 export async function askToJoin(
   invitation: Invitation,
   host: string,
@@ -20,7 +32,7 @@ export async function askToJoin(
 ): Promise<JoinAnswer> {
   const { url, secret } = invitation;
   const signal = AbortSignal.timeout(ANSWER_MS);
-  const { status, body } = await post(invitation, { host, key, secret }, signal).catch((error) => {
+  const { status, body } = await ask(invitation, { host, key, secret }, signal).catch((error) => {
     throw unreachable(url, signal.aborted ? signal.reason : error, ADVICE);
   });
   if (status >= 400) throw refusal(url, PATH, status, body);
@@ -35,32 +47,83 @@ export async function askToJoin(
   }
 }
 
-async function post({ url, pin }: Invitation, content: object, signal: AbortSignal) {
+/**
+ * Updates an enrolled host's pin to the gateway's current certificate. The ticket is not sent: the
+ * server must prove that it knows it, or the pin stays unchanged. Rejects if the server cannot be
+ * reached.
+ */
+export async function withPresentPin(
+  way: Invitation,
+  host: string,
+  key: string,
+): Promise<Invitation> {
+  const target = new URL(way.url + PATH);
+  if (target.protocol !== 'https:') return way;
+  const signal = AbortSignal.timeout(PROOF_MS);
+  const socket = await opened(target, signal);
+  try {
+    const pin = pinOfPeer(socket);
+    if (pin === undefined || isTrusted(socket, way.pin)) return way;
+    const challenge = randomBytes(16).toString('hex');
+    const answer = await post(socket, target, { host, key, secret: '', challenge }, signal);
+    let body = '';
+    for await (const piece of answer) {
+      body += piece;
+      if (body.length > PROOF_BYTES) return way;
+    }
+    return body.includes(certificateProof(way.secret, pin, challenge)) ? { ...way, pin } : way;
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function ask({ url, pin }: Invitation, content: object, signal: AbortSignal) {
   const target = new URL(url + PATH);
-  const socket = await opened(target, pin, signal);
+  const socket = await opened(target, signal);
+  if (socket instanceof TLSSocket && !isTrusted(socket, pin)) {
+    socket.destroy();
+    throw Object.assign(new Error('not trusted'), { code: String(socket.authorizationError) });
+  }
+  const answer = await post(socket, target, content, signal);
+  return { status: answer.statusCode ?? 0, body: await text(answer) };
+}
+
+/** Whether the server has the pinned key, or a certificate that this machine trusts. */
+function isTrusted(socket: Socket, pin: string | undefined): boolean {
+  return (socket as TLSSocket).authorized || (pin !== undefined && pinOfPeer(socket) === pin);
+}
+
+function pinOfPeer(socket: Socket): string | undefined {
+  const certificate = (socket as TLSSocket).getPeerX509Certificate();
+  return certificate && pinOf(certificate);
+}
+
+async function post(
+  socket: Socket,
+  target: URL,
+  content: object,
+  signal: AbortSignal,
+): Promise<IncomingMessage> {
   const sent = request({
     ...{ method: 'POST', path: target.pathname, signal, createConnection: () => socket },
     headers: { host: target.host, 'content-type': 'application/json' },
   });
   sent.end(JSON.stringify(content));
   const [answer] = (await once(sent, 'response')) as [IncomingMessage];
-  return { status: answer.statusCode ?? 0, body: await text(answer) };
+  return answer;
 }
 
-/** A connection to a server that has the pinned key, or a certificate that this machine trusts. */
-async function opened(target: URL, pin: string | undefined, signal: AbortSignal): Promise<Socket> {
+/** A connection whose certificate the caller must check before it sends a secret. */
+async function opened(target: URL, signal: AbortSignal): Promise<Socket> {
   const host = unbracketed(target.hostname);
   if (target.protocol === 'http:') return connect({ host, port: Number(target.port || 80) });
   const socket = connectTls({
     ...{ host, port: Number(target.port || 443), ...(isIP(host) ? {} : { servername: host }) },
-    // Checked below, before anything is sent.
     rejectUnauthorized: false,
   });
   try {
     await once(socket, 'secureConnect', { signal });
-    const certificate = socket.getPeerX509Certificate();
-    if (socket.authorized || (certificate && pinOf(certificate) === pin)) return socket;
-    throw Object.assign(new Error('not trusted'), { code: String(socket.authorizationError) });
+    return socket;
   } catch (error) {
     socket.destroy();
     throw error;

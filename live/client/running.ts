@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { HeldFile } from '../held-file.ts';
 
-/** A system of this user that serves, as its gateway wrote it down. */
+/** The record that a running gateway writes, so that its user's commands can find it. */
 export interface RunningSystem {
   v: 1;
   /** http://127.0.0.1:PORT */
   url: string;
-  /** of its administrator */
+  /** the administrator's token */
   token: string;
   /** process of the gateway */
   pid: number;
@@ -19,15 +19,16 @@ export interface RunningSystem {
   startedAt: number;
 }
 
-/** Folder of one 0600 file a running system: ${XDG_STATE_HOME:-~/.local/state}/nbos/running. */
+/** Holds one 0600 file per running system: ${XDG_STATE_HOME:-~/.local/state}/nbos/running. */
 export function runningFolder(env: NodeJS.ProcessEnv = process.env): string {
   const state = env['XDG_STATE_HOME'] || join(homedir(), '.local', 'state');
   return join(state, 'nbos', 'running');
 }
 
 /**
- * Writes down that a system serves, for the commands that look for one. It takes two calls, because
- * the process may become another user between them; the second returns a function that undoes it.
+ * Registers a running system in two steps, because the process may drop its privileges between
+ * them. This call opens the file. The returned function writes it, and returns a function that
+ * removes it.
  * @throws NbosError file-unwritable
  */
 export function holdRunning(
@@ -54,7 +55,7 @@ function withdraw(path: string): void {
   try {
     rmSync(path, { force: true });
   } catch {
-    // It is root's now: whoever looks for systems removes it, once this process is gone.
+    // Not permitted after dropping root. `runningSystems` removes it once this process is gone.
   }
 }
 
@@ -67,7 +68,7 @@ export function runningSystems(folder = runningFolder()): RunningSystem[] {
     return [];
   }
   const systems = names.flatMap((name) => {
-    // That of a system which starts is empty still.
+    // The file of a system that is still starting is empty.
     if (isAlive(Number.parseInt(name, 10))) return readSystem(join(folder, name)) ?? [];
     rmSync(join(folder, name), { force: true });
     return [];
@@ -86,7 +87,6 @@ function readSystem(file: string): RunningSystem | undefined {
   }
 }
 
-/** Whether a process of that number exists. */
 function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
@@ -103,17 +103,17 @@ export interface Address {
 }
 
 /**
- * Where the system is that a command speaks to: `NBOS_URL` with `NBOS_TOKEN`, else the newest
- * running one of this user. Two gateways are joined by a comma, there and in the answer.
- * @throws NbosError system-not-found, usage for a URL that is none
+ * The system that a command talks to: `NBOS_URL` with `NBOS_TOKEN`, or else this user's newest
+ * running one. Two gateways are separated by a comma, in `NBOS_URL` and in the result.
+ * @throws NbosError system-not-found, usage for an invalid URL
  */
 export function findSystem(
   env: NodeJS.ProcessEnv = process.env,
   folder = runningFolder(env),
 ): Address {
   const urls = (env['NBOS_URL'] || undefined)?.split(',').map((each) => plainUrl(each));
-  const url = urls?.join();
-  if (url !== undefined) return { url, token: env['NBOS_TOKEN'] ?? tokenFor(url, folder) };
+  if (urls !== undefined)
+    return { url: urls.join(), token: env['NBOS_TOKEN'] ?? tokenFor(urls, folder) };
   const [newest, ...others] = runningSystems(folder);
   if (newest === undefined)
     throw new NbosError(
@@ -131,7 +131,7 @@ export function findSystem(
 
 /**
  * The system that serves this data directory, for commands that compare the two: another system
- * does not know its kernels. What NBOS_URL names is believed where none is known here.
+ * would not know its kernels. Falls back to NBOS_URL if none is running here.
  * @throws NbosError system-not-found
  */
 export function systemOn(
@@ -141,7 +141,7 @@ export function systemOn(
 ): Address {
   const own = runningSystems(folder).find((system) => system.data === data);
   const named = env['NBOS_URL'] ?? '';
-  if (own !== undefined && !named.includes(own.url)) return { url: own.url, token: own.token };
+  if (own !== undefined && !isNamed(own.url, named)) return { url: own.url, token: own.token };
   if (named !== '') return findSystem(env, folder);
   throw new NbosError(
     'system-not-found',
@@ -157,13 +157,17 @@ export function runningData(
 ): string | undefined {
   const systems = runningSystems(folder);
   const named = env['NBOS_URL'] || undefined;
-  return (named === undefined ? systems[0] : systems.find(({ url }) => named.includes(url)))?.data;
+  return (named === undefined ? systems[0] : systems.find(({ url }) => isNamed(url, named)))?.data;
 }
 
-/** The token that this user's own system of that URL wrote down; '' where there is none. */
-function tokenFor(url: string, folder: string): string {
-  const wanted = plainUrl(url);
-  return runningSystems(folder).find((system) => system.url === wanted)?.token ?? '';
+/** Whether one of the URLs in `NBOS_URL` is `url`, or a path below it. */
+function isNamed(url: string, named: string): boolean {
+  return named.split(',').some((each) => `${each}/`.startsWith(`${url}/`));
+}
+
+/** The token that this user's running system at one of `urls` has recorded; '' if there is none. */
+function tokenFor(urls: readonly string[], folder: string): string {
+  return runningSystems(folder).find(({ url }) => urls.includes(url))?.token ?? '';
 }
 
 /** Checks a gateway's URL and drops the slash at its end. */

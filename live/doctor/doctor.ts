@@ -11,6 +11,7 @@ import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
 import { PYTHON } from './checks/python.ts';
+import { RECORDING } from './checks/recording.ts';
 import { STORE } from './checks/store.ts';
 import { CLOCK } from './checks/system-time.ts';
 import { VOLUME } from './checks/volume.ts';
@@ -18,7 +19,7 @@ import { WORKSPACE } from './checks/workspace.ts';
 import { type Check, type Finding, problem, problemOf, type Told } from './finding.ts';
 import type { Subject } from './subject.ts';
 
-/** In the order in which they are told: what others rest on comes first. */
+/** All checks, in the order in which they run. Each comes after those that it depends on. */
 export const CHECKS: readonly Check[] = [
   NODE,
   OPEN_FILES,
@@ -37,6 +38,7 @@ export const CHECKS: readonly Check[] = [
   ACCOUNTS,
   ENVIRONMENTS,
   DATASETS,
+  RECORDING,
   GPU_TRIALS,
   STORE,
   PORTS,
@@ -48,10 +50,13 @@ export const CHECKS: readonly Check[] = [
   CLOCK,
 ];
 
-/** A check that takes longer says so and is left, ms. */
+/** Default timeout of a check. One that takes longer is reported as a problem. */
 const CHECK_MS = 60_000;
 
-/** Looks at a host, one check after the other; each finding is given to `tell` at once. */
+/**
+ * The entry point of `nbos doctor`: runs the checks in order, and passes each finding to `tell` at
+ * once. Skips a check if one that it depends on has found a problem.
+ */
 export async function examine(
   subject: Subject,
   tell: (finding: Finding) => void,

@@ -18,6 +18,7 @@ import type {
   SystemStatus,
   UserUsage,
 } from '../admin-types.ts';
+import { pinsOf } from '../log/pins.ts';
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
@@ -45,7 +46,7 @@ export interface AdminOptions {
   version: string;
   url: () => string;
   limits: Pick<GatewayLimits, 'drainMs' | 'moveMs' | 'keepDeletedDays'>;
-  /** Shuts the key of a host out, and cuts its link. */
+  /** Revokes a host's key and closes its link. */
   revokeKey: (host: string) => Promise<void>;
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
@@ -64,7 +65,7 @@ export interface Health {
 
 export type AdminService = Pick<Admin, keyof Admin>;
 
-/** What operators see and do. The routes under /nbos check first who may ask. */
+/** Implements the admin API: status and operator actions. The /nbos routes check authorization. */
 export class Admin {
   readonly #options: AdminOptions;
   readonly #startedAt = new Date().toISOString();
@@ -120,6 +121,8 @@ export class Admin {
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
       unreplicated: [...unreplicated],
       pinned: [...pinned],
+      pinKinds: pinsOf(kernel).map(({ kind }) => kind),
+      saving: kernel.saving,
       stateBytes,
       savedMs,
       ...storeOf(kernel),
@@ -136,7 +139,7 @@ export class Admin {
     const { position, ready, host } = member;
     const up = this.#options.brain.hosts.isUp(host);
     const known = position?.process ?? 'starting';
-    // Usable is what the agent has told; its process is named with the next beat.
+    // `ready` is reported at once, but the process state only arrives with the next heartbeat.
     const process = ready && position !== undefined && position.pid > 0 ? 'ready' : known;
     return {
       id: replicaId(kernel, member),
@@ -190,7 +193,7 @@ export class Admin {
     const indexes = session.replicas.flatMap(({ container }, index) =>
       chosen === undefined || chosen === container ? [index] : [],
     );
-    // The executor moves only when no other does, or when it was named.
+    // Try the executor last: it moves only if no standby can, or if the request names it.
     indexes.sort((a, b) => Number(a === session.lastReplica) - Number(b === session.lastReplica));
     const reasons = indexes.map((index) => whyNotMoved(state, session, index, target));
     const at = reasons.indexOf('');
@@ -242,7 +245,7 @@ export class Admin {
     return hostStatus(brain, brain.hosts.revoke(id));
   }
 
-  /** Retained kernels too. */
+  /** Ids of all kernels, including retained ones. */
   knownKernels(): string[] {
     return Array.from(this.#options.brain.table, ({ id }) => id);
   }
@@ -259,6 +262,18 @@ export class Admin {
   kernelsOf(user: string): string[] {
     const own = [...this.#options.brain.table].filter(({ meta }) => meta.userId === user);
     return own.filter(({ isKept }) => !isKept).map(({ id }) => id);
+  }
+
+  /** Ids of a user's kernels that are shut down, and whose variables are retained. */
+  retainedOf(user: string): string[] {
+    const own = [...this.#options.brain.table].filter(({ meta }) => meta.userId === user);
+    return own.filter(({ isKept }) => isKept).map(({ id }) => id);
+  }
+
+  deleteRetained(user: string): void {
+    const { table, lifecycle } = this.#options.brain;
+    for (const id of this.retainedOf(user))
+      lifecycle.step(table.get(id)!, { kind: 'shut-down', isFinal: true });
   }
 
   setQuota(user: string, change: QuotaChange): UserUsage {
@@ -280,7 +295,7 @@ export class Admin {
       throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
     const now = kernel.memberOfContainer(session.replicas[index]?.container ?? -1);
     if (now === undefined || now === from)
-      throw new NbosError('migrate-refused', `the replica could not start: ${kernel.lastFailure}`);
+      throw new NbosError('migrate-refused', `the move failed: ${kernel.lastFailure}`);
     const replica = replicaId(kernel, now);
     return { kernel: kernel.id, replica, from: from.host, to: now.host };
   }
@@ -361,7 +376,7 @@ export class Admin {
     return [...decided, ...open].sort((a, b) => a.cell - b.cell);
   }
 
-  /** Takes no new kernels and cells, and waits up to `drainMs` for those that run. */
+  /** Stops accepting kernels and cells, and waits up to `drainMs` for running cells. */
   async drain(): Promise<{ running: number }> {
     const { brain, limits } = this.#options;
     brain.draining = true;
@@ -369,6 +384,10 @@ export class Admin {
       [...brain.table].filter((kernel) => kernel.running !== undefined).length;
     await brain.waiters.until(() => running() === 0, limits.drainMs);
     return { running: running() };
+  }
+
+  endDetached(user: string): Promise<void> {
+    return this.#options.brain.hosts.endDetached(user);
   }
 
   workspaceSights(mark: string): Promise<HostSight[]> {
@@ -397,7 +416,7 @@ export class Admin {
 const FAULT_MS = 10_000;
 const FROM_STORE = 'store';
 
-/** Without a member: its next cell is what brings it back. */
+/** `member` is undefined if no replica was started: the kernel's next cell restores it. */
 function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswer {
   if (member === undefined) return { kernel: kernel.id, replica: '', host: '' };
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };

@@ -51,19 +51,23 @@ export interface BrainOptions {
   links: Agents;
   log: Logger;
   limits: GatewayLimits;
-  /** how hosts come and go; undefined where they are as many as they are */
+  /** Creates what starts and stops hosts. Undefined if the set of hosts is fixed. */
   provisioner?: ((hosts: KnownHosts) => Provisioner) | undefined;
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
   specs: () => Promise<KernelSpecs>;
   locate: Locate;
+  /** see KernelTable */
+  ownerOf?: (user: string) => string;
+  /** A notice about the kernel's secrets to show with its next cell, or ''. */
+  secretsNote?: (kernel: LiveKernel) => string;
   defaultGpus: number;
   clock: () => number;
-  /** The scheduler has failed: nothing is decided any more. Another brain must take over. */
+  /** Called when the scheduler has failed. The caller must replace this Brain. */
   onBroken: (error: unknown) => void;
-  /** public keys of hosts that were shut out */
+  /** Public keys of revoked hosts. */
   revoked: () => readonly string[];
-  /** what outlives the gateway; nothing when left out */
+  /** State that survives a gateway restart. Nothing is persisted if omitted. */
   files?:
     | {
         quotas?: QuotasOptions['file'];
@@ -71,26 +75,26 @@ export interface BrainOptions {
         forgotten?: ForgottenFile;
       }
     | undefined;
-  /** made once the parts are there, and before anything happens */
+  /** Creates the witness, after all components exist and before the first event. */
   witness?: ((brain: Brain) => Partial<Witness>) | undefined;
 }
 
-/** Is told what is worth writing down, as it happens. */
+/** Receives what the gateway records or persists, as it happens. */
 export interface Witness {
-  /** core has taken an event; its effects are about to be performed */
+  /** Called after core has processed an event, before its effects are performed. */
   readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
-  /** a kernel has a number, or another name, from now on */
+  /** A kernel got its session number, or was renamed. */
   named(kernel: LiveKernel): void;
-  /** a kernel was shut down */
+  /** A kernel was deleted. */
   removed(kernel: string): void;
-  /** these hosts are out of service now */
+  /** The set of drained hosts has changed; `hosts` is the whole set. */
   drained(hosts: readonly string[]): void;
 }
 
 /**
- * Everything between the links to agents and the Jupyter API, without a socket or a file of its
- * own: the parts, joined. `start` begins; hellos and notices of agents come in through `hello` and
- * `notice`, clients through `kernels`.
+ * The gateway's control plane: wires up all components between the agent links and the Jupyter API.
+ * It opens no sockets or files itself. After `start`, messages from agents enter through `hello`
+ * and `notice`, and client requests through `kernels`.
  */
 export class Brain {
   readonly loop: CoreLoop;
@@ -118,11 +122,11 @@ export class Brain {
   readonly waiters = new Waiters();
   readonly #witness: Partial<Witness>;
 
-  /** Each part takes what its options name. Later parts use earlier ones. */
+  /** Builds the components in dependency order. Each picks what it needs from `base`. */
   constructor(options: BrainOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
     this.limits = limits;
-    const table = new KernelTable((id) => this.#witness.removed?.(id));
+    const table = new KernelTable((id) => this.#witness.removed?.(id), options.ownerOf);
     this.table = table;
     const loop = new CoreLoop({
       core: Core.create(config, options.policy),
@@ -178,7 +182,13 @@ export class Brain {
     this.delivery = delivery;
     const { quotas, provisioning } = this;
     const allowance = new Allowance({ ...base, hosts, provisioning, quotas });
-    this.waiting = new WaitNotices(loop.core, delivery, limits.waitNoticeMs, allowance);
+    this.waiting = new WaitNotices(
+      loop.core,
+      delivery,
+      limits.waitNoticeMs,
+      allowance,
+      options.secretsNote,
+    );
     this.#refusals = new Refusals(delivery);
     const notebookRequests: NotebookRequests = new NotebookRequests({
       ...base,
@@ -249,7 +259,10 @@ export class Brain {
       }
     const isOpened = event.kind === 'session-opened' || event.kind === 'session-adopted';
     const user = isOpened ? this.table.bySession(event.session)?.meta.userId : undefined;
-    if (user !== undefined) this.quotas.tellShare(user);
+    if (user !== undefined) {
+      this.quotas.tellShare(user);
+      this.quotas.tellGpuLimits(user);
+    }
     this.#driver.perform(event, effects);
     this.waiters.changed();
   }
@@ -303,7 +316,7 @@ export class Brain {
     this.loop.post({ kind: 'cluster-started' });
     this.hosts.start();
     this.#forgotten.recall();
-    // Before that a host with kernels would seem empty.
+    // Wait for recovery: until then, a host that has kernels would look empty.
     void this.recovery.done.then(() => {
       for (const host of this.hosts.all()) this.drains.cameUp(host);
     });
@@ -338,7 +351,7 @@ export class Brain {
     this.waiting.close();
     this.#cellLimits.close();
     this.loop.close();
-    // What proposes or waits for agents in the background ends by itself.
+    // Makes background proposals and waits for agents stop.
     for (const kernel of this.table) kernel.isHandedOver = true;
     this.lifecycle.close();
     this.waiters.changed();

@@ -5,6 +5,7 @@ import { Registry } from 'prom-client';
 import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import { inBackground } from '../background.ts';
 import { consistentLimits } from '../options.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
@@ -14,21 +15,22 @@ import type { AgentHello } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
-import { Brain, type Witness } from './brain.ts';
+import { Brain, type BrainOptions, type Witness } from './brain.ts';
 import { forgottenFile } from './control/forgotten.ts';
 import { exposed } from './exposed.ts';
+import { twinOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
 import { rememberDrains } from './hosts/drains.ts';
 import { Enrolment } from './hosts/enrolment.ts';
 import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
-import type { HttpLimits } from './http/limits.ts';
-import type { Locate } from './kernels/notebook.ts';
+import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
+import { mergeTwins } from './merge-twins.ts';
 import { quotasFile } from './quotas.ts';
 import { cellLog } from './record/cell-log.ts';
 import { Journal } from './record/journal.ts';
@@ -37,7 +39,7 @@ import { RunRecord } from './record/run-record.ts';
 import { UsageHistory } from './record/usage.ts';
 import { usageCounter } from './record/use-metrics.ts';
 import { firstFolders, type WorkspaceSettings } from './user-folders.ts';
-import { openUsers } from './users.ts';
+import { FIRST_USER, openUsers, type Users } from './users.ts';
 import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
 
 export interface GatewayOptions {
@@ -47,62 +49,64 @@ export interface GatewayOptions {
     HttpOptions,
     'host' | 'port' | 'publicUrl' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'
   >;
-  /** port on which agents are heard; 0 for any free one */
+  /** port for agent connections; 0 for any free port */
   linkPort: number;
-  /** address on which they are; the loopback when left out */
+  /** address for agent connections; loopback by default */
   linkHost?: string;
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
-  /** so many may be there when others join; those of `hosts` only when left out */
+  /** most hosts, including those that join later; by default only `hosts` */
   mostHosts?: number;
-  /** the site file for hosts that join by invitation; left out: none can */
+  /** the site file for hosts that join by invitation; if omitted, invitations are disabled */
   site?: (() => Record<string, unknown>) | undefined;
-  /** A host has connected; `store` as its hello says. */
+  /** the settings in force, for administrators */
+  settings?: HttpOptions['settings'];
+  /** Called when a host connects, with the store named in its hello. */
   onJoined?: (host: string, store: string | undefined) => void;
-  /** whether this gateway leads, where there are two; undefined: there is only this one */
+  /** leader election between two gateways; undefined for a single gateway */
   leadership?: Leadership | undefined;
-  /** hosts come and go, at least `config.minHosts` and as many as there are; else all are used */
+  /** scale between `config.minHosts` and the number of hosts; if omitted, all hosts are used */
   elastic?: ElasticOptions | undefined;
   policy: Policy;
-  /** hosts bring the state of kernels to a store */
+  /** whether hosts save kernel state to a store */
   hasStore: boolean;
-  /** as given: name, or path of its file */
+  /** the policy's name or file path, as the operator gave it */
   policyName: string;
-  /** agents that are in this process; undefined for none */
+  /** agents that run in the gateway's own process; undefined for none */
   nearby?: Nearby | undefined;
   config: Config;
   /** where kernels start, and what /api/contents shows */
   workspace: WorkspaceSettings;
-  /** there may be several users though kernels are processes of one */
+  /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
   specs: () => Promise<KernelSpecs>;
-  /** accounts, environments and data sets; left out: there are none */
+  /** accounts, environments and data sets; none if omitted */
   grants?: GrantOptions;
   enableFaults: boolean;
-  /** how traces are played here; left out: nobody can */
+  /** what trace replays need; disabled if omitted */
   workloads?: WorkloadParts;
-  /** a new executor before each cell, where another replica has room */
+  /** for testing: change the executor before each cell, if another replica has room */
   moveEveryCell?: boolean;
-  /** of the first admin; '' has one made */
+  /** the first admin's token; '' generates one */
   token: string;
   version: string;
   log: Logger;
-  /** The scheduler has failed: this gateway is of no use any more; see KeptGateway. */
+  /** Called when the scheduler has failed and this gateway must be replaced; see KeptGateway. */
   onBroken?: (error: unknown) => void;
   limits?: Partial<GatewayLimits>;
   httpLimits?: Partial<HttpLimits>;
 }
 
 export interface ElasticOptions {
-  /** absolute path of a program that starts and ends hosts; '': they are connected all the time */
+  /** absolute path of a program that starts and stops hosts; '' if they are always connected */
   command: string;
 }
 
-/** What a gateway takes over while it serves. */
+/** Settings that can be changed while the gateway runs. */
 export interface Changeable {
   /** PEM */
   tls?: { cert: string; key: string };
-  /** those that are looked up anew each time: limits of users and cells, and times of sleep */
+  /** only limits that are read at each use: user limits, cell limits and hibernation times */
   limits: Partial<GatewayLimits>;
 }
 
@@ -113,19 +117,19 @@ export interface Gateway {
   /** token of the first admin */
   readonly token: string;
   readonly admin: AdminService;
-  /** Resolves once the hosts have reported, or were waited for in vain. */
+  /** Resolves once the hosts have reported their kernels, or the wait has timed out. */
   readonly recovered: Promise<void>;
   /** Applies changed limits and certificates. Throws when a key does not fit its certificate. */
   change(now: Changeable): void;
-  /** Stops serving. Agents and cells go on, for the gateway that comes next. */
+  /** Stops serving. Agents and cells keep running, and the next gateway adopts them. */
   close(graceful: boolean): Promise<void>;
 }
 
 const SAVE_QUOTAS_MS = 60_000;
 
 /**
- * The scheduler's options in a live system: hosts are all there unless they come and go, and what
- * was started never starts again.
+ * Adapts the scheduler's options to a live system: the set of hosts is fixed unless `isElastic`,
+ * and a cell that has started is never retried.
  */
 export function liveConfig(config: Config, hosts: number, isElastic = false): Config {
   return {
@@ -140,7 +144,7 @@ export function liveConfig(config: Config, hosts: number, isElastic = false): Co
 }
 
 /**
- * Starts the gateway: agents may connect, clients are served.
+ * Starts the gateway: listens for agents and serves the HTTP API.
  * @throws NbosError port-taken, bind-insecure, key-invalid, policy-invalid
  */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
@@ -150,9 +154,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const config = liveConfig(options.config, most, options.elastic !== undefined);
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
-  const { users, adminToken } = await usersOf(options, keysFolder);
+  const { users, adminToken } = await usersOf(options, keysFolder, () =>
+    links.hosts().filter((host) => exposesUsers(brain.hosts.get(host)?.hello, options)),
+  );
   const keys = await keyPair(keysFolder, 'gateway');
   const { grants, ...ofUsers } = await openGrants(options, users, keys);
+  await mergeTwins(join(data, 'gateway'), { users, ...ofUsers }, log);
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
     endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
@@ -161,7 +168,8 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       refusalOf(hello, keys, allowed, 'agent') ||
       brain.hosts.rivalOf(hello) ||
       foreign(hello, options) ||
-      grants.unfit(hello),
+      grants.unfit(hello) ||
+      unfitForUsers(hello, options, users),
     onHello: (host, hello) => {
       options.onJoined?.(host, hello.store);
       brain.hello(hello);
@@ -179,7 +187,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     onHeard: (host) => brain.hosts.heard(host),
     onLost: (host) => brain.gone(host),
   });
-  const { brain, recording } = brainOf(options, config, limits, links, ofUsers.files.locate);
+  const { brain, recording }: ReturnType<typeof brainOf> = brainOf(options, config, limits, links, {
+    users,
+    locate: ofUsers.files.locate,
+    secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
+  });
   const closeRest = async (): Promise<void> => {
     brain.close();
     links.close();
@@ -202,6 +214,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const workloads = openWorkloads(options, brain, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({
     ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
+    settings: options.settings,
     enrolment:
       options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
     ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },
@@ -218,6 +231,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       for (const host of links.hosts())
         if (brain.hosts.get(host)?.hello?.grants) links.tell(host, grants.environments());
       change(now, options, server, limits);
+      brain.quotas.tellGpuLimits();
     },
     close: async (graceful) => {
       await workloads.close(graceful);
@@ -229,7 +243,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   };
 }
 
-/** All parts look into the one object of limits. */
+/** Updates `limits` in place, because all components share that object. */
 function change(now: Changeable, options: GatewayOptions, http: HttpServer, limits: GatewayLimits) {
   if (now.tls !== undefined) http.useCertificate(now.tls);
   Object.assign(
@@ -243,21 +257,45 @@ function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
   return { ...GATEWAY_LIMITS, ...limits, ...forgets };
 }
 
-/** The system's users, with their folders. @throws NbosError as openUsers */
-async function usersOf(options: GatewayOptions, keysFolder: string) {
+/**
+ * Loads the users and creates their folders.
+ * @throws NbosError as openUsers
+ */
+async function usersOf(options: GatewayOptions, keysFolder: string, plainHosts: () => string[]) {
   const { workspace, trustUsers, token, log, http } = options;
   const hasAccounts = options.grants?.unix !== undefined;
   const maySeveral = workspace.isContained || trustUsers || hasAccounts;
   const others = http.jupyterhub ?? http.openid;
   if (others !== undefined && !maySeveral) throw exposed(['those who sign in']);
-  const opened = await openUsers(keysFolder, token, maySeveral, options.httpLimits?.mostTokens);
+  const { mostTokens, mostUsers } = { ...HTTP_LIMITS, ...options.httpLimits };
+  const opened = await openUsers(keysFolder, token, maySeveral, mostTokens, {
+    twinOf: (name) => twinOf(name, options.grants?.settings().accounts),
+    plainHosts,
+    mostUsers,
+  });
   if (hasAccounts) return opened;
   const all = opened.users.list().map(({ name: id, admin }) => ({ id, admin }));
-  // Users whose folders cannot be made are told when they come.
+  // Not fatal: a user whose folder cannot be created gets the error on first use.
   const told = await firstFolders(workspace, all).catch((error: Error) => error.message);
-  // An error, because only those are shown where the command was started.
+  // Log as an error: warnings do not reach the terminal.
   if (told !== '') log.error(told);
   return opened;
+}
+
+/** Whether kernels of different users could read each other's data and the keys on this host. */
+function exposesUsers(hello: AgentHello | undefined, options: GatewayOptions): boolean {
+  return hello?.hasContainers === false && !options.trustUsers && !options.grants?.unix;
+}
+
+/** Why a host cannot serve the users that this system has; '' when it can. */
+function unfitForUsers(hello: AgentHello, options: GatewayOptions, users: Users): string {
+  if (!exposesUsers(hello, options)) return '';
+  const others = new Set(users.list().map(({ name }) => name));
+  others.delete(FIRST_USER);
+  if (options.http.jupyterhub ?? options.http.openid) others.add('those who sign in');
+  if (others.size === 0) return '';
+  const { message, hint } = exposed([...others], [hello.host]);
+  return `${message}. ${hint}`;
 }
 
 function brainOf(
@@ -265,14 +303,21 @@ function brainOf(
   config: Config,
   limits: GatewayLimits,
   links: AgentLinks,
-  locate: Locate,
+  { users, ...ofUsers }: { users: Users } & Required<Pick<BrainOptions, 'locate' | 'secretsNote'>>,
 ): { brain: Brain; recording: Recording } {
   const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');
   let recording!: Recording;
   const witness = (parts: Brain): Recording => {
     recording = recordingOf(parts, options, () => links.counts.refused);
-    return recording;
+    const named: Witness['named'] = (kernel) => {
+      recording.named(kernel);
+      if (kernel.isKept || !users.hasLeft(kernel.meta.userId)) return;
+      // The kernel was starting, or its hosts were away, when its user was removed.
+      const ended = parts.recovery.done.then(() => parts.kernels.remove(kernel.id));
+      inBackground(log, 'a kernel of a removed user was not shut down', ended);
+    };
+    return { ...recording, named };
   };
   const brain = new Brain({
     policy,
@@ -283,7 +328,8 @@ function brainOf(
     hosts,
     specs,
     witness,
-    locate,
+    ...ofUsers,
+    ownerOf: (user) => users.nameFor(user),
     files: {
       quotas: quotasFile(folder, log),
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
@@ -293,7 +339,7 @@ function brainOf(
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
     defaultGpus: config.gpusPerHost > 0 ? 1 : 0,
-    // Set back, the clock of the day would hold all of core's timers for as long.
+    // Monotonic: setting the wall clock back would delay all of core's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
   });
   brain.moveEveryCell = options.moveEveryCell ?? false;
@@ -308,7 +354,7 @@ function provisionerOf({ command: path }: ElasticOptions, runMs: number, log: Lo
       : new HostCommand({ path, hosts, log, outer: process.env, runMs });
 }
 
-/** Why a host was started for another system than this one; '' when it was not. */
+/** Why a host's configuration does not match this gateway's; '' if it matches. */
 function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }: GatewayOptions) {
   // Two gateways without voters would both lead, each with some of the hosts.
   if (hello.hasOtherGateways === true && leadership === undefined)
@@ -319,7 +365,10 @@ function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }:
   return `its --workspace is ${workspace}, and that of the gateway is ${ours}: both must be the same`;
 }
 
-/** @throws NbosError policy-invalid */
+/**
+ * Refuses a policy that cannot run in this live system.
+ * @throws NbosError policy-invalid
+ */
 export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): void {
   const what =
     policy.suspends === true ? 'suspends cells' : 'stops kernels without their variables';
@@ -345,7 +394,7 @@ interface Recording extends Witness {
   close(): Promise<void>;
 }
 
-/** Journal, reports and metrics. */
+/** Sets up the journal, the run's reports and the metrics. */
 function recordingOf(brain: Brain, options: GatewayOptions, refused: () => number): Recording {
   const { data, policyName: policy, version, log } = options;
   const { loop, table, hosts } = brain;

@@ -82,7 +82,7 @@ const GATEWAY = {
   kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', OR_ZERO],
   gpusPerUser: [
     0,
-    "most GPUs that one user's kernels may bind together; 0: unlimited",
+    "most GPUs that one user's cells hold at once, and that the user's kernels are started with; 0: unlimited",
     { type: 'number' },
   ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],

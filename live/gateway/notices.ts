@@ -28,7 +28,7 @@ export interface NoticesOptions extends Uses<'loop' | 'table' | 'log'> {
 
 type Of<T extends AgentNotice['t']> = Extract<AgentNotice, { t: T }>;
 
-/** Gives each word of an agent to the part that it concerns. */
+/** Dispatches each notice from an agent to the component that handles it. */
 export class Notices {
   readonly #options: NoticesOptions;
 
@@ -41,7 +41,7 @@ export class Notices {
     switch (notice.t) {
       case 'hello':
       case 'want-grant':
-        return; // taken by the link
+        return; // handled in gateway.ts
       case 'agent-beat': {
         hosts.beat(host, notice.positions, notice.vitals);
         const known = hosts.get(host);
@@ -60,7 +60,7 @@ export class Notices {
           this.#options.recovery.keep(host, notice);
           return;
         }
-        // Logs of such a kernel that are not its own any more tell of nothing that is so.
+        // Ignore notices from a visiting kernel's former replicas: their logs are stale.
         if (kernel.visits && 'member' in notice && !kernel.members.has(notice.member)) return;
         if (notice.t === 'applied') this.#applied(kernel, notice);
         else if (notice.t === 'yielded')

@@ -18,7 +18,7 @@ const GPU_MS_PER_HOUR = 3_600_000 * 1000;
 const BYTES_PER_MB = 1e6;
 
 type Kind = Exclude<keyof QuotaChange, 'weight' | 'priority'>;
-/** How people name what there is a limit of, and the option of `nbos quota` for it. */
+/** For each quota: its name in messages, and its option in `nbos quota`. */
 const WORDS: { readonly [K in Kind]: readonly [what: string, option: string] } = {
   kernels: ['kernels', 'kernels'],
   gpus: ['GPUs in all kernels', 'gpus'],
@@ -27,56 +27,61 @@ const WORDS: { readonly [K in Kind]: readonly [what: string, option: string] } =
 };
 
 const MOST = z.number().min(0).optional();
+const OWN = z.object({
+  kernels: MOST,
+  gpus: MOST,
+  gpuHours: MOST,
+  stateMb: MOST,
+  weight: z.number().positive().optional(),
+  priority: z.number().optional(),
+});
+/** Versions up to 0.2.0 wrote a text as the usage of a user named `constructor`. */
+const USED = z.number().or(z.string().transform(() => 0));
 const STORED = z.object({
   v: z.literal(1),
-  /** limits of single users */
-  own: z.record(
-    z.string(),
-    z.object({
-      kernels: MOST,
-      gpus: MOST,
-      gpuHours: MOST,
-      stateMb: MOST,
-      weight: z.number().positive().optional(),
-      priority: z.number().optional(),
-    }),
-  ),
+  /** per-user overrides */
+  own: z.record(z.string(), OWN),
   /** thousandths of a GPU × ms, by day since the epoch and user */
-  days: z.record(z.string(), z.record(z.string(), z.number())),
+  days: z.record(z.string(), z.record(z.string(), USED)),
 });
 type Stored = z.infer<typeof STORED>;
 
 export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'> {
-  /** undefined: nothing outlives this gateway */
+  /** undefined: quotas and usage are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
 }
 
 /**
- * How much each user may have, and has. A new kernel is refused when its user would have too much
- * with it, and a cell that takes GPUs when its user's hours are used up. Nothing that runs ends.
+ * Tracks usage and enforces per-user quotas. A new kernel is refused if it would exceed a quota,
+ * and a GPU cell if its user's GPU-hours are used up. Core enforces the limit on the GPUs that
+ * cells hold at once. Running work is never stopped.
  */
 export class Quotas {
   readonly #options: QuotasOptions;
-  readonly #stored: Stored;
+  /** The fields of STORED, as maps: an object would already have a user named `constructor`. */
+  readonly #own: Map<string, z.infer<typeof OWN>>;
+  readonly #days = new Map<number, Map<string, number>>();
   readonly #history: UsageHistory;
-  /** users whose share core has been told */
+  /** users whose weight and priority were sent to core */
   readonly #shared = new Set<string>();
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
 
   constructor(options: QuotasOptions) {
     this.#options = options;
-    this.#stored = options.file?.read() ?? { v: 1, own: {}, days: {} };
+    const stored = options.file?.read();
+    this.#own = new Map(Object.entries(stored?.own ?? {}));
+    for (const [day, users] of Object.entries(stored?.days ?? {}))
+      this.#days.set(Number(day), new Map(Object.entries(users)));
     this.#history = options.history ?? new UsageHistory();
-    // Earlier versions kept a week.
+    // Import the week of usage that earlier versions stored.
     if (this.#history.isNew)
-      for (const [day, users] of Object.entries(this.#stored.days))
-        for (const [user, used] of Object.entries(users))
-          this.#history.add(user, Number(day) * DAY_MS, used / 1e6);
+      for (const [day, users] of this.#days)
+        for (const [user, used] of users) this.#history.add(user, day * DAY_MS, used / 1e6);
   }
 
-  /** To be told of every event of core. */
+  /** Must be called after every event of core. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
     const { containers } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept') this.#look(containers.get(event.container)?.session ?? -1);
@@ -92,9 +97,21 @@ export class Quotas {
     const { state } = this.#options.loop.core;
     const booked = state.sessions[session];
     if (booked === undefined) return 0;
-    const cell = state.executions.slots[booked.active];
-    const isRunning = cell?.state === 'running' || cell?.state === 'suspending';
-    return (isRunning ? cell.need.gpuMillis : 0) + 1000 * heldGpus(state, booked);
+    return this.#cellGpuMillis(session) + 1000 * heldGpus(state, booked);
+  }
+
+  #cellGpuMillis(session: number): number {
+    const { sessions, executions } = this.#options.loop.core.state;
+    const cell = executions.slots[sessions[session]?.active ?? -1];
+    return cell?.state === 'running' || cell?.state === 'suspending' ? cell.need.gpuMillis : 0;
+  }
+
+  /** The GPUs that the user's kernels were started with. */
+  #startedGpuMillis(name: string): number {
+    let sum = 0;
+    for (const { meta, isKept } of this.#options.table)
+      if (meta.userId === name && !isKept) sum += meta.need.gpuMillis;
+    return sum;
   }
 
   #look(session: number): void {
@@ -110,27 +127,30 @@ export class Quotas {
     const held = this.#held.get(session);
     if (held === undefined) return;
     const now = Date.now();
-    const day = (this.#stored.days[String(Math.floor(now / DAY_MS))] ??= {});
-    day[held.user] = (day[held.user] ?? 0) + Math.max(0, now - held.since) * held.gpuMillis;
+    const day = Math.floor(now / DAY_MS);
+    const users = this.#days.get(day) ?? new Map<string, number>();
+    const used = Math.max(0, now - held.since) * held.gpuMillis;
+    this.#days.set(day, users.set(held.user, (users.get(held.user) ?? 0) + used));
     this.#history.count(held.user, held.gpuMillis / 1000, held.since, now);
     held.since = now;
   }
 
-  /** Who has used what, up to this moment. */
+  /** The usage history, brought up to date. */
   history(): Pick<UsageHistory, 'between' | 'sinceStart'> {
     for (const session of this.#held.keys()) this.#count(session);
     return this.#history;
   }
 
-  /** Writes down what has been used until now. */
+  /** Persists quotas and usage up to now. A failure is logged. */
   save(): void {
     for (const session of this.#held.keys()) this.#count(session);
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
-    for (const day of Object.keys(this.#stored.days))
-      if (Number(day) < first) delete this.#stored.days[day];
+    for (const day of this.#days.keys()) if (day < first) this.#days.delete(day);
+    const own = Object.fromEntries(this.#own);
+    const days = [...this.#days].map(([day, users]) => [day, Object.fromEntries(users)]);
     try {
       this.#history.save();
-      this.#options.file?.write(this.#stored);
+      this.#options.file?.write({ v: 1, own, days: Object.fromEntries(days) });
     } catch (error) {
       this.#options.log.warn({ err: error }, 'quotas and usage were not written down');
     }
@@ -138,13 +158,14 @@ export class Quotas {
 
   usageOf(name: string): UserUsage {
     const { table, limits } = this.#options;
-    const own = this.#stored.own[name] ?? {};
+    const own = this.#own.get(name) ?? {};
     const kernels = [...table].filter(({ meta, isKept }) => meta.userId === name && !isKept);
     for (const session of this.#held.keys()) this.#count(session);
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
-    const days = Object.entries(this.#stored.days).filter(([day]) => Number(day) >= first);
-    const gpuMs = days.reduce((sum, [, users]) => sum + (users[name] ?? 0), 0);
-    const gpuMillis = kernels.reduce((sum, { meta }) => sum + meta.need.gpuMillis, 0);
+    const days = [...this.#days].filter(([day]) => day >= first);
+    const gpuMs = days.reduce((sum, [, users]) => sum + (users.get(name) ?? 0), 0);
+    const ofCells = kernels.reduce((sum, { session }) => sum + this.#cellGpuMillis(session), 0);
+    const gpuMillis = Math.max(this.#startedGpuMillis(name), ofCells);
     const bytes = kernels.reduce((sum, { stateBytes }) => sum + stateBytes, 0);
     return {
       name,
@@ -161,11 +182,11 @@ export class Quotas {
     const of = (numbers: Readonly<Record<string, number>>): number | undefined =>
       Object.hasOwn(numbers, name) ? numbers[name] : undefined;
     const { weight = of(userWeights) ?? 1, priority = of(userPriorities) ?? 0 } =
-      this.#stored.own[name] ?? {};
+      this.#own.get(name) ?? {};
     return { weight, priority };
   }
 
-  /** Tells core a user's weight and priority; the first time also what earlier gateways counted. */
+  /** Tells core a user's weight and priority, and the first time also the stored recent usage. */
   tellShare(name: string, isChanged = false): void {
     const { loop, table } = this.#options;
     const isKnown = this.#shared.has(name);
@@ -180,47 +201,61 @@ export class Quotas {
     });
   }
 
-  /** Usage is kept by the day, so it is taken as spread evenly over each. */
+  /** Tells core the limit on GPUs for each kernel whose limit has changed; of one user, or of all. */
+  tellGpuLimits(name?: string): void {
+    const { loop, table, limits } = this.#options;
+    for (const { session, meta } of table) {
+      if (name !== undefined && meta.userId !== name) continue;
+      const booked = loop.core.state.sessions[session];
+      const gpuMillis = Math.ceil(1000 * (this.#own.get(meta.userId)?.gpus ?? limits.gpusPerUser));
+      if (booked === undefined || gpuMillis === (booked.quota?.gpuMillis ?? 0)) continue;
+      const user = table.numberOfUser(meta.userId);
+      loop.post({ kind: 'session-limited', session, user, gpuMillis });
+    }
+  }
+
+  /** A user's decayed recent usage. Daily totals are treated as spread evenly over the day. */
   #lately(name: string): number {
     const { usageMemoryMs } = this.#options.loop.core.state.config;
     const now = Date.now();
     let lately = 0;
-    for (const [day, users] of Object.entries(this.#stored.days)) {
-      const from = Number(day) * DAY_MS;
+    for (const [day, users] of this.#days) {
+      const from = day * DAY_MS;
       const to = Math.min(now, from + DAY_MS);
-      if (to <= from || !Object.hasOwn(users, name)) continue;
+      if (to <= from || !users.has(name)) continue;
       const part = keptAfter(now - to, usageMemoryMs) - keptAfter(now - from, usageMemoryMs);
-      lately += (users[name]! / (to - from)) * part;
+      lately += (users.get(name)! / (to - from)) * part;
     }
     return Math.round(lately);
   }
 
-  /** New limits for one user. */
   set(name: string, change: QuotaChange): UserUsage {
-    const own = { ...this.#stored.own[name] };
+    const own = { ...this.#own.get(name) };
     for (const kind of Object.keys(change) as (keyof QuotaChange)[]) {
       const most = change[kind] ?? null;
       if (most === null) delete own[kind];
       else own[kind] = most;
     }
-    this.#stored.own[name] = own;
+    this.#own.set(name, own);
     this.tellShare(name, true);
+    this.tellGpuLimits(name);
     this.save();
     return this.usageOf(name);
   }
 
-  /** @throws NbosError quota when the user would have too much with this kernel */
+  /** @throws NbosError quota if this kernel would put its user over a quota */
   admit({ userId, need }: KernelMeta): void {
     const usage = this.usageOf(userId);
     const gpus = need.gpuMillis / 1000;
     refuse(usage, 'kernels', 1);
     refuse(usage, 'stateMb', 0);
     if (gpus === 0) return;
-    refuse(usage, 'gpus', gpus);
+    const started = { ...usage.gpus, used: this.#startedGpuMillis(userId) / 1000 };
+    refuse({ ...usage, gpus: started }, 'gpus', gpus);
     refuse(usage, 'gpuHours', 0);
   }
 
-  /** Why a cell that takes so many GPUs is not run; '' when it is. */
+  /** Why the user's quotas refuse a cell with this GPU need; '' if they allow it. */
   whyNot(user: string, gpuMillis: number): string {
     if (gpuMillis === 0) return '';
     const { gpus, gpuHours } = this.usageOf(user);
@@ -233,7 +268,7 @@ export class Quotas {
   }
 }
 
-/** @throws NbosError quota when `more` is too much, or all is used up already */
+/** @throws NbosError quota if adding `more` exceeds the quota, or it is already used up */
 function refuse(usage: UserUsage, kind: Kind, more: number): void {
   const { used, most } = usage[kind];
   if (most === 0 || (more === 0 ? used < most : used + more <= most)) return;
@@ -250,7 +285,7 @@ function hint(user: string, kind: Kind): string {
   return `An administrator can change that: nbos quota ${user} --${WORDS[kind][1]} N.`;
 }
 
-/** Limits and use of all users. Without the file all users have what the options say. */
+/** The file of per-user quotas and usage. Without it, all users have the default limits. */
 export function quotasFile(folder: string, log: Logger): StateFile<Stored> {
   return stateFile(join(folder, 'quotas.json'), STORED, (fields) =>
     log.error(fields, 'quotas of users are not known'),

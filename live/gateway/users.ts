@@ -9,90 +9,98 @@ import { writeWhole } from '../write-whole.ts';
 import { exposed } from './exposed.ts';
 import { HTTP_LIMITS } from './http/limits.ts';
 import type { User } from './kernels/service.ts';
+import {
+  KNOWN_USER,
+  type KnownUser,
+  type Subject,
+  withLogin,
+  withMerged,
+  withUser,
+} from './people.ts';
 import { checkName } from './user-names.ts';
 
-const TOKENS_FORMAT = 1;
+/** Version 1 had no `people`, and kept the provider's account id in the record of a login. */
+const TOKENS_FORMAT = 2;
 const TOKEN_BYTES = 24;
-/** user of the first token */
+/** name of the first admin */
 export const FIRST_USER = 'admin';
-/** Tokens of this length cannot be found out by trying, however fast. */
+/** Tokens of at least this length are safe from brute force. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
-/** Labels of the records of users for whom another service vouches, see `vouched`. */
+/** Labels of logins authenticated by an external service; see `vouched`. */
 const VOUCHERS: readonly string[] = ['jupyterhub', 'openid'];
 const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})$/;
 
 interface StoredToken {
   user: string;
-  /** tells the tokens of one user apart; left out: the first one */
+  /** distinguishes a user's tokens; omitted for the first token */
   label?: string;
   admin: boolean;
   createdAt: string;
-  /** left out: it has no end */
+  /** expiry time; omitted if the token never expires */
   endsAt?: string;
   /** hex HMAC-SHA256 of the token under the file's salt */
   hash: string;
-  /** the same of the secret path that stands for the token */
+  /** likewise, the hash of the token's secret path */
   path: string;
-  /** of a user for whom a provider vouches: the account that has this name */
-  subject?: Subject;
+  /** for an OpenID login: when the provider last confirmed the account */
+  confirmedAt?: string;
 }
 
-/** A provider's lasting id of a person. Some give each client other ids for the same people. */
-export interface Subject {
-  issuer: string;
-  client: string;
-  id: string;
-}
-
-/** What a token, a secret path or a cookie opens. */
+/** The result of authenticating with a token, a secret path or a cookie. */
 export interface Pass {
   user: User;
   /** which of the user's tokens it is, see `StoredToken` */
   label: string;
-  /** ms since the epoch */
+  /** expiry time, in ms since the epoch */
   endsAt: number;
-  /** somebody could find it out by trying */
+  /** the token is short enough to be guessed */
   isGuessable: boolean;
 }
 
-interface TokensFile {
+interface Records {
+  tokens: readonly StoredToken[];
+  people: readonly KnownUser[];
+}
+
+interface TokensFile extends Records {
   v: number;
   salt: string;
-  tokens: StoredToken[];
 }
 
 /**
- * Who may use the gateway: tokens.json in the folder of keys, readable by its owner only, holds
- * hashes. Next to it, `admin.token` keeps the first admin's token itself, so that a system that is
- * started again shows the same one. The gateway is the only writer.
+ * The gateway's users and their tokens. tokens.json in the keys folder, readable only by its owner,
+ * holds the hashes. `admin.token` next to it holds the first admin's token in clear, so that a
+ * restarted system prints the same token. The gateway is the only writer.
  */
 export class Users {
   readonly #file: string;
   readonly #salt: string;
   readonly #settings: UsersSettings;
-  #tokens: StoredToken[];
-  /** the last change is in the file, or has failed */
+  #tokens: readonly StoredToken[];
+  #people: readonly KnownUser[];
+  /** serializes changes to the file */
   readonly #inTurn = pLimit(1);
 
   constructor(file: string, stored: TokensFile, settings: UsersSettings) {
     this.#file = file;
     this.#salt = stored.salt;
     this.#tokens = stored.tokens;
+    this.#people = stored.people;
     this.#settings = settings;
   }
 
-  /** Whose token this is; compares with every token, in constant time each. */
+  /** Authenticates a token. Compares it with every stored token, each in constant time. */
   withToken(token: string): Pass | undefined {
     return this.#find('hash', token);
   }
 
-  /** Whose secret path this is, see `pathSecret`. */
+  /** Authenticates a secret path; see `pathSecret`. */
   withPath(secret: string): Pass | undefined {
     return this.#find('path', secret);
   }
 
-  /** Whose cookie this is, see `cookieFor`. */
+  /** Authenticates a cookie; see `cookieFor`. */
   withCookie(cookie: string): Pass | undefined {
     const [, user = '', endsAt = '', code = ''] = COOKIE.exec(cookie) ?? [];
     if (code === '') return undefined;
@@ -105,7 +113,7 @@ export class Users {
     return { ...pass, endsAt: Math.min(pass.endsAt, Number(endsAt)), isGuessable: false };
   }
 
-  /** What a browser keeps in place of a token. It ends with that token, or after `cookieMs`. */
+  /** A signed cookie that stands in for a token. It expires with the token, or after `cookieMs`. */
   cookieFor({ user, label, endsAt }: Pass, cookieMs = HTTP_LIMITS.cookieMs): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
     const until = Math.min(endsAt, Date.now() + cookieMs);
@@ -137,24 +145,59 @@ export class Users {
     return this.#tokens.map(recordOf);
   }
 
+  /** Resolves an alias: returns whichever of NAME and NAME@domain was registered first. */
+  nameFor(name: string): string {
+    const twin = this.#settings.twinOf(name);
+    return twin !== undefined && !this.known(name) && this.known(twin) ? twin : name;
+  }
+
+  /** Removed users are known too, until their name is released. */
+  known(name: string): KnownUser | undefined {
+    return this.#people.find((each) => each.name === name);
+  }
+
+  /** True if the user has left: removed, and not only to replace a token. */
+  hasLeft(name: string): boolean {
+    return this.known(name)?.removed?.keptKernels === false;
+  }
+
+  /** Pairs of NAME@domain and NAME that are still two users, as they were before 0.3.0. */
+  twins(): [long: string, short: string][] {
+    return this.#people.flatMap(({ name }): [string, string][] => {
+      const twin = this.#settings.twinOf(name);
+      return twin !== undefined && twin.length < name.length && this.known(twin)
+        ? [[name, twin]]
+        : [];
+    });
+  }
+
+  /** When the provider last confirmed the user's login, in ms since the epoch; 0 if never. */
+  confirmedAt(name: string, by: string): number {
+    const { confirmedAt } = this.#tokens.find((each) => isToken(each, name, by)) ?? {};
+    return confirmedAt === undefined ? 0 : Date.parse(confirmedAt);
+  }
+
   /**
-   * A new user, or a new token for one: a further one under another label, or in place of one that
-   * has ended.
-   * @throws NbosError user-exists, users-exposed, request-invalid for a name that is none
+   * Creates a token, and the user if needed. An existing user needs a new label, unless the token
+   * with that label has expired. A removed user is readmitted, unless the request is the user's own
+   * (`isOwn`).
+   * @throws NbosError user-exists, user-unknown, users-exposed, request-invalid for a bad name
    */
   async add(
-    name: string,
+    asked: string,
     admin: boolean,
     days = HTTP_LIMITS.tokenDays,
     label = '',
+    isOwn = false,
   ): Promise<TokenRecord & { token: string }> {
-    checkName(name);
+    checkName(asked);
     if (VOUCHERS.includes(label))
       throw new NbosError('request-invalid', `the label ${label} is for those who sign in there`);
     const token = newToken();
-    const own = storedToken(this.#salt, name, admin, token, endAfter(days));
-    const stored = label === '' ? own : { ...own, label };
-    await this.#change((tokens) => {
+    let stored!: StoredToken;
+    await this.#change(({ tokens, people }) => {
+      const name = this.nameFor(asked);
+      if (isOwn && !this.has(name)) throw new NbosError('user-unknown', `${name} was removed`);
       const known = tokens.find((each) => isToken(each, name, label));
       if (known !== undefined && this.#passOf(known).endsAt > Date.now())
         throw new NbosError(
@@ -162,96 +205,155 @@ export class Users {
           `${name} has a token already${label === '' ? '' : ` that is called ${label}`}`,
           'Remove it first, or give the new one a --label of its own.',
         );
-      if (!this.#settings.maySeveral && name !== FIRST_USER) throw exposed([name]);
-      return [...tokens.filter((each) => each !== known), stored];
+      const plainHosts = this.#settings.plainHosts();
+      if ((!this.#settings.maySeveral || plainHosts.length > 0) && name !== FIRST_USER)
+        throw exposed([name], plainHosts);
+      const own = storedToken(this.#salt, name, admin, token, endAfter(days));
+      stored = label === '' ? own : { ...own, label };
+      return {
+        tokens: [...tokens.filter((each) => each !== known), stored],
+        people: withUser(people, name, ({ logins }) => ({ name, logins })),
+      };
     });
     return { ...recordOf(stored), token };
   }
 
   /**
-   * A user for whom another service vouches, for at least half of `days` from now on. The record is
-   * that of a token that nobody has: so the name is known, has limits and may have cookies.
-   * Addresses are given to other people in time, so a name stays with its first `subject`.
-   * @throws NbosError request-invalid for a name that may not come this way
+   * Records a login authenticated by an external service, valid for at least half of `days`. It is
+   * stored as a token that nobody holds, so that the user has quotas and cookies like any other.
+   * Email addresses get reassigned, so a name stays bound to its first `subject`.
+   * @throws NbosError request-invalid if the name may not log in this way
    */
   async vouched(
-    name: string,
+    told: string,
     admin: boolean,
     by: string,
     days: number,
     subject?: Subject,
   ): Promise<Pass> {
-    checkName(name);
-    if (name === FIRST_USER)
+    checkName(told);
+    if (told === FIRST_USER)
       throw new NbosError(
         'request-invalid',
-        `${name} is whom this system belongs to, and comes in with its own token only`,
+        `${told} is whom this system belongs to, and comes in with its own token only`,
         'Use another account, or the token that nbos up printed.',
       );
-    const find = () => this.#tokens.find((each) => isToken(each, name, by));
-    const known = find();
-    const isDue = !known || this.#passOf(known).endsAt < Date.now() + (days * DAY_MS) / 2;
-    if (isDue || known.admin !== admin || subject !== undefined)
-      await this.#change((tokens) => {
-        const before = find() ?? storedToken(this.#salt, name, admin, newToken());
-        if (areTwoPeople(before.subject, subject))
-          throw new NbosError(
-            'request-invalid',
-            `the name ${name} belongs to another account of this provider`,
-            `If both are yours, an administrator runs: nbos token remove ${name} --label ${by}`,
-          );
-        const record = {
-          ...before,
-          label: by,
-          admin,
-          endsAt: endAfter(days),
-          ...(subject && { subject }),
+    const find = (name: string) => this.#tokens.find((each) => isToken(each, name, by));
+    let record = find(this.nameFor(told));
+    const isDue = !record || this.#passOf(record).endsAt < Date.now() + (days * DAY_MS) / 2;
+    if (isDue || record?.admin !== admin || subject !== undefined)
+      await this.#change(({ tokens, people }) => {
+        const name = this.nameFor(told);
+        const before = find(name) ?? storedToken(this.#salt, name, admin, newToken());
+        const confirmed = subject && { confirmedAt: new Date().toISOString() };
+        record = { ...before, label: by, admin, endsAt: endAfter(days), ...confirmed };
+        return {
+          tokens: [...tokens.filter((each) => each !== before), record],
+          people: withLogin(people, name, subject),
         };
-        return [...tokens.filter((each) => each !== before), record];
       });
-    return this.#passOf(find()!);
+    return this.#passOf(record!);
+  }
+
+  /** Invalidates a login's cookies in all browsers by replacing the hash that signs them. */
+  async signOut(name: string, by: string): Promise<void> {
+    const { hash } = storedToken(this.#salt, name, false, newToken());
+    await this.#change(({ tokens, people }) => ({
+      tokens: tokens.map((each) => (isToken(each, name, by) ? { ...each, hash } : each)),
+      people,
+    }));
   }
 
   /**
-   * Takes back the token with this label; without a label all of the user's.
+   * Revokes the token with this label. Without a label, removes the user; see `close`.
    * @throws NbosError user-unknown, request-invalid for the first admin
    */
   async remove(name: string, label?: string): Promise<void> {
-    if (name === FIRST_USER && !label)
-      throw new NbosError(
-        'request-invalid',
-        `${name} is whom this system belongs to`,
-        'To change its token, start the gateway with another NBOS_TOKEN.',
-      );
-    await this.#change((tokens) => {
-      const left = tokens.filter((each) =>
-        label === undefined ? each.user !== name : !isToken(each, name, label),
-      );
-      if (left.length < tokens.length) return left;
-      const which = label === undefined ? '' : ` that is called "${label}"`;
-      const list = 'nbos token list shows who has one.';
-      throw new NbosError('user-unknown', `${name} has no token${which}`, list);
+    if (label === '') refuseFirstUser(name);
+    const isMeant = (each: StoredToken): boolean =>
+      label === undefined ? each.user === name : isToken(each, name, label);
+    if (!this.#tokens.some(isMeant)) throw noToken(name, label);
+    if (label === undefined) return this.close(name, false);
+    await this.#change(({ tokens, people }) => ({
+      tokens: tokens.filter((each) => !isMeant(each)),
+      people,
+    }));
+  }
+
+  /**
+   * Revokes all tokens and logins of a user, and refuses further logins under the name. A user who
+   * has a login and `keptKernels` may log in again.
+   * @throws NbosError request-invalid for the first admin
+   */
+  async close(name: string, keptKernels: boolean): Promise<void> {
+    refuseFirstUser(name);
+    await this.#change(({ tokens, people }) => {
+      const hasLogin = VOUCHERS.some((by) => tokens.some((each) => isToken(each, name, by)));
+      const isOpen = keptKernels && (hasLogin || this.hasLeft(name));
+      const removed = { at: new Date().toISOString(), keptKernels };
+      return {
+        tokens: tokens.filter(({ user }) => user !== name),
+        people: isOpen ? people : withUser(people, name, (known) => ({ ...known, removed })),
+      };
     });
   }
 
-  /** One change after the other, each of what the one before has left in the file. */
-  #change(change: (tokens: readonly StoredToken[]) => StoredToken[]): Promise<void> {
+  /** Forgets a user, so that anybody may get the name. */
+  async release(name: string): Promise<void> {
+    await this.#change(({ tokens, people }) => ({
+      tokens: tokens.filter(({ user }) => user !== name),
+      people: people.filter((each) => each.name !== name),
+    }));
+  }
+
+  /** Moves the tokens of `from` to `to`. On a label conflict, appends `from` to the label. */
+  async merge(from: string, to: string): Promise<void> {
+    await this.#change(({ tokens, people }) => ({
+      tokens: tokens.flatMap((each) => {
+        const { user, label = '' } = each;
+        if (user !== from) return [each];
+        if (!tokens.some((other) => isToken(other, to, label))) return [{ ...each, user: to }];
+        if (VOUCHERS.includes(label)) return [];
+        return [{ ...each, user: to, label: `${label} ${from}`.trim() }];
+      }),
+      people: withMerged(people, from, to),
+    }));
+  }
+
+  /** Applies changes one at a time. A change takes effect only once it is written to the file. */
+  #change(change: (records: Records) => Records): Promise<void> {
     return this.#inTurn(async () => {
-      const tokens = change(this.#tokens);
-      if (tokens.length > Math.max(this.#settings.mostTokens, this.#tokens.length))
+      const { tokens, people } = change({ tokens: this.#tokens, people: this.#people });
+      const { mostTokens, mostUsers } = this.#settings;
+      if (tokens.length > Math.max(mostTokens, this.#tokens.length))
         throw new NbosError(
           'request-invalid',
           `there are ${this.#tokens.length} tokens already`,
           'Remove some, or raise mostTokens.',
         );
-      await write(this.#file, fileText({ v: TOKENS_FORMAT, salt: this.#salt, tokens }));
-      this.#tokens = tokens;
+      if (people.length > Math.max(mostUsers, this.#people.length))
+        throw new NbosError(
+          'request-invalid',
+          `there are ${this.#people.length} users already, including removed ones`,
+          'Free some names with nbos token release, or raise mostUsers.',
+        );
+      await write(this.#file, fileText({ v: TOKENS_FORMAT, salt: this.#salt, tokens, people }));
+      [this.#tokens, this.#people] = [tokens, people];
     });
   }
 }
 
-interface UsersSettings {
-  /** hosts keep their kernels apart, or all users trust each other */
+/** What the rest of the gateway knows about users. */
+export interface UsersSite {
+  /** The other name of the same person, if there is one: NAME for NAME@domain, and the reverse. */
+  twinOf: (name: string) => string | undefined;
+  /** Connected hosts that run all kernels under one Unix account. Empty if users are trusted. */
+  plainHosts: () => readonly string[];
+  mostUsers: number;
+}
+
+interface UsersSettings extends UsersSite {
+  /** several users are allowed: hosts isolate kernels, or all users trust each other */
   maySeveral: boolean;
   /** the first admin's token was chosen by a person, and is short */
   isGuessable: boolean;
@@ -259,8 +361,8 @@ interface UsersSettings {
 }
 
 /**
- * Opens the tokens of a data directory, or makes the first one. `token` (of NBOS_TOKEN) becomes the
- * first admin's. `adminToken` is what that admin's clients use.
+ * Loads the tokens of a data directory, creating the first admin's if needed. `token` (from
+ * NBOS_TOKEN) replaces the first admin's token. Returns the one in force as `adminToken`.
  * @throws NbosError file-corrupt, format-version, file-unwritable, request-invalid, users-exposed
  */
 export async function openUsers(
@@ -268,6 +370,7 @@ export async function openUsers(
   token = '',
   maySeveral = true,
   mostTokens = HTTP_LIMITS.mostTokens,
+  site: Partial<UsersSite> = {},
 ): Promise<{ users: Users; adminToken: string }> {
   if (token !== '' && !/^[\x21-\x7e]{8,256}$/.test(token))
     throw new NbosError(
@@ -281,6 +384,7 @@ export async function openUsers(
     v: TOKENS_FORMAT,
     salt: randomBytes(16).toString('hex'),
     tokens: [],
+    people: [{ name: FIRST_USER, logins: [] }],
   };
   const tokenFile = join(keys, 'admin.token');
   const kept = await readFile(tokenFile, 'utf8').catch(() => '');
@@ -298,17 +402,38 @@ export async function openUsers(
   }
   if (kept.trim() !== adminToken) await write(tokenFile, `${adminToken}\n`);
   const isGuessable = adminToken.length < SAFE_CHARS;
-  return { users: new Users(file, stored, { maySeveral, isGuessable, mostTokens }), adminToken };
+  const {
+    twinOf = () => undefined,
+    plainHosts = () => [],
+    mostUsers = HTTP_LIMITS.mostUsers,
+  } = site;
+  const settings = { maySeveral, isGuessable, mostTokens, twinOf, plainHosts, mostUsers };
+  return { users: new Users(file, stored, settings), adminToken };
 }
 
-/** The pass is that of a sign-in elsewhere, see `Users.vouched`. */
-export function isVouched({ label }: Pass): boolean {
+/** Names of the users who have a token or a login in the text of a tokens.json. */
+export function usersIn(file: string, text: string): string[] {
+  return [...new Set(parseTokens(file, text).tokens.map(({ user }) => user))].sort();
+}
+
+export function noToken(name: string, label?: string): NbosError {
+  const which = label === undefined ? '' : ` that is called "${label}"`;
+  const list = 'nbos token list shows who has one.';
+  return new NbosError('user-unknown', `${name} has no token${which}`, list);
+}
+
+function refuseFirstUser(name: string): void {
+  if (name !== FIRST_USER) return;
+  throw new NbosError(
+    'request-invalid',
+    `${name} is whom this system belongs to`,
+    'To change its token, start the gateway with another NBOS_TOKEN.',
+  );
+}
+
+/** Whether the pass comes from an external login; see `Users.vouched`. */
+export function isVouched({ label }: Pick<Pass, 'label'>): boolean {
   return VOUCHERS.includes(label);
-}
-
-function areTwoPeople(a: Subject | undefined, b: Subject | undefined): boolean {
-  if (a === undefined || b === undefined) return false;
-  return a.issuer === b.issuer && a.client === b.client && a.id !== b.id;
 }
 
 function isToken({ user, label = '' }: StoredToken, name: string, wanted: string): boolean {
@@ -319,7 +444,7 @@ function endAfter(days: number): string {
   return new Date(Date.now() + days * DAY_MS).toISOString();
 }
 
-/** Headers take ASCII only. */
+/** Encodes a user name for a cookie, because HTTP headers allow only ASCII. */
 function inCookie(name: string): string {
   return encodeURIComponent(name).replaceAll('%40', '@');
 }
@@ -329,8 +454,8 @@ function cookieCode({ user, hash }: StoredToken, endsAt: number): Buffer {
 }
 
 /**
- * The lower-case path that stands for a token in `http://HOST/t/SECRET/`, for clients that cannot
- * send it otherwise. The token cannot be told from it.
+ * The lower-case SECRET of `http://HOST/t/SECRET/`, which stands in for a token in clients that
+ * cannot send one. The token cannot be derived from it.
  */
 export function pathSecret(token: string): string {
   return createHash('sha256').update(`nbos path ${token}`).digest('hex').slice(0, 40);
@@ -378,6 +503,10 @@ async function readTokens(file: string): Promise<TokensFile | undefined> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw new NbosError('file-not-found', `${file} cannot be read: ${(error as Error).message}`);
   }
+  return parseTokens(file, text);
+}
+
+function parseTokens(file: string, text: string): TokensFile {
   const parsed = parseStored(file, text, TOKENS_FORMAT);
   if (!isTokensFile(parsed))
     throw new NbosError(
@@ -385,7 +514,18 @@ async function readTokens(file: string): Promise<TokensFile | undefined> {
       `${file} is no list of tokens`,
       'Delete it to start with the admin alone; others get new tokens by nbos token add.',
     );
-  return parsed;
+  return parsed.people === undefined ? fromVersion1(parsed) : parsed;
+}
+
+function fromVersion1({ salt, tokens: stored }: TokensFile): TokensFile {
+  const people = new Map<string, KnownUser>();
+  const tokens = stored.map(({ subject, ...token }: StoredToken & { subject?: Subject }) => {
+    const { user: name } = token;
+    const logins = [...(people.get(name)?.logins ?? []), ...(subject ? [subject] : [])];
+    people.set(name, { name, logins });
+    return token;
+  });
+  return { v: TOKENS_FORMAT, salt, tokens, people: [...people.values()] };
 }
 
 function isTokensFile(value: unknown): value is TokensFile {
@@ -393,6 +533,7 @@ function isTokensFile(value: unknown): value is TokensFile {
   const hex = (text: unknown): boolean => typeof text === 'string' && /^[0-9a-f]{64}$/.test(text);
   return (
     typeof file?.salt === 'string' &&
+    KNOWN_USER.array().optional().safeParse(file.people).success &&
     Array.isArray(file.tokens) &&
     file.tokens.every(
       (each) =>

@@ -1,8 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
 
 /**
- * What a kernel's process gets from its site. An agent asks the gateway before each start, so no
- * grant is in a log or on a host's disk, and a right that was withdrawn ends with the process.
+ * The rights and secrets that the site gives a kernel's process. An agent requests the grant before
+ * each start, so it is never in a log or on a host's disk, and a withdrawn right ends with the
+ * process.
  */
 export interface Grant extends Rights {
   /** environment variables of the user, by name */
@@ -15,6 +16,8 @@ export interface Rights {
   /** left out: the host's own image and limits */
   container?: ContainerChoice;
   datasets?: readonly Dataset[];
+  /** Without accounts: the Unix user that owns the folders and files which the gateway creates. */
+  gatewayUser?: { uid: number; gid: number };
 }
 
 /** The Unix user that somebody's kernels and files belong to. */
@@ -23,9 +26,9 @@ export interface Account {
   uid: number;
   gid: number;
   groups: readonly number[];
-  /** name of its folder at the top of the workspace, '' for none */
+  /** path of its directory in the workspace, such as `ann` or `physics/eve`; '' for none */
   folder: string;
-  /** its home directory in the system's directory, '' where that is not known */
+  /** its home directory according to the system; '' if unknown */
   home: string;
 }
 
@@ -44,7 +47,7 @@ export interface Dataset {
   variable?: string;
 }
 
-/** For whom an agent wants a grant. */
+/** An agent's request for a grant. */
 export interface GrantWish {
   user: string;
   spec: string;
@@ -63,16 +66,19 @@ export interface HostEnvironment {
   prewarm: number;
 }
 
-/** No setting admits a lower uid. */
+/** The lower bound of `accounts.minUid`. */
 export const LOWEST_UID = 100;
-/** Docker takes no higher id. */
+/** The highest id that Docker accepts. */
 export const HIGHEST_ID = 2 ** 31 - 1;
 export const VARIABLE_NAME = /^[A-Za-z_]\w{0,127}$/;
 /** Variables that only NotebookOS sets: they decide what runs, or which GPUs are seen. */
 export const RESERVED_VARIABLES =
   /^(NBOS_|LD_PRELOAD$|LD_AUDIT$|DYLD_INSERT|JPY_|CUDA_VISIBLE_DEVICES$|PYTHONHASHSEED$)/;
 
-/** The last check of whoever is about to become this account. @throws NbosError account-refused */
+/**
+ * A final check before switching to an account: refuses system uids and root's group.
+ * @throws NbosError account-refused
+ */
 export function refuseRoot({ name, uid, gid, groups }: Account, minUid = LOWEST_UID): void {
   const isId = (id: number): boolean => Number.isInteger(id) && id >= 1 && id <= HIGHEST_ID;
   if (uid >= minUid && [uid, gid, ...groups].every(isId)) return;

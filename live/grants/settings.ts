@@ -9,7 +9,7 @@ const TEXT = z.string().regex(/^[^\0]+$/, 'expected a text that is not empty');
 const NAME = z
   .string()
   .regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/, 'expected a name of a-z, 0-9, "_", "." and "-"');
-/** Also the name of a folder, and a word on the command line of `getent`. */
+/** Restrictive, because the name is also a folder name and an argument of `getent`. */
 export const ACCOUNT_NAME = /^[^\s\0/\\:.-][^\s\0/\\:]{0,254}$/;
 const ACCOUNT = z.string().regex(ACCOUNT_NAME, 'expected the name of a Unix account');
 const VARIABLE = z
@@ -53,6 +53,10 @@ export const ACCOUNTS = z.strictObject({
     .array(ID)
     .default([100])
     .describe('gids below `minGid` that users keep (default: 100, `users`)'),
+  allowNologin: z
+    .boolean()
+    .optional()
+    .describe('admit accounts whose shell is `nologin` or `false`'),
   gatewayUser: ACCOUNT.optional().describe(
     'whom the gateway runs as (default `nbos`, else `nobody`)',
   ),

@@ -18,8 +18,12 @@ image:
 
 # containers: each kernel in a container of its own. This needs a privileged sidecar on GPU nodes.
 # processes: kernels are processes of the agent's pod, without any privilege. They can reach each
-# other's files, so that one installation is for one team.
+# other's files, so that one installation is for one team: a second user needs site.gateway.trustUsers.
 kernels: containers
+
+# The site file (docs/reference/site-file.md): environments, data sets and options. Other values of this
+# chart win over it. The gateway follows changes; agents read it when they start.
+site: {}
 
 # Secrets of yours take the place of those that the installation makes.
 secrets:
@@ -45,6 +49,9 @@ gateway:
   ipv6: false
   # More words for `nbos gateway`, such as --policy=notebookos or --set=hibernateAfterMin=10.
   args: []
+  # More volumes of the pod and their mounts, as Kubernetes writes them.
+  extraVolumes: []
+  extraVolumeMounts: []
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 500m, memory: 1Gi}
@@ -64,10 +71,13 @@ agents:
       nodeSelector: {nvidia.com/gpu.present: "true"}
   # More words for `nbos agent`, such as --memory-mb=16000.
   args: []
+  # More volumes of the pod, such as data sets, and their mounts in both the agent and its engine.
+  extraVolumes: []
+  extraVolumeMounts: []
   # An agent that is asked to end has so long to finish cells and to hand its kernels over.
   gracePeriodSeconds: 180
   # Evictions leave at least so many agents, and all but one of the pools' `nodes`.
-  minAvailable: 2
+  minAvailable: 1
   # Where agents keep the state of kernels. `path` is a folder of the node, which survives its pod.
   # With "" the state lasts as long as the pod, and the replicas on other nodes have it.
   # `kernels: processes` always works like that.

@@ -1,8 +1,9 @@
 import type { Blob, Delta, Unit, Unreplicated } from './entries.ts';
+import { pinFields } from './pins.ts';
 
-/** Arithmetic on the table of state, unit → version, and on its changes. */
+/** Operations on the state table (unit id → version) and on its deltas. */
 
-/** What a process lacks of the table, and what it has beyond it. */
+/** The units that a process must load or drop to match the state table. */
 export interface Difference {
   readonly units: Unit[];
   readonly dropped: string[];
@@ -19,7 +20,7 @@ export function differenceOf(
   return { units, dropped };
 }
 
-/** Two changes as one: `second` came after `first`. */
+/** Combines two consecutive deltas into one. */
 export function mergeDeltas(first: Delta, second: Delta): Delta {
   const units = new Map(first.units.map((unit) => [unit.id, unit]));
   const dropped = new Set(first.dropped);
@@ -31,43 +32,12 @@ export function mergeDeltas(first: Delta, second: Delta): Delta {
     units.set(unit.id, unit);
     dropped.delete(unit.id);
   }
-  const { unreplicated, pinned, stateBytes } = second;
-  return { units: [...units.values()], dropped: [...dropped], unreplicated, pinned, stateBytes };
+  const { unreplicated, stateBytes } = second;
+  const changed = { units: [...units.values()], dropped: [...dropped] };
+  return { ...changed, unreplicated, ...pinFields(second), stateBytes };
 }
 
-/** How the helper's reason begins when it has put off saving; the agent can make up for that. */
-const LAG = 'the saved state lags: ';
-
-/** The cells that only the kernel's process has, such as "cells 5 to 7"; '' for none. */
-export function lagOf({ pinned }: Pick<Delta, 'pinned'>): string {
-  return pinned[0]?.startsWith(LAG) ? pinned[0].slice(LAG.length) : '';
-}
-
-/** The first thing that would be lost with a kernel's process, for people; '' for nothing. */
-export function heldBy({ pinned, unreplicated }: Pick<Delta, 'pinned' | 'unreplicated'>): string {
-  const held = unreplicated.find(({ isGone }) => !isGone);
-  return (
-    pinned[lagOf({ pinned }) === '' ? 0 : 1] ??
-    (held === undefined ? '' : `${held.name}: ${held.reason}`)
-  );
-}
-
-/** How the helper's reason begins for a tensor whose values travel without their autograd graph. */
-const GRAPH = 'graph of a tensor';
-
-/** Whether nothing but autograd graphs would be lost with a kernel's process. */
-export function holdsOnlyGraphs({
-  pinned,
-  unreplicated,
-}: Pick<Delta, 'pinned' | 'unreplicated'>): boolean {
-  const held = unreplicated.filter(({ isGone }) => !isGone);
-  return (
-    held.every(({ reason }) => reason.split('; ').every((part) => part.startsWith(GRAPH))) &&
-    pinned.every((pin) => held.some(({ name, reason }) => pin === `${name}: ${reason}`))
-  );
-}
-
-/** Blobs that lie in files rather than in the entry. */
+/** The distinct blobs of these units that are stored in files rather than inline. */
 export function filesOf(units: readonly Unit[]): Blob[] {
   const blobs = new Map<string, Blob>();
   for (const { skeleton, buffers } of units)
@@ -76,7 +46,7 @@ export function filesOf(units: readonly Unit[]): Blob[] {
   return [...blobs.values()];
 }
 
-/** Bytes that a change takes up in an entry, about. */
+/** Approximate size of a delta in a log entry. */
 export function inlineBytes({ units }: Pick<Delta, 'units'>): number {
   let sum = 0;
   for (const { skeleton, buffers } of units)
@@ -84,12 +54,12 @@ export function inlineBytes({ units }: Pick<Delta, 'units'>): number {
   return sum;
 }
 
-/** A part that is smaller stays inline whatever the limit is: a file would take more. */
+/** Smaller blobs stay inline regardless of the limit, because a file would cost more. */
 const SMALL_CHARS = 400;
 
 /**
- * The change with its largest inline parts taken out until it is within `most` bytes; `write` must
- * have put each of them into a file when it resolves.
+ * Moves the largest inline blobs to files until the delta fits in `most` bytes. `write` must
+ * resolve only once the blob is in its file.
  */
 export async function withFewerInline(
   delta: Delta,
@@ -120,14 +90,14 @@ export async function withFewerInline(
   return { ...delta, units };
 }
 
-/** Where one unit must be there before another can be loaded. */
+/** Unit kinds in dependency order: later kinds may need earlier ones to load. */
 const KINDS = ['definition', 'ambient', 'modules', 'names'];
 
 export function inLoadingOrder(units: readonly Unit[]): Unit[] {
   return [...units].sort((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind));
 }
 
-/** What the user is told of names: the table's, and what this process could not load. */
+/** Adds the names that this process failed to load to the unreplicated names, for the user. */
 export function unreplicatedWith(
   names: readonly Unreplicated[],
   failed: Iterable<{ readonly names: readonly string[]; readonly message: string }>,

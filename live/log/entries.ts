@@ -2,12 +2,13 @@ import type { ResourceVector } from '../../core/books/resources.ts';
 import type { CardWork } from '../../core/cards/kept.ts';
 import type { Patience } from './patience.ts';
 
-/** What a kernel's replicated log holds. Every entry is one JSON payload of the Raft log. */
+/** Format version of the entries of a kernel's Raft log. Each entry is one JSON payload. */
 
 export const ENTRY_FORMAT = 1;
-/** Seed of Python's hashes in prewarmed processes, and so of each kernel that may take one. */
+/** PYTHONHASHSEED of prewarmed processes, and so of every kernel that may use one. */
 export const POOLED_HASH_SEED = 0;
 
+/** An entry of a kernel's Raft log. Comments name the types in capitals, such as START. */
 export type LogEntry =
   | CreateEntry
   | SubmitEntry
@@ -22,55 +23,55 @@ export type LogEntry =
 
 export type LogEntryType = LogEntry['type'];
 
-/** What stays the same in a kernel's life; its first entry, and in every snapshot. */
+/** A kernel's identity and settings. Stored in its first entry and in every snapshot. */
 export interface KernelMeta {
   /** UUID that clients know the kernel by */
   kernel: string;
   /** kernelspec name */
   spec: string;
-  /** `spec` is an environment of the site, and no process may start once that is gone */
+  /** `spec` is a site environment. No process may start once that environment is removed. */
   isEnvironment?: true;
   language: string;
   /** argv with {connection_file} */
   argv: readonly string[];
   userId: string;
-  /** of POST /api/sessions or KERNEL_*; may be annotated later */
+  /** From POST /api/sessions or KERNEL_*. An ANNOTATE entry may change it. */
   path: string;
   name: string;
   sessionType: string;
   /** id of the Jupyter session, '' for none */
   jupyterSession: string;
   /**
-   * Tells the notebook's file from others, also under another name; '' for one that the gateway does
-   * not see. Left out for a kernel of no notebook that could be opened again.
+   * Identifies the notebook's file, even after a rename; '' if the gateway cannot see the file.
+   * Absent if the kernel has no notebook that could be reopened.
    */
   file?: string;
-  /** ms since the epoch of when the kernel was shut down; 0 or left out: it is in use */
+  /** When the kernel was shut down, in ms since the epoch. 0 or absent while it is in use. */
   removedAt?: number;
   /** Grows with each change of names or `removedAt`, because entries may commit out of order. */
   annotatedAt?: number;
   /** KERNEL_* and kernelspec variables for the process, already validated */
   env: Readonly<Record<string, string>>;
   cwd: string;
-  /** folders at the top of the workspace that its user may reach; left out: all of them */
+  /** Top-level workspace folders that the user may access. Absent means all. */
   folders?: readonly string[];
-  /** what its replicas subscribe to; a cell's default need */
+  /** The resources that each replica subscribes to, and the default for cells. */
   need: Readonly<ResourceVector>;
-  /** what cells take instead of `need`, since `%gpus` or the toolbar has chosen it */
+  /** Overrides `need` for cells. Set by `%gpus` or the toolbar. */
   cellNeed?: Readonly<ResourceVector>;
   gpuType: string;
   replicas: number;
   /** one PYTHONHASHSEED for all replicas */
   hashSeed: number;
-  /** hex; blobs of state carry an HMAC-SHA256 under it */
+  /** HMAC-SHA256 key that authenticates the kernel's blobs, in hex. */
   stateKey: string;
   /** ms since the epoch */
   createdAt: number;
-  /** its number under the gateway that made the kernel; a later gateway gives it another */
+  /** Session number in the gateway that created the kernel. A later gateway assigns another. */
   session: number;
   /**
-   * It has a process for its cells only; between them its log rests, without a process, on the host
-   * of the last one.
+   * Marks a visiting kernel, which has a process only while a cell runs. Between cells its log
+   * stays on the host of the last cell.
    */
   visits?: true;
 }
@@ -85,7 +86,7 @@ export interface CreateEntry {
 export interface SubmitEntry {
   v: 1;
   type: 'submit';
-  /** counts up within the kernel, allocated by the gateway; each one leaves a gap before its own */
+  /** Increases within a kernel. The gateway allocates it; a new gateway skips some numbers. */
   cell: number;
   session: string;
   msgId: string;
@@ -101,9 +102,9 @@ export interface SubmitEntry {
 }
 
 /**
- * Wins when the cell is open, has no START in force, no other cell runs, `epoch` is not stale and
- * no START had this attempt or a later one; from then on the cell runs at most once. Only a YIELD
- * of that START lets another one win.
+ * Starts a cell on an executor. Takes effect only if the cell is open and not started, no other
+ * cell runs, `epoch` is not stale, and `attempt` is higher than in any earlier START. The cell then
+ * runs at most once: only a YIELD of this START lets another take effect.
  */
 export interface StartEntry {
   v: 1;
@@ -117,37 +118,38 @@ export interface StartEntry {
   count: number;
   /** leased device ids of the executor's host */
   devices: readonly number[];
-  /** number that the executor's next output gets at least: one past the latest that clients have */
+  /** Lowest number for the executor's next output: one past the latest that clients have. */
   firstOutput?: number;
   /** ms since the epoch at the gateway */
   startedAt?: number;
-  /** how long the gateway waits for the executor's host, should that fall silent */
+  /** The gateway's grace period if the executor's host stops responding. */
   patience?: Patience;
 }
 
-/** The executor could not take the cell and ran nothing of it: it waits for another START. */
+/** The executor gives the cell back without having run any of it. It needs a new START. */
 export interface YieldEntry {
   v: 1;
   type: 'yield';
   cell: number;
   attempt: number;
   epoch: number;
-  /** the cell uses variables on so many GPUs, and was given fewer */
+  /** The cell uses variables on this many GPUs, and was given fewer. */
   gpus?: number;
 }
 
-/** Changes between cells: timers, threads, comms, late finds. */
+/** State changes outside a cell's END: from timers, threads and comms, or detected late. */
 export interface StateEntry {
   v: 1;
   type: 'state';
   epoch: number;
-  /** member that proposes it; it must be the executor still */
+  /** The proposing member. The entry is ignored unless it is still the executor. */
   executor?: number;
-  /** counts up in an epoch, so that a repeated one changes nothing */
+  /** Increases within an epoch, so that duplicates are ignored. */
   n?: number;
   delta: Delta;
 }
 
+/** A cell has finished: its reply, and the state that it changed. */
 export interface EndEntry {
   v: 1;
   type: 'end';
@@ -158,7 +160,7 @@ export interface EndEntry {
   reply: { content: string; metadata: string };
   /** number of the last output of this cell, -1 for none; see `output` on the wire */
   lastOutput: number;
-  /** `n` of the last STATE whose changes are in `delta`: one that comes later changes nothing */
+  /** `n` of the last STATE included in `delta`. That STATE is ignored if it commits later. */
   n?: number;
   delta: Delta;
   timings: CellTimings;
@@ -170,9 +172,9 @@ export interface CellTimings {
   prepareMs: number;
   /** execute_request sent → reply and idle */
   runMs: number;
-  /** of `runMs`: collecting the changed state */
+  /** The part of `runMs` spent collecting the changed state. */
   captureMs: number;
-  /** blobs on a quorum of hosts */
+  /** Copying blobs to a quorum of hosts. */
   saveMs: number;
   /** left out when no process was parked, restored or rebuilt for the cell */
   cards?: CardWork;
@@ -189,11 +191,12 @@ export type AbortReason =
   | 'rejected'
   | 'drained';
 
+/** Ends a waiting or running cell without a result. */
 export interface AbortEntry {
   v: 1;
   type: 'abort';
   cell: number;
-  /** of the START in force; 0 when there is none: an ABORT of another attempt loses */
+  /** Attempt of the cell's current START, or 0. An ABORT of another attempt is ignored. */
   attempt: number;
   epoch: number;
   reason: AbortReason;
@@ -201,18 +204,18 @@ export interface AbortEntry {
   message: string;
 }
 
-/** The table as it was at this index of the log is in the store, with its blobs. */
+/** Records that the store has the state table as of log index `index`, with its blobs. */
 export interface SavedEntry {
   v: 1;
   type: 'saved';
   index: number;
-  /** of the store, claimed by this group: what it saved before counts no more */
+  /** A store generation that this group has claimed (see Claims). Earlier saves no longer count. */
   generation?: number;
 }
 
 /**
- * A user's restart: the state is empty again; cells that were open are aborted by it. `epoch` must
- * be a new one: a RESET of the current epoch is a repeated one and changes nothing.
+ * Restarts the kernel for its user: clears the state and aborts open cells. `epoch` must be new; a
+ * RESET of the current epoch is a duplicate and is ignored.
  */
 export interface ResetEntry {
   v: 1;
@@ -220,7 +223,7 @@ export interface ResetEntry {
   epoch: number;
 }
 
-/** Renamed notebook, moved path; a kernel that is shut down or given back to its notebook. */
+/** Updates KernelMeta, as when the notebook is renamed or the kernel is shut down or reopened. */
 export interface AnnotateEntry extends Annotation {
   v: 1;
   type: 'annotate';
@@ -237,7 +240,7 @@ export interface Annotation {
   annotatedAt?: number;
 }
 
-/** The entry that gives a log all names and marks of `meta`. */
+/** An ANNOTATE entry that sets all mutable fields to their values in `meta`. */
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
   const { path, name, sessionType, jupyterSession, file, removedAt = 0, annotatedAt = 0 } = meta;
   const names = { path, name, sessionType, jupyterSession, removedAt, annotatedAt };
@@ -245,25 +248,27 @@ export function annotationOf(meta: KernelMeta): AnnotateEntry {
   return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }), ...chosen };
 }
 
-/** What a cell without a hint takes. */
+/** The resources that a cell gets unless it asks for others. */
 export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVector> {
   return cellNeed ?? need;
 }
 
 /**
- * What changed in the kernel's state: a partial update of the table `unit → version`. A unit is the
- * names joined by shared mutable objects; the helper decides units and ids. Agents never look
- * inside a blob.
+ * A change of the kernel's state: a partial update of the table `unit → version`. A unit is a set
+ * of variables that share mutable objects. The Python helper chooses units and their ids; agents
+ * never look inside a blob.
  */
 export interface Delta {
   /** units that are new or changed, whole */
   units: readonly Unit[];
-  /** ids of units that are no more */
+  /** Ids of deleted units. */
   dropped: readonly string[];
-  /** names that exist but cannot be carried, all of them, with the reason for the user */
+  /** All variables that exist but cannot be replicated, each with a reason for the user. */
   unreplicated: readonly Unreplicated[];
-  /** why the kernel prefers its executor: live threads, open files…; empty when it does not */
+  /** Why the kernel is pinned to its executor (live threads, open files…); empty if it is not. */
   pinned: readonly string[];
+  /** the `PinKind` of each of `pinned`; left out by 0.2 */
+  pinKinds?: readonly string[] | undefined;
   /** bytes of state after this delta, as the helper counts them */
   stateBytes: number;
 }
@@ -271,7 +276,7 @@ export interface Delta {
 export interface Unreplicated {
   name: string;
   reason: string;
-  /** the value has ended or was lost earlier, so the end of the process would lose nothing */
+  /** The value is already closed or lost, so ending the process loses nothing more. */
   isGone?: boolean;
 }
 
@@ -290,9 +295,7 @@ export interface Unit {
   buffers: readonly Blob[];
 }
 
-/**
- * Bytes by content. Inline up to 64 KiB, else a file in the blob directory of each member's host.
- */
+/** Content-addressed bytes. Inline up to 64 KiB, else a file on each member's host. */
 export interface Blob {
   /** hex of the content's SHA-256; the file's name */
   hash: string;

@@ -55,6 +55,7 @@ const DELTA: Shape = {
   dropped: (dropped) => areAll(dropped, isText),
   unreplicated: (names) => areAll(names, (each) => hasShape(each, UNREPLICATED)),
   pinned: (pinned) => areAll(pinned, isText),
+  pinKinds: optional((kinds) => areAll(kinds, isText)),
   stateBytes: isCount,
 };
 
@@ -161,7 +162,7 @@ export function isDelta(value: unknown): value is Delta {
   return hasShape(value, DELTA);
 }
 
-/** Whether a value has the shape of an entry; its format version is the caller's affair. */
+/** Whether a value has the shape of an entry. The caller must check the format version. */
 export function isEntry(value: unknown): value is LogEntry {
   return firstMistake(value) === '';
 }

@@ -13,53 +13,54 @@ import type {
   YieldEntry,
 } from './entries.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
+import { pinFields } from './pins.ts';
 import { RecentRequests } from './recent-requests.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
 
-/** How much of the past is remembered: of decided cells, and of requests against duplicates. */
+/** How many decided cells are remembered, and how many requests for detecting duplicates. */
 export const DECIDED_KEPT = 64;
 export const REQUESTS_KEPT = 4096;
 
-/** In the JSON text of a request; inside its code the quotes would be escaped. */
+/** Matches a request's JSON text. The cell's code cannot match, because its quotes are escaped. */
 const GOES_ON = /"stop_on_error"\s*:\s*false/;
 
-/** A cell that is accepted and undecided. */
+/** An accepted cell without an END or ABORT yet. */
 export interface LoggedCell {
   readonly submit: SubmitEntry;
-  /** the START in force */
+  /** The START that currently applies, if any. */
   start: StartEntry | undefined;
-  /** how often an executor has given it back before it began */
+  /** How often an executor has yielded the cell. */
   yields: number;
 }
 
-/** What became of an entry. */
+/** The result of applying an entry. */
 export interface Applied {
   readonly index: number;
   readonly entry: LogEntry;
-  /** false for what lost, was stale, or was there already */
+  /** False if the entry was ignored as conflicting, stale or duplicate. */
   readonly changed: boolean;
-  /** as the gateway is told */
+  /** The summary for the gateway. */
   readonly notice: AppliedEntry;
 }
 
 /**
- * The state machine over one kernel's log: the same entries give the same state on every member. It
- * knows nothing of processes: what a member's Python holds is a cache of `units`.
+ * The state machine of one kernel's Raft log: the same entries give the same state on every member.
+ * It knows nothing of processes; a member's Python process is a cache of `units`.
  */
 export class KernelLog {
   meta: KernelMeta | undefined;
   /** index of the last entry applied */
   applied = 0;
   epoch = 0;
-  /** member of the last START that won, 0 before the first */
+  /** Executor of the last START that took effect, or 0 before the first. */
   executor = 0;
-  /** last execution count given */
+  /** Latest execution count. */
   count = 0;
   nextCell = 0;
   nextAttempt = 1;
-  /** number of the last output that an END told of, -1 for none */
+  /** Highest output number recorded by an END, or -1. */
   lastOutput = -1;
-  /** the cell whose START is in force, undefined when none runs */
+  /** The started cell, if any. */
   running: LoggedCell | undefined;
   /** by cell number, in the order they were accepted */
   readonly open = new Map<number, LoggedCell>();
@@ -68,25 +69,26 @@ export class KernelLog {
   readonly units = new Map<string, Unit>();
   unreplicated: readonly Unreplicated[] = [];
   pinned: readonly string[] = [];
+  pinKinds: readonly string[] | undefined;
   stateBytes = 0;
-  /** another number whenever `units` changed, on this member */
+  /** Changes whenever `units` changes. Local to this member. */
   revision = 0;
-  /** blobs up to this index are in the store */
+  /** Log index up to which the state is in the store. */
   saved = 0;
-  /** index of the last entry that changed what the store is to have */
+  /** Index of the last entry whose changes must be saved to the store. */
   changedAt = 0;
-  /** under which the store has it, see Claims */
+  /** The kernel's generation in the store; see Claims. */
   generation = 0;
   /** index of the last RESET, 0 for none */
   resetAt = 0;
   /** when the last cell was started, ms since the epoch at the gateway; 0 where it is not known */
   activeAt = 0;
-  /** how often a RESET has emptied the state: a process of an earlier life is useless */
+  /** Number of RESETs so far. A process from before the last one is obsolete. */
   resets = 0;
   #stateSeq = -1;
   readonly #requests = new RecentRequests(REQUESTS_KEPT);
 
-  /** Takes the next committed entry. Never fails: what cannot hold changes nothing. */
+  /** Applies the next committed entry. Never throws: an inapplicable entry is ignored. */
   apply(index: number, entry: LogEntry): Applied {
     this.applied = index;
     const done = (changed: boolean, notice: AppliedEntry): Applied => {
@@ -147,7 +149,7 @@ export class KernelLog {
     }
   }
 
-  /** One request has one cell, and one number names one request. */
+  /** Ignores a repeated request, and a cell number that is not new. */
   #submit(entry: SubmitEntry): boolean {
     const key = requestKey(entry);
     if (this.#requests.get(key) !== undefined || entry.cell < this.nextCell) return false;
@@ -157,7 +159,7 @@ export class KernelLog {
     return true;
   }
 
-  /** An attempt counts once: one that was yielded does not come back by a repeated proposal. */
+  /** Each attempt counts once, so a repeated proposal cannot revive a yielded attempt. */
   #start(entry: StartEntry): boolean {
     if (entry.attempt < this.nextAttempt) return false;
     this.nextAttempt = entry.attempt + 1;
@@ -187,13 +189,13 @@ export class KernelLog {
     return start !== undefined && start.attempt === attempt && start.epoch === epoch;
   }
 
-  /** What never started may be aborted by anybody; what runs, only by who knows its attempt. */
+  /** A started cell is aborted only by an entry with its attempt; a waiting cell by any attempt. */
   #mayAbort({ cell, attempt, epoch }: AbortEntry): boolean {
     const found = this.open.get(cell);
     if (found === undefined) return false;
     const { start } = found;
     if (start === undefined) return epoch >= this.epoch;
-    // The log's epoch may be beyond its START's: waiting cells were taken back meanwhile.
+    // Compare with the START's epoch: aborting waiting cells may have advanced the log's epoch.
     return start.attempt === attempt && epoch >= start.epoch;
   }
 
@@ -212,7 +214,7 @@ export class KernelLog {
       this.lastOutput = Math.max(this.lastOutput, entry.lastOutput);
     } else this.#enterEpoch(entry.epoch);
     this.#close(cell, submit, start, notice);
-    // Elsewhere it goes on with what is saved: also that this cell has run, and its number.
+    // A visiting kernel resumes from the store, which must record that this cell has run.
     if (start !== undefined && this.meta?.visits === true) this.changedAt = index;
     return { index, entry, changed: true, notice };
   }
@@ -240,7 +242,7 @@ export class KernelLog {
     return true;
   }
 
-  #take({ units, dropped, unreplicated, pinned, stateBytes }: Delta): void {
+  #take({ units, dropped, unreplicated, pinned, pinKinds, stateBytes }: Delta): void {
     if (units.length + dropped.length > 0) {
       this.revision++;
       this.changedAt = this.applied;
@@ -249,6 +251,7 @@ export class KernelLog {
     for (const unit of units) this.units.set(unit.id, unit);
     this.unreplicated = unreplicated;
     this.pinned = pinned;
+    this.pinKinds = pinKinds;
     this.stateBytes = stateBytes;
   }
 
@@ -273,6 +276,7 @@ export class KernelLog {
     this.resetAt = this.applied;
     this.unreplicated = [];
     this.pinned = [];
+    this.pinKinds = undefined;
     this.stateBytes = 0;
     this.count = 0;
     this.resets++;
@@ -284,7 +288,7 @@ export class KernelLog {
     this.epoch = Math.max(this.epoch, epoch);
   }
 
-  /** Open cells as the gateway is told of them, oldest first. */
+  /** The open cells for reports to the gateway, oldest first. */
   openCells(): OpenCell[] {
     return [...this.open.values()].map(({ submit, start }) => ({
       submit,
@@ -296,7 +300,7 @@ export class KernelLog {
     }));
   }
 
-  /** All of it as plain data, the same on every member that applied the same entries. */
+  /** The whole state as plain data, identical on all members that applied the same entries. */
   state(): KernelLogState {
     return {
       v: STATE_FORMAT,
@@ -323,12 +327,12 @@ export class KernelLog {
       requests: this.#requests.entries(),
       units: [...this.units.values()],
       unreplicated: this.unreplicated,
-      pinned: this.pinned,
+      ...pinFields(this),
       stateBytes: this.stateBytes,
     };
   }
 
-  /** Goes on from `state()` of any member. Throws `format-version` or `log-corrupt`. */
+  /** Rebuilds a log from any member's `state()`. Throws `format-version` or `log-corrupt`. */
   static from(value: unknown): KernelLog {
     const state = readState(value);
     const log = new KernelLog();
@@ -356,7 +360,7 @@ function sameStart(a: StartEntry | undefined, b: StartEntry): boolean {
   return a?.attempt === b.attempt && a.epoch === b.epoch && a.executor === b.executor;
 }
 
-/** A proposal that was tried again is no loser. */
+/** Whether the entry is a retry of the one that decided the cell, and so counts as successful. */
 function isRepeat(entry: EndEntry | AbortEntry, before: DecidedCell['entry'] | undefined): boolean {
   if (before === undefined || before.type !== entry.type) return false;
   if (before.type === 'end') return before.attempt === entry.attempt;

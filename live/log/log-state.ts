@@ -22,18 +22,19 @@ export interface KernelLogState {
   saved: number;
   changedAt: number;
   resets: number;
-  /** 0 where it is not said */
+  /** Absent means 0. */
   resetAt?: number;
   activeAt?: number;
   generation?: number;
   stateSeq: number;
-  /** `yields`: 0 where it is not said */
+  /** Absent `yields` means 0. */
   open: readonly { submit: SubmitEntry; start: StartEntry | null; yields?: number }[];
   decided: readonly DecidedCell[];
   requests: readonly (readonly [string, number])[];
   units: readonly Unit[];
   unreplicated: readonly Unreplicated[];
   pinned: readonly string[];
+  pinKinds?: readonly string[] | undefined;
   stateBytes: number;
 }
 
@@ -48,7 +49,7 @@ const COUNTS = [
   'changedAt',
 ];
 
-/** Checks what a snapshot holds. Throws `format-version` or `log-corrupt`. */
+/** Validates the state from a snapshot. Throws `format-version` or `log-corrupt`. */
 export function readState(value: unknown): KernelLogState {
   if (!isObject(value)) throw corrupt('it is no object');
   refuseNewer('the state of a kernel', value, STATE_FORMAT);
@@ -60,12 +61,13 @@ export function readState(value: unknown): KernelLogState {
     if (!isCount(value[name] ?? 0)) throw corrupt(`${name} is no count`);
   for (const name of ['lastOutput', 'stateSeq'])
     if (!Number.isSafeInteger(value[name])) throw corrupt(`${name} is no integer`);
-  const { meta, open, decided, requests, units, unreplicated, pinned, stateBytes } = value;
+  const { meta, open, decided, requests, units, unreplicated, pinned, pinKinds, stateBytes } =
+    value;
   if (meta !== null && !isMeta(meta)) throw corrupt('meta is not what describes a kernel');
   if (!areAll(open, isOpen)) throw corrupt('an open cell is damaged');
   if (!areAll(decided, isDecided)) throw corrupt('a decided cell is damaged');
   if (!areAll(requests, isRequest)) throw corrupt('a remembered request is damaged');
-  if (!isDelta({ units, dropped: [], unreplicated, pinned, stateBytes }))
+  if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, stateBytes }))
     throw corrupt('the table of units is damaged');
   return value as unknown as KernelLogState;
 }

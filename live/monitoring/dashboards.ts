@@ -1,7 +1,7 @@
 import { REASONS } from '../../core/record/reasons.ts';
 import { type Board, graph, logs, logTable, number, table } from './panels.ts';
 
-/** What the metrics and logs of a NotebookOS say, for Grafana. */
+/** The Grafana dashboards for NotebookOS's metrics and logs. */
 
 const LINES = '{service_name="nbos"}';
 const HOURS = '* $__range_s / 3600';
@@ -47,6 +47,7 @@ const CLUSTER: Board = {
       ['nbos_hosts', 'belong to the system'],
       ['nbos_hosts_up', 'in use'],
       ['sum(nbos_host_lost)', 'lost'],
+      ['sum(nbos_host_reaches_standby) or vector(0)', 'reach a standby gateway'],
     ),
     graph(
       { title: 'Cells', description: 'Cells that hold GPUs, and cells that wait for some' },
@@ -178,10 +179,14 @@ const WAITS: Board = {
         'share',
       ],
     ),
-    graph({ title: 'In line for GPUs', description: 'Cells that wait for GPUs now' }, [
-      'nbos_cells_waiting',
-      'cells',
-    ]),
+    graph(
+      {
+        title: 'Waiting now',
+        description: 'Cells in line for GPUs, and all waiting cells by reason',
+      },
+      ['nbos_cells_waiting', 'in line for GPUs'],
+      ['nbos_cells_pending', '{{reason}}'],
+    ),
     graph(
       { title: 'Longest wait', description: 'Of a cell that still waits for GPUs', unit: 's' },
       ['nbos_cells_longest_wait_seconds', 'waits since'],
@@ -362,6 +367,10 @@ const HEALTH: Board = {
       'nbos_host_store_losses',
       '{{host}}',
     ]),
+    graph({ title: 'Variables', description: 'Kernels that are awake, by state of saving' }, [
+      'nbos_kernels_saving',
+      '{{state}}',
+    ]).span(24),
     logs(
       { title: 'Warnings and errors', description: 'Of gateway and agents' },
       `${LINES} | json | level=~"warn|error" | line_format "{{.part}} {{.level}} {{.msg}} {{.err_message}}"`,

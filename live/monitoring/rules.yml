@@ -14,6 +14,27 @@ groups:
             kernels through their hosts. If it runs, check the token that Prometheus sends. Of two
             gateways none serves while most voters are down.
 
+      - alert: NbosStandbyGatewayDown
+        # Prometheus cannot tell a standby's 503 from no answer, so the hosts probe it.
+        expr: max(nbos_host_reaches_standby) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No host reaches the standby gateway. If the serving gateway fails, none takes over.
+          runbook: >-
+            Start `nbos gateway` on the machine that does not serve. If it runs, check that hosts can
+            connect to its `--listen` port, and that their `--join` names it correctly.
+
+      - alert: NbosNoHosts
+        expr: nbos_hosts_up == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No host is in service, so no cell can run.
+          runbook: >-
+            `nbos hosts` lists the known hosts. Start their agents, undo a drain with
+            `nbos hosts enable HOST`, or add hosts with `nbos invite`.
+
       - alert: NbosHostLost
         expr: nbos_host_lost == 1
         labels: {severity: warning}
@@ -64,6 +85,26 @@ groups:
           runbook: >-
             `nbos status` marks them `lost-quorum` and names the hosts. Bring one of those hosts back;
             if they are gone for good, `nbos recover KERNEL --from REPLICA` continues from what is left.
+
+      - alert: NbosStateNotSaved
+        expr: nbos_kernels_saving{state="not-saved"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Kernels whose variables cannot be recorded: {{ $value }}."
+          runbook: >-
+            `nbos status` gives the reason, and `nbos doctor` tests recording on a host. These kernels
+            lose their variables with their process, so they neither move nor hibernate.
+
+      - alert: NbosVerificationFailed
+        expr: nbos_kernels_saving{state="failed"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Kernels with a variable that no other process can load correctly: {{ $value }}."
+          runbook: >-
+            `nbos status` names the variables. These kernels keep their hosts from being drained. If
+            many fail, compare the hosts' packages. `nbos sleep --force KERNEL` gives the variables up.
 
       - alert: NbosStoreLostState
         expr: increase(nbos_host_store_losses[1h]) > 0

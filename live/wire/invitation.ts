@@ -7,18 +7,20 @@ import type { KeyPair } from './keys.ts';
 /** All that a host needs to ask a gateway for the keys and the site file. */
 export const INVITATION = z.object({
   url: z.url({ protocol: /^https?$/ }),
-  /** of `invitationSecret`, or the `ticket` of a host that has joined */
+  /** From `invitationSecret`, or the `ticket` of a host that has already joined. */
   secret: z.string(),
-  /** see `pinOf`; left out where a proxy has the certificate */
+  /** See `pinOf`. Absent when a proxy terminates TLS. */
   pin: z.string().optional(),
 });
 export type Invitation = z.infer<typeof INVITATION>;
 
 export const JOIN_REQUEST = z.object({
   host: z.string().regex(/^[A-Za-z0-9_-]{1,32}$/),
-  /** the public half of a pair that the host has made */
+  /** Public key of a pair that the host has generated. */
   key: KEY,
   secret: z.string().max(200),
+  /** Random text. If set, the host asks only for `certificateProof`, and `secret` is ''. */
+  challenge: z.string().max(200).optional(),
 });
 export type JoinRequest = z.infer<typeof JOIN_REQUEST>;
 
@@ -27,12 +29,12 @@ export const JOIN_ANSWER = z.object({
   hosts: z.record(z.string(), KEY),
   seal: SEAL_KEY,
   site: z.record(z.string(), z.unknown()),
-  /** lets this host ask again for as long as its key is allowed */
+  /** Lets this host repeat the request for as long as its key is allowed. */
   ticket: z.string(),
 });
 export type JoinAnswer = z.infer<typeof JOIN_ANSWER>;
 
-/** One word, without a character that a shell would read. */
+/** Encodes an invitation as a single word that needs no shell quoting. */
 export function invitationText(invitation: Invitation): string {
   return Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
@@ -50,12 +52,12 @@ export function readInvitation(text: string): Invitation {
   }
 }
 
-/** Gateways store no invitations: they know their own by the signature. */
+/** An expiry time, signed. The gateway verifies the signature, so it need not store the secret. */
 export function invitationSecret(gateway: KeyPair, endsAt: number): string {
   return `${endsAt}.${signature(gateway, `invitation ${endsAt}`)}`;
 }
 
-/** When an invitation ends, ms since the epoch; undefined if it is not this gateway's. */
+/** When an invitation expires, in ms since the epoch. Undefined if the signature is wrong. */
 export function endOfInvitation(gateway: KeyPair, secret: string): number | undefined {
   const endsAt = Number.parseInt(secret, 10);
   return isSame(secret, invitationSecret(gateway, endsAt)) ? endsAt : undefined;
@@ -69,7 +71,16 @@ export function hasTicket(gateway: KeyPair, request: JoinRequest): boolean {
   return isSame(request.secret, ticketOf(gateway, request));
 }
 
-/** The hash of a certificate's public key. With it a host needs no authority that it trusts. */
+/**
+ * Proves to a host that the certificate with this `pin` is its gateway's: only those two know the
+ * ticket. An attacker who relays the challenge gets a proof for the gateway's certificate, not for
+ * the attacker's.
+ */
+export function certificateProof(ticket: string, pin: string, challenge: string): string {
+  return createHmac('sha256', ticket).update(`nbos pin ${pin} ${challenge}`).digest('base64url');
+}
+
+/** Hash of a certificate's public key. A host that pins it needs no certificate authority. */
 export function pinOf({ publicKey }: X509Certificate): string {
   const key = publicKey.export({ type: 'spki', format: 'der' });
   return createHash('sha256').update(key).digest('base64url');

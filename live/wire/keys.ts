@@ -6,6 +6,7 @@ import { curveKeyPair } from 'zeromq';
 import { NbosError } from '../../core/errors.ts';
 import { parseStored } from '../format-version.ts';
 import { writeFirst, writeWhole } from '../write-whole.ts';
+import { InvitationList } from './invitation-list.ts';
 
 /** A CURVE key pair, Z85 text of 40 characters each. */
 export interface KeyPair {
@@ -14,20 +15,19 @@ export interface KeyPair {
 }
 
 const KEY_FORMAT = 1;
-/** A gateway and its hosts may be different users. */
+/** Public keys are world-readable: a gateway and its hosts may run as different users. */
 const PUBLIC = { mode: 0o644 };
 const Z85 = /^[0-9A-Za-z.\-:+=^!/*?&<>()[\]{}@%$#]{40}$/;
 const NAME = /^[A-Za-z0-9_-]{1,64}$/;
 const REVOKED = 'revoked';
 
-/** A new pair that is stored nowhere. */
 export function newKeyPair(): KeyPair {
   return curveKeyPair();
 }
 
 /**
- * The key pair `name` of a folder, made when it is not there. Files are NAME.key (0600, both keys)
- * and NAME.pub (the public one, for the other side). Throws `key-invalid`.
+ * Loads the key pair `name` from `folder`, or creates it. NAME.key (0600) holds both keys, and
+ * NAME.pub the public key for the other side. Throws `key-invalid`.
  */
 export async function keyPair(folder: string, name: string): Promise<KeyPair> {
   assertName(name);
@@ -38,7 +38,7 @@ export async function keyPair(folder: string, name: string): Promise<KeyPair> {
   return storePair(folder, name, newKeyPair());
 }
 
-/** Stores a pair under a name, unless there is one: what is there then is what all use. */
+/** Stores a pair unless the name is taken, and returns the stored pair: the first writer wins. */
 export async function storePair(folder: string, name: string, made: KeyPair): Promise<KeyPair> {
   const path = join(folder, `${name}.key`);
   await writeFirst(path, `${JSON.stringify({ v: KEY_FORMAT, ...made })}\n`);
@@ -47,7 +47,7 @@ export async function storePair(folder: string, name: string, made: KeyPair): Pr
   return pair;
 }
 
-/** The public half of `name`, as another process of this system stored it. Throws `key-invalid`. */
+/** Reads the public key `name` that another process has stored. Throws `key-invalid`. */
 export async function publicKeyOf(folder: string, name: string): Promise<string> {
   assertName(name);
   const path = join(folder, `${name}.pub`);
@@ -62,8 +62,8 @@ export async function publicKeyOf(folder: string, name: string): Promise<string>
 }
 
 /**
- * Lets the holder of a key in: one file a key in FOLDER/allowed, so that two writers never meet.
- * An earlier key of that name is revoked, since the key files of other hosts still list it.
+ * Allows a key to connect. Each key has its own file in FOLDER/allowed, so writers do not conflict.
+ * Revokes an earlier key of that name, since the key files of other hosts still list it.
  * @throws NbosError key-invalid for a key that was revoked
  */
 export async function allow(folder: string, name: string, publicKey: string): Promise<void> {
@@ -81,7 +81,7 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
 }
 
 /**
- * Shuts the key of a host out for good; links that it has already are not cut.
+ * Revokes a host's key permanently and withdraws all invitations. Does not close open links.
  * @throws NbosError change-refused when the host has no key of its own
  */
 export async function revoke(folder: string, name: string): Promise<void> {
@@ -92,6 +92,8 @@ export async function revoke(folder: string, name: string): Promise<void> {
       `host ${name} has no key of its own that could be revoked`,
       'Check its name. Hosts that share agents.keys are shut out together, by nbos keys --renew.',
     );
+  // The host may have kept any invitation, and could join with it under a new key.
+  await new InvitationList(folder).withdrawAll();
   const mark = createHash('sha256').update(key).digest('hex').slice(0, 32);
   await mkdir(join(folder, REVOKED), { recursive: true, mode: 0o700 });
   await writeWhole(join(folder, REVOKED, mark), `${key}\n`, PUBLIC);
@@ -103,7 +105,6 @@ async function allowedKey(folder: string, name: string): Promise<string | undefi
   return Z85.test(key) ? key : undefined;
 }
 
-/** Public keys that were shut out for good. */
 export function revokedKeys(folder: string): string[] {
   const from = join(folder, REVOKED);
   const names = existsSync(from) ? readdirSync(from).filter((name) => NAME.test(name)) : [];
@@ -111,8 +112,8 @@ export function revokedKeys(folder: string): string[] {
 }
 
 /**
- * Keys that may connect. The folder is looked at again at each handshake, so that a key added or
- * taken away counts at once; its files are read only after it changed.
+ * The keys that may connect. Each handshake checks the directory, so adding or removing a key takes
+ * effect at once. The files are reread only after the directory has changed.
  */
 export class AllowList {
   readonly #folder: string;
@@ -127,18 +128,17 @@ export class AllowList {
       mkdirSync(each, { recursive: true, mode: 0o700 });
   }
 
-  /** Name under which the key was let in, undefined for a stranger. */
+  /** The name under which the key is allowed, or undefined for an unknown key. */
   nameOf(publicKey: string): string | undefined {
     this.#refresh();
     return this.#names.get(publicKey);
   }
 
-  /** The key that was let in under a name, undefined for none. */
   keyOf(name: string): string | undefined {
     return this.names().get(name);
   }
 
-  /** All keys by the names under which they were let in. */
+  /** Allowed keys by name. */
   names(): Map<string, string> {
     this.#refresh();
     return new Map(Array.from(this.#names, ([key, name]) => [name, key]));
@@ -147,7 +147,7 @@ export class AllowList {
   #refresh(): void {
     const { mtimeMs, ctimeMs, size } = statSync(this.#folder);
     const stamp = `${mtimeMs} ${ctimeMs} ${size}`;
-    // A change within the clock's grain of the last look would go unseen: young folders count anew.
+    // Timestamps are coarse and can hide a second change, so reread a recently changed directory.
     if (stamp === this.#stamp && Date.now() - mtimeMs > 100) return;
     const names = new Map<string, string>();
     for (const name of readdirSync(this.#folder)) {

@@ -2,6 +2,7 @@ import type { CardWork, KeptCards } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
+import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
 import type { LeadershipRequest } from './leadership.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
@@ -9,9 +10,9 @@ import type { UnfitGpu } from './unfit-gpu.ts';
 export type { AppliedEntry, DecidedCell, OpenCell };
 
 /**
- * Everything said between gateway and agents and among agents. A message is a JSON head, `t` names
- * its kind, followed by binary frames where the kind has them. Every link begins with `hello`,
- * which carries the format's version; a newer one is refused with a message.
+ * Version of the protocol between gateway and agents, and among agents. A message is a JSON head,
+ * whose `t` names its kind, followed by binary frames for some kinds. Every link begins with a
+ * hello that carries this version. A newer version is refused with an explanation.
  */
 export const WIRE_FORMAT = 1;
 
@@ -25,68 +26,71 @@ export interface MemberAddress {
 
 export type GatewayRequest =
   | LeadershipRequest
-  /** `members`: all first members with their hosts, or the current ones when `joins`. Answered once
-   * the Raft member exists; `replica-ready` or `replica-failed` follows when its process is usable.
-   * */
+  /**
+   * Starts a replica. `members` are the initial members, or the current ones if `joins`. Answered
+   * once the Raft member exists; `replica-ready` or `replica-failed` follows for its process.
+   */
   | {
       t: 'start-replica';
       meta: KernelMeta;
       member: number;
       members: readonly MemberAddress[];
       joins: boolean;
-      /** The member must be on the host already: an empty log must not take the place of its own. */
+      /** The member must already exist on the host: an empty log must not replace its own. */
       wakes?: boolean;
-      /** a standby's process starts with less priority */
+      /** Start the process at low priority, as for a standby. */
       niced: boolean;
-      /** pooled process to take, or '' */
+      /** Name of the prewarmed process to use, or ''. */
       pooled: string;
     }
   /** Ends the process and keeps the log; see `Replica.rest`. */
   | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
   /**
-   * Answered once all that its log holds now is in the store, and the log says so: SaveAnswer.
-   * Rejects as the store says, and when there is none.
+   * Saves the log's current state to the store. Answered by SaveAnswer once the log records the
+   * save. Fails with the store's error, or if the host has no store.
    */
   | { t: 'save-replica'; kernel: string; member: number }
-  /** Answered once the log has what the executor holds on its cards; see `Replica.flush`. */
+  /** Answered by StateReport (by nothing in 0.2) once all changes are logged and verified. */
   | { t: 'flush-replica'; kernel: string; member: number }
-  /**
-   * Ends process and Raft member, and removes its files; `closed`: the kernel is no more at all.
-   */
+  /** Ends the process and Raft member and deletes their files. `closed`: the kernel has ended. */
   | { t: 'stop-replica'; kernel: string; member: number; closed?: true }
-  /** Answered when committed (or refused); forwarded to the leader by the agent asked. */
+  /** Answered when committed or refused. The agent forwards the entries to the Raft leader. */
   | { t: 'propose'; kernel: string; entries: readonly LogEntry[] }
   /**
    * Adds `member` as learner, waits until it has caught up, promotes it, then removes `replaces`.
    */
   | { t: 'change-members'; kernel: string; add?: MemberAddress; remove?: number }
   /**
-   * What this host has of the log is all of it from now on, in a group of one member numbered `as`.
-   * Answered once that member exists.
+   * Rebuilds the kernel from this host's copy of the log alone, as a Raft group whose only member
+   * is `as`. Answered once that member exists.
    */
   | { t: 'recover-replica'; kernel: string; member: number; as: number }
   /**
-   * Begins a kernel anew, whose logs are gone, as a group of this one member: with what the store
-   * has of it, see Beginning. Answered by RestoreAnswer once the member exists; `replica-ready` or
-   * `replica-failed` follows.
+   * Recreates a kernel whose logs are gone from the store, as a group of one member. Answered by
+   * RestoreAnswer once the member exists; `replica-ready` or `replica-failed` follows.
    */
   | ({ t: 'restore-replica'; pooled: string } & Beginning)
   /** Answered by StoredKernel, or nothing when the store has no such kernel. */
   | { t: 'stored-kernel'; kernel: string }
-  /** Answered by WorkspaceSight: whether a file of that name, a mark of `nbos doctor`, is seen. */
+  /** Answered by WorkspaceSight: whether the host sees this marker file of `nbos doctor`. */
   | { t: 'see-workspace'; mark: string }
-  /** interrupt_request on control, SIGINT when it is not answered. */
+  /** Sends interrupt_request on the control channel, then SIGINT if there is no reply. */
   | { t: 'interrupt'; kernel: string; member: number }
-  /** Only to agents whose hello `suspends`. Answered by SuspendAnswer; see `park-execution`. */
+  /**
+   * Only for agents with `suspends` in their hello. Answered by SuspendAnswer; see
+   * `park-execution`.
+   */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
-  /** Answered by ResumeAnswer once the cell has its cards back, and its code runs. */
+  /** Answered by ResumeAnswer once the cell has its GPUs back and is running. */
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
-  /** Sends again the outputs of the kernel numbered `from` and later, as `output`. */
+  /** Kills the processes that a removed user's kernels have started. */
+  | { t: 'end-detached'; user: string }
+  /** Resends the kernel's outputs from number `from` on, as `output` notices. */
   | { t: 'resend-outputs'; kernel: string; from: number }
   | { t: 'report' }
-  /** Answered by the names of the processes that wait for a kernel. */
+  /** Answered by the names of the unassigned prewarmed processes. */
   | { t: 'list-pooled' }
   | { t: 'fault'; fault: AgentFault };
 
@@ -102,25 +106,25 @@ export interface ResumeAnswer {
   cards?: CardWork | undefined;
 }
 
-/** How a kernel is to begin anew. */
+/** Parameters for recreating a kernel's log from the store. */
 export interface Beginning {
   meta: KernelMeta;
   member: number;
-  /** highest index of the lost log that anybody knows of */
+  /** Highest known index of the lost log. */
   beyond: number;
-  /** index of its last RESET: what was saved before it is not the kernel's any more */
+  /** Index of the last RESET. State saved before it is obsolete. */
   after: number;
-  /** with empty state, whatever the store has */
+  /** Start with empty state, whatever the store has. */
   empty: boolean;
-  /** the kernel was moved to the store: finding nothing there is an error */
+  /** The kernel was archived, so finding nothing in the store is an error. */
   isStored?: boolean;
-  /** cells that have not started and will be asked for again */
+  /** Cells that have not started and that the gateway will start later. */
   waiting: readonly number[];
 }
 
-/** What became of it. */
+/** Where the state of a restored kernel came from. */
 export interface Begun {
-  /** index of the lost log at which its table was saved, -1 when the state is empty */
+  /** Index of the lost log at which the state was saved, or -1 if the state is empty. */
   index: number;
   /** name of the store, '' for none */
   store: string;
@@ -130,7 +134,7 @@ export interface RestoreAnswer extends Begun {
   report: KernelReport;
 }
 
-/** What is known of a kernel for sure, also of one that only the store knows. */
+/** The facts about a kernel that are known even when only the store has it. */
 export type StoredKernel = Pick<
   KernelReport,
   'meta' | 'applied' | 'epoch' | 'executor' | 'nextCell' | 'nextAttempt' | 'count'
@@ -138,14 +142,14 @@ export type StoredKernel = Pick<
   Partial<
     Pick<
       KernelReport,
-      'members' | 'unreplicated' | 'pinned' | 'stateBytes' | 'resetAt' | 'activeAt'
+      'members' | 'unreplicated' | 'pinned' | 'pinKinds' | 'stateBytes' | 'resetAt' | 'activeAt'
     >
   > & {
-    /** it was restarted while it was in the store only */
+    /** The kernel was restarted while archived, so its saved state must not be restored. */
     beginsEmpty?: boolean;
   };
 
-/** Whether a host sees a file in the folder that its kernels work in; unknown: it is not there. */
+/** Whether a host sees a marker file in its workspace. `unknown`: it has no such directory. */
 export interface WorkspaceSight {
   sees: 'yes' | 'no' | 'unknown';
 }
@@ -162,13 +166,13 @@ export type AgentFault =
 
 export type GatewayNotice =
   /**
-   * First word to an agent that said hello: who else there is. Sent again when that changes.
-   * `revoked`: public keys of hosts that were shut out for good. `grants`: it answers `want-grant`.
+   * Lists all hosts. Sent first after a hello, and again on every change. `revoked`: revoked public
+   * keys. `grants`: this gateway answers `want-grant`.
    */
   | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[]; grants?: true }
   /** The answer to `want-grant`, with one of `grant` and `refusal`. It may hold secrets. */
   | { t: 'grant'; id: number; grant?: Grant; refusal?: string }
-  /** What the host pulls and prewarms; after each hello, and when it changes. */
+  /** The environments to pull and prewarm. Sent after each hello and on every change. */
   | { t: 'environments'; all: readonly HostEnvironment[] }
   /**
    * A client's message for the kernel's process. Frames: header, parent, metadata, content,
@@ -176,11 +180,11 @@ export type GatewayNotice =
    */
   | { t: 'to-kernel'; kernel: string; member: number; channel: 'shell' | 'control' | 'stdin' }
   /**
-   * All clients have outputs up to this number; the agent may forget those of ended cells. The
-   * replies of cells that the log decided up to index `replied` have left.
+   * All clients have the outputs up to `upTo`, so the agent may discard those of ended cells. The
+   * gateway has sent the replies of cells decided up to log index `replied`.
    */
   | { t: 'outputs-seen'; kernel: string; upTo: number; replied?: number }
-  /** `moves`: kernels are on their way from this host, which is to end, to others */
+  /** Heartbeat. `moves`: kernels are migrating away from this host, which is shutting down. */
   | { t: 'gateway-beat'; at: number; moves?: boolean };
 
 export interface HostAddress {
@@ -193,30 +197,32 @@ export interface HostAddress {
 
 // Agent → gateway.
 
-/** What was said in one turn of the agent's loop, in order; none of it has frames. */
+/** The notices of one event loop turn, in order. None of them has frames. */
 export interface ManyNotices {
   t: 'many';
   notices: readonly AgentNotice[];
 }
 
-/** So many bytes of outputs were sent before this message. The gateway sends it back as it is. */
+/** Flow control marker: the output bytes sent so far. The gateway echoes it unchanged. */
 export type OutputMark = { t: 'output-mark'; bytes: number };
 
-/** How an agent and its machine are. */
+/** Health metrics of an agent and its machine. */
 export interface HostVitals {
-  /** where its logs and files are; -1: not known */
+  /** Free space on the disk with the logs and blobs, or -1 if unknown. */
   diskFreeBytes: number;
-  /** longest sync of the logs since the last word, ms */
+  /** Longest disk sync of the logs since the last report. */
   syncMs: number;
-  /** the latest that a timer of its loop was since the last word, ms */
+  /** Longest event loop delay since the last report. */
   loopLateMs: number;
-  /** of the agent's process alone */
+  /** Resident memory of the agent's own process. */
   memoryBytes: number;
-  /** replicas that stopped, as on a full disk */
+  /** Number of replicas stopped by a failure, such as a full disk. */
   stopped: number;
-  /** how often this agent has found that the store lost something of a kernel */
+  /** How often this agent has found that the store lost kernel state. */
   storeLosses?: number;
-  /** as in the hello; an agent may find this out only with its first container */
+  /** Whether this host can reach the standby gateway. Absent with a single gateway. */
+  reachesStandby?: boolean;
+  /** As in AgentHello. An agent may learn this only when it starts its first container. */
   unguardedGpus?: string;
 }
 
@@ -227,33 +233,34 @@ export type AgentNotice =
       at: number;
       positions: readonly KernelPosition[];
       vitals?: HostVitals;
-      /** left out: all are well */
+      /** Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
-      /** the agent was asked to end: its kernels are to go elsewhere */
+      /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
     }
   | { t: 'replica-ready'; kernel: string; member: number; pid: number }
   | { t: 'replica-failed'; kernel: string; member: number; code: string; message: string }
-  /** Its process is gone; the agent starts it again and `replica-ready` follows. */
+  /** The replica's process has died. The agent restarts it, and `replica-ready` follows. */
   | { t: 'process-died'; kernel: string; member: number; exit: string }
   /** A process is about to start. Repeated until `grant` comes. */
   | { t: 'want-grant'; id: number; wish: GrantWish }
   | { t: 'pooled-ready'; pooled: string }
   | { t: 'pooled-failed'; pooled: string; message: string }
   /**
-   * An entry was applied; see Teller for who says so. SUBMIT and START usually travel in the answer
-   * to their proposal, so a cell costs one message of this kind: its END.
+   * An entry was applied; Teller decides which member reports it. SUBMIT and START usually travel
+   * in the answer to their proposal, so a cell costs one message of this kind, for its END.
    */
   | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntry }
   /**
-   * The target could not take it: no GPU, or told to. Nothing of it ran. Told by every member once
-   * the YIELD is committed; the first one counts. `gpus`: the cell needs so many.
+   * The executor gave the cell back without running any of it, for example for lack of a GPU. Every
+   * member sends this once the YIELD commits; the first counts. `gpus`: how many GPUs the cell
+   * needs.
    */
   | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number; gpus?: number }
   /**
-   * A message on iopub, in order, each once. `seq` counts per kernel across cells and executors; of
-   * this replica nothing lies between it and `after`. `cell` is -1 when its parent is not a cell's
-   * request. Frames as of `to-kernel`.
+   * An iopub message, sent once and in order. `seq` counts per kernel, across cells and executors.
+   * This replica has no output between `after` and `seq`. `cell` is -1 if the parent is not a
+   * cell's request. Frames as for `to-kernel`.
    */
   | {
       t: 'output';
@@ -264,18 +271,27 @@ export type AgentNotice =
       cell: number;
       attempt: number;
     }
-  /** An answer on shell or control, or a question on stdin. */
+  /** A reply on shell or control, or an input request on stdin. */
   | { t: 'from-kernel'; kernel: string; member: number; channel: 'shell' | 'control' | 'stdin' }
   | { t: 'lost-quorum'; kernel: string; member: number }
-  | {
-      t: 'kernel-state';
-      kernel: string;
-      unreplicated: readonly Unreplicated[];
-      pinned: readonly string[];
-      stateBytes: number;
-      savedMs: number;
-    };
+  | ({ t: 'kernel-state'; kernel: string; savedMs: number } & StateReport);
 
+/** `skipped`: nothing has failed, but some units could not be compared. */
+export type Verification = 'pending' | 'passed' | 'skipped' | 'failed';
+
+/** How much of a kernel's state is saved. Only the executor knows the last three fields. */
+export interface StateReport extends PinFields {
+  unreplicated: readonly Unreplicated[];
+  stateBytes: number;
+  /** a saved variable that the process could not load, with the error */
+  unloaded?: string | undefined;
+  /** Absent when verification is off, and from agents of 0.2. */
+  verification?: Verification | undefined;
+  /** The process has imported libraries whose replication is untested. */
+  hasUntested?: boolean | undefined;
+}
+
+/** An agent's first message on each connection: its identity, capacity and kernels. */
 export interface AgentHello {
   t: 'hello';
   v: number;
@@ -283,23 +299,25 @@ export interface AgentHello {
   pid: number;
   peer: string;
   key: string;
-  /** that it holds `key`; see keyProof */
+  /** Proof that the agent holds `key`; see keyProof. */
   proof?: string;
-  /** it may turn to another gateway */
+  /** The agent may fail over to another gateway. */
   hasOtherGateways?: boolean;
-  /** it asks for grants, and which accounts it can run kernels as; agents of 0.1 do not */
+  /** The agent asks for grants, and can run kernels as these accounts. Absent in 0.1. */
   grants?: 'any-account' | 'own-account';
-  /** it can suspend a running cell */
+  /** False if its kernels are plain processes. Agents before 0.3.0 leave it out. */
+  hasContainers?: boolean | undefined;
+  /** The agent can suspend a running cell. */
   suspends?: boolean;
-  /** folder that its kernels work in, where that must be looked at */
+  /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
-  /** the URL of its store as `sharedUrl` gives it, or 'none'; agents of 0.1 leave it out */
+  /** URL of the agent's store from `sharedUrl`, or 'none'. Absent in 0.1. */
   store?: string;
   gpus: number;
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;
-  /** why nothing keeps kernels from its GPUs, where something could */
+  /** Why this host cannot enforce GPU leases. */
   unguardedGpus?: string;
   kernels: readonly KernelReport[];
   pooled: readonly string[];
@@ -307,31 +325,34 @@ export interface AgentHello {
 
 export type ProcessState = 'starting' | 'ready' | 'behind' | 'dead' | 'resting';
 
+/** A replica's status, as sent in heartbeats. */
 export interface KernelPosition {
   kernel: string;
   member: number;
   role: 'leader' | 'follower' | 'learner' | 'candidate';
   applied: number;
   /**
-   * of the process: starting, ready (usable and in step), behind (being brought in step), dead;
-   * resting: there is to be none until the gateway asks for it
+   * `ready`: usable and up to date. `behind`: loading newer state. `resting`: no process runs until
+   * the gateway asks for one.
    */
   process: ProcessState;
   pid: number;
-  /** what the process is doing while it is slow to load variables, for people */
+  /** Text for users on what the process is doing during a slow load of variables. */
   loading?: string;
-  /**
-   * where the kernel's state in the store stands; only of the leader, and where there is a store
-   */
+  /** Text for users on why the process does not start. The log works, and the agent retries. */
+  startFailure?: string;
+  /** Progress of saving to the store. Only from the leader, and only if there is a store. */
   store?: { saved: boolean; since: number; bytes: number };
-  /** the GPUs that its running cell holds have done nothing for so long; left out: they work */
+  /** How long the running cell's GPUs have been idle. Absent while they are busy. */
   gpuIdleMs?: number;
-  /** of the whole GPUs that its running cell holds, as the driver told a few seconds ago */
+  /** Memory of the running cell's unshared GPUs, as the driver reported it seconds ago. */
   gpuMemory?: { usedMb: number; totalMb: number };
-  /** what the process keeps of the host's GPUs; left out until CUDA has started in it */
+  /** The GPUs on which the process keeps state. Absent until CUDA has started in it. */
   kept?: KeptCards;
-  /** its cell stands still, and holds no GPUs */
+  /** The running cell is suspended and holds no GPUs. */
   isSuspended?: boolean;
+  /** total time for which its running cell has been suspended; left out by agents of 0.2.0 */
+  suspendedMs?: number;
 }
 
 /** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */
@@ -339,8 +360,8 @@ export interface SaveAnswer {
   checked: 'listed' | 'read-back';
 }
 
-/** All that an agent knows of a kernel: from these a gateway without any memory goes on. */
-export interface KernelReport extends KernelPosition {
+/** All that an agent knows of a kernel. A restarted gateway rebuilds its state from these. */
+export interface KernelReport extends KernelPosition, StateReport {
   meta: KernelMeta;
   members: readonly MemberAddress[];
   leader: number;
@@ -349,28 +370,34 @@ export interface KernelReport extends KernelPosition {
   executor: number;
   nextCell: number;
   nextAttempt: number;
-  /** last execution count given */
+  /** Latest execution count. */
   count: number;
   /** index of its last RESET, where there was one */
   resetAt?: number;
   /** when its last cell was started, ms since the epoch */
   activeAt?: number;
-  /** accepted and undecided, oldest first */
+  /** Accepted cells without an END or ABORT yet, oldest first. */
   open: readonly OpenCell[];
-  /** the latest decided ones, for clients that missed the reply; at most 64 */
+  /** The latest decided cells, at most 64, for clients that missed the reply. */
   decided: readonly DecidedCell[];
   outputs: { first: number; next: number; seen: number; replied?: number };
-  unreplicated: readonly Unreplicated[];
-  pinned: readonly string[];
-  stateBytes: number;
 }
 
 // Agent ↔ agent.
 
+/** Asks a standby for fingerprints of these units, as its log has them at `index` or later. */
+export interface DescribeRequest {
+  kernel: string;
+  index: number;
+  ids: readonly string[];
+  /** A migration or hibernation is waiting, so even a spare standby loads the units. */
+  isUrgent: boolean;
+}
+
 export type PeerMessage =
-  /** `proof`: that it holds `key`, as of AgentHello */
+  /** `proof` shows that the sender holds `key`, as in AgentHello. */
   | { t: 'peer-hello'; v: number; host: string; key?: string; proof?: string }
-  /** `gatewayMs`: since the sender heard the gateway; left out when it never has */
+  /** Heartbeat. `gatewayMs`: time since the sender heard from the gateway; absent if never. */
   | {
       t: 'peer-beat';
       at: number;
@@ -378,24 +405,29 @@ export type PeerMessage =
       resting: readonly string[];
       gatewayMs?: number;
       takesLarge?: boolean;
+      describes?: boolean;
     }
-  /** Messages of several Raft groups in one frame's worth; payload bytes follow as frames. */
+  /** A batch of messages for several Raft groups. Payloads follow as frames. */
   | { t: 'raft'; groups: readonly { kernel: string; messages: readonly Message[] }[] }
   | { t: 'forward'; id: number; kernel: string; entries: readonly LogEntry[] }
-  /** The same with one frame for each entry, which the receiver can parse in pieces. */
+  /** Like `forward`, with one frame per entry, which the receiver can parse incrementally. */
   | { t: 'forward-large'; id: number; kernel: string }
-  /** `leader`: the host it knows of, '' for none */
+  /** `leader`: host of the leader as far as the sender knows, or ''. */
   | { t: 'forwarded'; id: number; ok: boolean; code: string; leader: string }
+  /** Only for agents with `describes` in their heartbeats. */
+  | ({ t: 'describe'; id: number } & DescribeRequest)
+  /** One frame with the fingerprints, or none when no process there can load the units. */
+  | { t: 'described'; id: number }
   /**
-   * Which of these does the other side not have? What it has it keeps for a while. `folder` has
-   * them as files: who is on the same disk links them in instead of having them sent.
+   * Asks which of these blobs the receiver lacks; it keeps the others for a while. A receiver on
+   * the same disk hard-links the missing ones from `folder` instead of having them sent.
    */
   | { t: 'offer-blobs'; id: number; kernel: string; hashes: readonly string[]; folder?: string }
-  /** `far`: none of the files in `folder` could be reached */
+  /** `far`: the sender could not reach any of the files in `folder`. */
   | { t: 'wanted-blobs'; id: number; missing: readonly string[]; far?: boolean }
   /** One frame: the chunk at `offset`. */
   | { t: 'blob'; kernel: string; hash: string; offset: number; total: number }
-  /** The chunk is written, the next may come: at most a window of them is on the way. */
+  /** Acknowledges a written chunk. Only a window of chunks may be unacknowledged. */
   | { t: 'blob-ack'; kernel: string; hash: string; offset: number }
   | { t: 'blob-stored'; kernel: string; hash: string; ok: boolean; message: string }
   /** Answered by chunks, or `blob-stored` with ok false when it is not there. */

@@ -7,7 +7,7 @@ import type {
   PeerMessage,
 } from './messages.ts';
 
-/** What each direction may say; see messages.ts for the meaning. */
+/** Required fields of each message kind, by direction. messages.ts explains the messages. */
 
 const FROM_GATEWAY = {
   'start-replica': 'meta:o member:n members:a joins:b niced:b pooled:s',
@@ -23,6 +23,7 @@ const FROM_GATEWAY = {
   'resume-cell': 'kernel:s member:n attempt:n',
   'start-pooled': 'pooled:s spec:s argv:a',
   'stop-pooled': 'pooled:s',
+  'end-detached': 'user:s',
   'restore-replica': 'meta:o member:n beyond:n after:n empty:b waiting:a pooled:s',
   'stored-kernel': 'kernel:s',
   'see-workspace': 'mark:s',
@@ -67,6 +68,8 @@ const AMONG_PEERS = {
   forward: 'id:n kernel:s entries:a',
   'forward-large': 'id:n kernel:s',
   forwarded: 'id:n ok:b code:s leader:s',
+  describe: 'id:n kernel:s index:n ids:a isUrgent:b',
+  described: 'id:n',
   'offer-blobs': 'id:n kernel:s hashes:a',
   'wanted-blobs': 'id:n missing:a',
   blob: 'kernel:s hash:s offset:n total:n',
@@ -75,7 +78,7 @@ const AMONG_PEERS = {
   'want-blob': 'kernel:s hash:s',
 } satisfies Record<PeerMessage['t'], string>;
 
-/** Said by the link itself, in either direction. */
+/** Messages of the link layer itself, valid in either direction. */
 const LINK: Shapes = {
   answer: 'rq:n ok:b',
   refused: 'code:s message:s',

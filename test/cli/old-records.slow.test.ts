@@ -19,7 +19,9 @@ import { inFolder } from './nbos.ts';
  * whether the present scheduler still decides as theirs did.
  */
 
-const RELEASES = ['0d53d31', '9af94fa'];
+/** The journals of these releases hold events, but not what the scheduler decided. */
+const WITHOUT_DECISIONS = ['0d53d31', '9af94fa'];
+const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4'];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
 
@@ -186,7 +188,8 @@ for (const release of RELEASES) {
       }
       const { words, delayMs } = await slowest(folder);
       assert.is(JSON.parse(await works([...words, '--json'])).outcome.delay_ms, delayMs);
-      assert.match(await works(words), 'the reason was not recorded');
+      const lacksReason = (await works(words)).includes('the reason was not recorded');
+      assert.is(lacksReason, WITHOUT_DECISIONS.includes(release));
       const plan = ['plan', '--from', file, '--target', 'delay.p95<10min', '--seeds', '1'];
       assert.match(await works([...plan, '--policies', 'notebookos']), '5 notebooks, 15 cells');
     }));

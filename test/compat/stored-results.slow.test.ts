@@ -4,6 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
+import { codeVersion } from '../../experiments/matrix/code-version.ts';
 import { FolderStore } from '../../experiments/run/store.ts';
 import { readRun } from '../../traces/files/run-folder.ts';
 import { refuses, works } from '../cli/here.ts';
@@ -12,7 +13,22 @@ import { dataFile, put, refuses as rejects, scratchFolder } from '../traces/scra
 import { rowsIn } from './csv.ts';
 
 const SCRATCH = scratchFolder();
-const RELEASES = ['0d53d31', '9af94fa'] as const;
+/**
+ * The numbers that each release stored: the cells and GPU-hours of its run, and the bound GPU-hours
+ * of its comparison. Since accab8b4, a window also keeps a cell that began before it.
+ */
+const RELEASES = {
+  '0d53d31': {
+    cells: 23,
+    provisioned: 59.93,
+    bound: 10.87,
+    atEnd: 59.93,
+    compared: [15.35, 21.37],
+  },
+  // This release stored the comparison as text, rounded to one decimal.
+  '9af94fa': { cells: 23, provisioned: 59.97, bound: 10.87, atEnd: 59.93, compared: [15.4, 21.4] },
+  accab8b4: { cells: 24, provisioned: 60.21, bound: 11.49, atEnd: 59.85, compared: [15.37, 21.37] },
+};
 
 /** A copy of what `record-simulator.ts` had a release write. */
 function storedBy(release: string, part = 'simulator'): string {
@@ -37,7 +53,7 @@ function shownRow(page: string, label: string): number[] {
   return [...cells.matchAll(/>([^<]+)<\/td>/g)].map(([, text]) => Number(text));
 }
 
-for (const release of RELEASES) {
+for (const [release, expected] of Object.entries(RELEASES)) {
   test(`${release}: a trace opens, from its binary columns and from its CSV files`, async () => {
     const folder = join(storedBy(release), 'trace');
     const { hash } = jsonOf(folder, 'trace.json');
@@ -73,7 +89,7 @@ for (const release of RELEASES) {
       [trace, seed, resample],
       [{ path, format: 'auto', import: {}, ...window }, 1, false],
     );
-    assert.is((await loadTrace(run)).trace.cells.count, 23);
+    assert.is((await loadTrace(run)).trace.cells.count, expected.cells);
   });
 
   test(`${release}: reports show the stored numbers, and change no stored file`, async () => {
@@ -82,16 +98,12 @@ for (const release of RELEASES) {
     const before = stored.map((name) => textOf(cwd, name));
     const isFirst = release === '0d53d31';
     const run = await pageOf('run', cwd);
-    assert.equal(shownRow(run, 'GPU-hours provisioned'), [isFirst ? 59.93 : 59.97]);
-    assert.equal(shownRow(run, 'GPU-hours bound to running cells'), [10.87]);
-    assert.equal(shownRow(run, 'when the trace ends: GPU-hours provisioned'), [59.93]);
+    assert.equal(shownRow(run, 'GPU-hours provisioned'), [expected.provisioned]);
+    assert.equal(shownRow(run, 'GPU-hours bound to running cells'), [expected.bound]);
+    assert.equal(shownRow(run, 'when the trace ends: GPU-hours provisioned'), [expected.atEnd]);
     const comparison = await pageOf('comparison', cwd);
     assert.match(comparison, '<h1>lcp, reservation on ');
-    // 9af94fa stored this table as text, rounded to one decimal.
-    assert.equal(
-      shownRow(comparison, 'GPU-hours bound to running cells'),
-      isFirst ? [15.35, 21.37] : [15.4, 21.4],
-    );
+    assert.equal(shownRow(comparison, 'GPU-hours bound to running cells'), expected.compared);
     assert.is(comparison.includes('count until the trace ends'), isFirst);
     assert.is(comparison.includes('count until every cell is answered'), !isFirst);
     const experiment = await pageOf('experiment', cwd);
@@ -136,6 +148,10 @@ for (const release of RELEASES) {
   test(`${release}: an experiment keeps its results, but is not resumed`, async () => {
     const cwd = storedBy(release);
     const line = 'experiment run experiment-file.json --out experiment';
+    // Until the simulator's code changes, the last release does not count as another version.
+    const mark = jsonOf(cwd, 'experiment', 'experiment.json');
+    if (mark.code === codeVersion())
+      put(join(cwd, 'experiment', 'experiment.json'), JSON.stringify({ ...mark, code: 'other' }));
     await refuses(
       `${line} --resume`.split(' '),
       /^run-mismatch: .*another version .* leave --resume out/,

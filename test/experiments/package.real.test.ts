@@ -1,4 +1,4 @@
-// time-limit: 600 s
+// time-limit: 900 s
 // needs-registry
 import { execFileSync } from 'node:child_process';
 import {

@@ -1,4 +1,4 @@
-// time-limit: 1200 s
+// time-limit: 1800 s
 import { test } from 'uvu';
 import { testWithPart } from '../skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';

@@ -1,8 +1,7 @@
 import type { Options } from 'yargs';
 import { addAllCommands, GLOBAL_FLAGS } from '../../cli/all-commands.ts';
 import type { OptionTable, Program } from '../../cli/arguments.ts';
-import { GATEWAY_FLAGS, HOST_FLAGS } from '../../cli/live/commands.ts';
-import { DOCKER_FLAGS } from '../../cli/live/options/docker-flags.ts';
+import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../cli/live/site/flags.ts';
 import { RUN_FLAGS } from '../../cli/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../../cli/trace/flags.ts';
 import { code, page, table } from './markdown.ts';
@@ -13,7 +12,7 @@ const SHARED: Readonly<Record<string, OptionTable>> = {
   Window: WINDOW_FLAGS,
   Import: TRACE_FLAGS,
   Gateway: GATEWAY_FLAGS,
-  Host: HOST_FLAGS,
+  Host: SHARED_FLAGS,
   Docker: DOCKER_FLAGS,
 };
 

@@ -6,6 +6,7 @@ import { commandsPage } from './commands.ts';
 import { deprecatedPage } from './deprecated.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage, openApi } from './http-api.ts';
+import { librariesPage, libraryCases } from './libraries.ts';
 import { optionsPage } from './options.ts';
 import { describedRoutes } from './routes.ts';
 import { siteJsonSchema, sitePage } from './site-file.ts';
@@ -23,6 +24,7 @@ export function referenceFiles(): Record<string, string> {
     'deprecated.md': deprecatedPage(),
     'errors.md': errorsPage(),
     'http-api.md': httpPage(routes),
+    'libraries.md': librariesPage(libraryCases()),
     'openapi.json': openApi(routes, version),
     'options.md': optionsPage(),
     'site-file.md': sitePage(),

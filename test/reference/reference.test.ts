@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { sources } from '../source-files.ts';
+import { libraryCases, TESTED_MODULE, testedLibraries, testedModule } from './libraries.ts';
 import { REFERENCE_FOLDER, referenceFiles } from './pages.ts';
 import { describedRoutes, registeredRoutes } from './routes.ts';
 import { formatsPage } from './stored-formats.ts';
@@ -16,6 +17,17 @@ test('docs/reference is what the code generates', () => {
   assert.equal(readdirSync(REFERENCE_FOLDER).sort(), Object.keys(files).sort());
   for (const [name, text] of Object.entries(files))
     assert.fixture(committed(name), text, `${name} is out of date: run npm run docs and commit`);
+});
+
+test('the helper lists the libraries that the matrix tests', () => {
+  const message = 'tested_libraries.py is out of date: run npm run docs and commit';
+  assert.fixture(readFileSync(TESTED_MODULE, 'utf8'), testedModule(libraryCases()), message);
+});
+
+test('a library with a known failure does not count as tested', () => {
+  const passing = { name: 'a/b', classes: [], libraries: ['a', 'b'], pins: '', known_failure: '' };
+  const failing = { ...passing, libraries: ['b'], known_failure: 'loses its seed' };
+  assert.equal(testedLibraries([passing, failing]), ['a']);
 });
 
 test('every column of every report has a row with its meaning', () => {

@@ -3,6 +3,7 @@ import * as admin from '../../live/gateway/api/admin-routes.ts';
 import * as kernels from '../../live/gateway/api/kernel-routes.ts';
 import { SECRET } from '../../live/gateway/api/secret-routes.ts';
 import * as sessions from '../../live/gateway/api/sessions.ts';
+import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
@@ -86,11 +87,16 @@ const JUPYTER: Descriptions = {
     summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
     status: 204,
   },
+  'GET /files/{path}': { summary: 'Download a file of any size, as an attachment' },
 };
 
 const SYSTEM: Descriptions = {
   'GET /healthz': { summary: 'Health check; 503 while starting, draining or on standby' },
   'GET /metrics': { summary: 'Prometheus metrics' },
+  'GET /nbos/settings': {
+    summary: 'The settings in force, their origins, and warnings',
+    returns: 'EffectiveSettings',
+  },
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
   'POST /nbos/join': { summary: 'Keys and site file for an invited host', body: JOIN_REQUEST },
   'POST /nbos/hosts/{id}/drain': { summary: 'Take out of service', returns: 'HostStatus' },
@@ -146,13 +152,19 @@ const USERS: Descriptions = {
     summary: 'Create a token',
     status: 201,
     returns: 'TokenRecord',
-    body: admin.tokenRequest(HTTP_LIMITS),
+    body: tokenRequest(HTTP_LIMITS),
   },
   'DELETE /nbos/tokens/{name}': {
-    summary: "Revoke one token, or all of a user's and shut their kernels down",
+    summary: 'Revoke one token, or remove a user',
     status: 204,
     query: ['label', 'keepKernels'],
   },
+  'POST /nbos/tokens/{name}/release': {
+    summary: 'Remove a user and free the name',
+    status: 204,
+    body: RELEASE,
+  },
+  'POST /nbos/sign-out': { summary: 'End your login, and delete the cookie', status: 303 },
   'GET /nbos/usage': {
     summary: "Your GPU-hours by month; everyone's for admins",
     returns: 'MonthlyUsage[]',

@@ -21,8 +21,8 @@ function rowsAt(path: readonly string[]): string[][] {
 export function sitePage(): string {
   return page('The site file', [
     'The JSON file of `--config` [describes a site](../deploying.md#several-machines). It holds ' +
-      'the settings below, and any [option](options.md) at its top level. A setting stands for ' +
-      "the flag of the same name, and a flag wins. Relative paths start at the file's directory. " +
+      'the settings below, and any [option](options.md) at its top level. Each setting has ' +
+      "a flag of the same name (`--tls-cert` for `tlsCert`), which wins. Relative paths start at the file's directory. " +
       'For an editor, set `$schema` to the path of [site.schema.json](site.schema.json).',
     table(['Setting', 'Meaning'], rowsAt([])),
   ]);

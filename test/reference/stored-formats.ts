@@ -28,7 +28,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   Gateway: {
     'cli/live/serve/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
-    'live/gateway/users.ts': ['`keys/tokens.json`', 'hashed tokens'],
+    'live/gateway/users.ts': [
+      '`keys/tokens.json`',
+      'hashed tokens, provider account ids, removed users',
+    ],
+    'live/wire/invitation-list.ts': ['`keys/invitations/ID`', 'the times of an invitation'],
     'live/wire/keys.ts': ['key files in `keys/`', 'CURVE keys'],
     'live/wire/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
     'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next four'],
@@ -37,6 +41,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/record/usage.ts': ['`gateway/usage/YEAR.json`', 'GPU-seconds by user and day'],
     'live/gateway/grants/secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
+    'live/gateway/grants/secret-names.ts': [
+      '`gateway/secret-names.json`',
+      'names of present and former secrets',
+    ],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
     'live/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],

@@ -5,7 +5,13 @@ import { lettersOf } from '../../web/colours.ts';
 import { linesOf } from '../../web/happenings.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';
 import { inOrder, sortBy } from '../../web/order.ts';
-import { faultsOf, hostRows, notebookRows } from '../../web/rows.ts';
+import {
+  faultsOf,
+  type HostRow,
+  type HostRowState,
+  hostRows,
+  notebookRows,
+} from '../../web/rows.ts';
 import { delayOf, wayText } from '../../web/words.ts';
 import { kernelStatus } from '../live/commands/fake-gateway.ts';
 
@@ -111,8 +117,18 @@ test('a notebook says what it waits for, what it holds, and where its copies are
   assert.equal(rows[1]!.held, ['s: an open socket', 'a thread']);
   assert.equal(rows[3]!.held, [], 'what cannot be kept ends when the notebook falls asleep');
   assert.equal(rows[1]!.hosts, ['h2', 'h10']);
-  const faults = faultsOf([], rows).map(({ what }) => what);
+  const faults = faultsOf([hostIn('up')], rows).map(({ what }) => what);
   assert.equal(faults, ['Too few copies are left of kernel c1234567.']);
+});
+
+function hostIn(state: HostRowState): HostRow {
+  return { id: state, state, note: '', gpus: [], replicas: [] };
+}
+
+test('a system without a host in service is not in order', () => {
+  for (const states of [[], ['coming'], ['unused', 'draining']] as const)
+    assert.match(faultsOf(states.map(hostIn), [])[0]!.what, /^No host is in service/);
+  assert.equal(faultsOf([hostIn('unused'), hostIn('up')], []), []);
 });
 
 test('a notebook of the past slept when none of its copies had a process', () => {

@@ -1,6 +1,7 @@
 import type { NotebookStatus } from '../../live/notebook-status.ts';
+import { SAVING_LABELS } from '../../live/saving-status.ts';
 
-/** What the toolbar says of a kernel. */
+/** The texts of the toolbar button, its tooltip and its menu. */
 
 export function gpusText(gpus: number): string {
   if (gpus === 0) return 'No GPU';
@@ -13,7 +14,7 @@ function sizeText(mb: number): string {
 }
 
 function memoryText({ mb, ofMb }: NonNullable<NotebookStatus['gpuMemory']>): string {
-  // In the units of nvidia-smi, in which a card of 80 GB has 80.
+  // Divide by 1024 as nvidia-smi does, so that an 80 GB GPU shows as 80.
   return `${(mb / 1024).toFixed(1)}${ofMb === null ? '' : ` of ${Math.round(ofMb / 1024)}`} GB`;
 }
 
@@ -36,7 +37,9 @@ function stateText({ state, gpus: { held, asked, each } }: NotebookStatus): stri
   return state === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
 }
 
-function savedText({ variables: { replicated, unsaved, pin } }: NotebookStatus): string {
+function savedText({ variables: { replicated, unsaved, pin, saving } }: NotebookStatus): string {
+  if (saving !== undefined) return SAVING_LABELS[saving.state];
+  // Gateways of 0.2 do not send `saving`.
   if (!replicated) return 'State not saved';
   if (pin !== '') return 'Pinned';
   return unsaved.length > 0 ? 'Partly saved' : 'State saved';
@@ -78,12 +81,16 @@ function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
 }
 
 function savedSentences({ state, variables }: NotebookStatus): string[] {
-  const { replicated, bytes, unsaved, pin } = variables;
+  const { replicated, bytes, unsaved, pin, saving } = variables;
   if (!replicated) return ['Only the variables of Python kernels are saved.'];
   const when =
     state === 'running' || state === 'suspended' ? ', as they were before this cell' : '';
   return [
     `Saved variables: ${sizeText(bytes / 1e6)}${when}.`,
+    ...(saving?.state === 'verifying' || saving?.state === 'unverified'
+      ? [`Not verified: ${saving.reason}.`]
+      : []),
+    ...(saving?.state === 'incomplete' ? [`Could not be loaded: ${saving.reason}.`] : []),
     ...(pin === '' ? [] : [`Pinned to its host by ${pin}.`]),
     ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
   ];

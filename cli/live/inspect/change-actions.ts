@@ -58,7 +58,7 @@ export async function recoverKernel(given: Arguments): Promise<void> {
   printResult(given, `${id}: ${text}`, answer);
 }
 
-/** A kernel that only the store knows is in no list: it is named by its whole id. */
+/** A kernel that exists only in the store is not listed, so it must be given by its full id. */
 async function recoveredId(
   given: Arguments,
   client: AdminClient,
@@ -70,7 +70,7 @@ async function recoveredId(
   return kernelNamed(kernels, word).id;
 }
 
-/** The fault is the second word of the command; what it concerns is checked by the gateway. */
+/** `nbos fault NAME`: injects a fault. The gateway validates the target. */
 export async function causeFault(given: Arguments): Promise<void> {
   const client = connect();
   const request = await faultRequest(given, client);
@@ -109,7 +109,7 @@ async function kernelId(given: Arguments, client: AdminClient): Promise<string> 
   return kernelNamed(kernels, demandedText(given, 'kernel')).id;
 }
 
-/** 2026-11-23 */
+/** Length of an ISO date such as 2026-11-23. */
 const DATE_CHARS = 10;
 
 export async function addToken(given: Arguments): Promise<void> {
@@ -146,12 +146,28 @@ export async function removeToken(given: Arguments): Promise<void> {
   await connect().removeToken(name, label, keepsKernels);
   const which = label === undefined ? '' : ` ${label}`;
   const kernels = keepsKernels ? '' : ', and its kernels are shut down';
-  printResult(given, `${name}: removed; its token${which} opens nothing any more${kernels}`, {
-    name,
-  });
+  const secrets = label === undefined ? '; its secrets are deleted' : '';
+  printResult(
+    given,
+    `${name}: removed; its token${which} opens nothing any more${kernels}${secrets}`,
+    {
+      name,
+    },
+  );
 }
 
-/** A shell with folder and environment of the executor's process, which must be on this machine. */
+export async function releaseName(given: Arguments): Promise<void> {
+  const name = demandedText(given, 'name');
+  const keepsFiles = isSet(given, 'keep-files');
+  await connect().releaseName(name, keepsFiles);
+  const files = keepsFiles ? ', with its files and retained variables' : '';
+  printResult(given, `${name}: the next token or login of this name gets it${files}`, { name });
+}
+
+/**
+ * `nbos shell`: opens a shell with the directory and environment of the executor's process, which
+ * must be on this machine.
+ */
 export async function openShell(given: Arguments): Promise<void> {
   const { kernel } = await connectToKernel(given);
   const pid = processOf(kernel);
@@ -159,7 +175,7 @@ export async function openShell(given: Arguments): Promise<void> {
   const shell = process.env['SHELL'] || '/bin/sh';
   printNote(given, `${shell} beside process ${pid}, in ${place.cwd}`);
   const child = spawn(shell, [], { ...place, ...ownerOfProcess(pid), stdio: 'inherit' });
-  // The terminal sends Ctrl-C to both; it is the shell's to answer.
+  // The terminal sends Ctrl-C to both processes; leave it to the shell.
   const deaf = (): void => undefined;
   process.on('SIGINT', deaf);
   process.exitCode = await new Promise<number>((resolve, reject) => {
@@ -171,7 +187,7 @@ export async function openShell(given: Arguments): Promise<void> {
   process.off('SIGINT', deaf);
 }
 
-/** The kernel's PATH holds programs of its user, which root must not run. */
+/** Under root, run the shell as the kernel's user: that user controls programs on its PATH. */
 function ownerOfProcess(pid: number): { uid?: number; gid?: number } {
   if (process.getuid?.() !== 0 || process.platform !== 'linux') return {};
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
@@ -191,7 +207,7 @@ function processOf(kernel: KernelStatus): number {
   );
 }
 
-/** Folder and environment of a process as Linux tells them; elsewhere those of this command. */
+/** A process's directory and environment, from /proc. Outside Linux, those of this command. */
 function placeOf(pid: number): { cwd: string; env: NodeJS.ProcessEnv } {
   if (process.platform !== 'linux') return { cwd: process.cwd(), env: process.env };
   try {

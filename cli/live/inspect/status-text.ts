@@ -5,14 +5,14 @@ import type {
   ReplicaStatus,
   SystemStatus,
 } from '../../../live/admin-types.ts';
-import { lagOf } from '../../../live/log/delta.ts';
+import { lagOf, pinsOf } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
 const SHORT_ID = 8;
 const MOST_NAMES = 3;
 const BYTES_PER_MB = 1e6;
 
-/** All of it, for `nbos status`. */
+/** The full output of `nbos status`. */
 export function statusText(status: SystemStatus): string {
   const { gateway, hosts, kernels } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
@@ -56,6 +56,7 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
     kernel.savedMs === 0 ? '-' : formatDuration(kernel.savedMs),
     storeText(kernel),
     queueText(kernel),
+    kernel.saving?.state ?? '-',
   ]);
   const header = [
     'kernel',
@@ -67,20 +68,21 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
     'saved in',
     'store',
     'cells',
+    'variables',
   ];
   return textTable(header, rows, { right: [5, 6] });
 }
 
-/** Whether it would outlive all hosts that have it. */
-function storeText({ store, state, replicas }: KernelStatus): string {
+/** The `store` column: whether the kernel's state would survive the loss of all its hosts. */
+function storeText({ store, state, replicas, saving }: KernelStatus): string {
   if (state === 'asleep' && replicas.length === 0) return 'only there';
-  if (store === undefined) return '-';
+  if (store === undefined || saving?.state === 'not-saved') return '-';
   if (store.saved) return 'saved';
   const waiting = store.bytes === 0 ? '' : `, ${shortNumber(store.bytes / BYTES_PER_MB)} MB`;
   return `unsaved ${formatDuration(store.behindMs)}${waiting}`;
 }
 
-/** Hosts of the replicas, the executor's marked. */
+/** The replicas' hosts, with a * after the executor's. */
 function placesOf({ replicas, executor }: KernelStatus): string {
   if (replicas.length === 0) return '-';
   return replicas.map(({ id, host }) => (id === executor ? `${host}*` : host)).join(' ');
@@ -121,7 +123,7 @@ function keptText({ state, cards, keptMb }: NonNullable<ReplicaStatus['kept']>):
 function unreplicatedRows(status: KernelStatus): string[][] {
   const { id, state, unreplicated } = status;
   const lag = lagOf(status);
-  const pinned = status.pinned.slice(lag === '' ? 0 : 1);
+  const pinned = pinsOf(status).flatMap(({ kind, reason }) => (kind === 'lag' ? [] : [reason]));
   const kernel = id.slice(0, SHORT_ID);
   const rows = unreplicated.map(({ name, reason }) => [kernel, name, reason]);
   if (lag !== '') rows.push([kernel, '(lags)', `not saved yet: ${lag}`]);

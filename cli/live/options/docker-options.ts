@@ -14,8 +14,7 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { GivenLimits } from '../../../live/options.ts';
-import { type Arguments, numberOf, textOf } from '../../arguments.ts';
-import { DOCKER_FLAGS } from './docker-flags.ts';
+import { DOCKER, type Name, type Settings } from '../site/settings.ts';
 import { workspaceFolder } from './workspace-folder.ts';
 
 export const DOCKER_SHAPE = z.object({
@@ -30,21 +29,21 @@ export const DOCKER_SHAPE = z.object({
   mount: z.string(),
 });
 
-const OPTIONS = Object.keys(DOCKER_FLAGS).filter((name) => name !== 'docker');
+const OPTIONS = Object.keys(DOCKER).filter((name) => name !== 'docker') as Name[];
 const ENGINE = /^(unix:\/\/\/.+|tcp:\/\/[^/]+:\d+\/?)$/;
 const USER = /^\d+:\d+$/;
 const MOUNT = /^(nfs:[^:/]+:\/.*|volume:[A-Za-z0-9][\w.-]*)$/;
 
 /**
- * What a command line says of containers, over what was said before; undefined: kernels are
- * processes.
+ * Container settings: the given ones, over those of the previous start. Undefined if kernels run as
+ * plain processes.
  * @throws NbosError usage
  */
 export function describedDocker(
-  given: Arguments,
+  given: Settings,
   before: DockerSettings | undefined,
 ): DockerSettings | undefined {
-  const engine = textOf(given, 'docker');
+  const engine = given.docker;
   if (engine === 'none' || (engine === undefined && before === undefined)) {
     const idle = OPTIONS.find((name) => given[name] !== undefined);
     if (idle === undefined) return undefined;
@@ -57,16 +56,16 @@ export function describedDocker(
   const known = before ?? STANDARD_DOCKER;
   return {
     engine: fitting('docker', engine ?? known.engine, ENGINE, 'unix:///PATH or tcp://HOST:PORT'),
-    image: textOf(given, 'image') ?? known.image,
-    network: textOf(given, 'network') ?? known.network,
-    user: fitting('container-user', textOf(given, 'container-user') ?? known.user, USER, 'UID:GID'),
-    cpus: numberOf(given, 'cpus') ?? known.cpus,
-    memoryMb: numberOf(given, 'memory-mb') ?? known.memoryMb,
-    pids: numberOf(given, 'pids') ?? known.pids,
-    shmMb: numberOf(given, 'shm-mb') ?? known.shmMb,
+    image: given.image ?? known.image,
+    network: given.network ?? known.network,
+    user: fitting('container-user', given['container-user'] ?? known.user, USER, 'UID:GID'),
+    cpus: given.cpus ?? known.cpus,
+    memoryMb: given['memory-mb'] ?? known.memoryMb,
+    pids: given.pids ?? known.pids,
+    shmMb: given['shm-mb'] ?? known.shmMb,
     mount: fitting(
       'workspace-mount',
-      textOf(given, 'workspace-mount') ?? known.mount,
+      given['workspace-mount'] ?? known.mount,
       MOUNT,
       'nfs:HOST:/PATH or volume:NAME',
     ),
@@ -78,7 +77,7 @@ function fitting(option: string, text: string, shape: RegExp, expected: string):
   throw new NbosError('usage', `--${option}: expected ${expected}, found "${text}"`);
 }
 
-/** The one kernelspec where kernels' Python is not this machine's: the image's, or other hosts'. */
+/** The only kernelspec offered when kernels use the Python of an image or of remote hosts. */
 export function plainSpecs(data: string): InstalledSpecs {
   const spec = {
     argv: [...KERNEL_ARGV],
@@ -88,23 +87,23 @@ export function plainSpecs(data: string): InstalledSpecs {
     interrupt_mode: 'message',
     metadata: { debugger: true },
   };
-  // It has no logos: no folder of this machine is its own.
+  // A placeholder folder: this kernelspec has no logos or other files on this machine.
   const python3 = { name: 'python3', spec, folder: join(data, 'gateway', 'kernelspecs') };
   return { default: 'python3', specs: { python3 }, problems: [] };
 }
 
 /**
- * Tells once that kernels could not write beside their notebooks.
+ * Logs an error if the containers' user cannot write to the workspace.
  * @throws NbosError usage, file-not-found
  */
 export function checkWorkspace(docker: DockerSettings, workspace: string, log: Logger): void {
   if (docker.mount !== '') return;
   const { uid, gid } = ownerOf(docker.user);
-  // The engine would make it, as root's.
+  // The folder must exist: Docker would otherwise create it, owned by root.
   const stat = workspaceFolder(workspace);
   const may = stat.uid === uid ? 0o200 : stat.gid === gid ? 0o020 : 0o002;
   if ((stat.mode & may) !== 0) return;
-  // An error, because only those are shown where the command was started.
+  // Log as an error: warnings do not reach the terminal.
   log.error(
     `kernels run as ${uid}:${gid} and cannot write in ${workspace}: chown it, or name a folder of ` +
       'theirs with --workspace, or its owner with --container-user',
@@ -116,25 +115,28 @@ export interface ContainersOf {
   workspace: string;
   /** id of the host */
   host: string;
-  /** public key of the gateway: tells one system's containers from another's */
+  /** the gateway's public key, which distinguishes this system's containers from others */
   gateway: string;
   gpus: GpuAccess | undefined;
   /** the host's folder of logs and blobs */
   folder: string;
-  /** folders that no kernel sees, also where they lie in the workspace */
+  /** folders hidden from kernels, even if they are inside the workspace */
   hidden: readonly string[];
-  /** names of --kernel-env */
+  /** variable names from --kernel-env */
   kernelEnv: readonly string[];
-  /** of a live system, as far as given */
+  /** the live system's limits that were set explicitly */
   limits: GivenLimits;
   log: Logger;
 }
 
-/** Has a host's kernels run in containers. @throws NbosError as containerFactory */
+/**
+ * Creates the factory that runs a host's kernels in containers.
+ * @throws NbosError as containerFactory
+ */
 export async function containersOf(place: ContainersOf): Promise<RuntimeFactory> {
   const { docker, workspace, host, gateway, gpus, folder, hidden, limits: waits, log } = place;
   const { engine, image, network, user, mount, cpus, memoryMb, pids, shmMb } = docker;
-  // Only who has containers pays for what speaks to an engine.
+  // Imported lazily, so that systems without containers do not load the Docker client.
   const { containerFactory } = await import('../../../live/agent/container/containers.ts');
   takePrecedence();
   return containerFactory({

@@ -1,32 +1,30 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { type Arguments, numberOf, textOf } from '../../arguments.ts';
+import { NONE, type Settings } from '../site/settings.ts';
 
-/** Hosts of a system that come and go with its load. */
+/** Autoscaling settings of a live system. */
 export interface Elastic {
   /** fewest hosts in use */
   minHosts: number;
-  /** absolute path of the program that starts and ends them; '': they are connected all the time */
+  /** absolute path of the program that starts and stops hosts; '' if hosts stay connected */
   command: string;
 }
 
 export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(1), command: z.string() });
 
-const NONE = 'none';
-
 /**
- * What a command line says of it, over what was said before, in a system of `most` hosts;
- * undefined: all are in use all the time.
+ * Autoscaling settings for a system of at most `most` hosts: the given ones, over those of the
+ * previous start. Undefined if all hosts are always in use.
  * @throws NbosError usage
  */
 export function describedElastic(
-  given: Arguments,
+  given: Settings,
   before: Elastic | undefined,
   most: number,
 ): Elastic | undefined {
-  const wanted = numberOf(given, 'min-hosts');
-  const path = textOf(given, 'provision-command');
+  const wanted = given['min-hosts'];
+  const path = given['provision-command'];
   const command = path === undefined ? (before?.command ?? '') : path === NONE ? '' : resolve(path);
   if (wanted !== undefined && wanted > most)
     throw new NbosError(

@@ -7,17 +7,17 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { cellMemoryMb, findGpus, type GpuWishes } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
-import { type Arguments, numberOf, wordsOf } from '../../arguments.ts';
+import type { Settings } from '../site/settings.ts';
 
-/** The GPUs of a host as its agent is told of them. */
+/** A host's GPUs, as passed to its agent. */
 export interface HostGpus {
   capacity: Capacity;
-  /** undefined where nothing is behind their numbers */
+  /** undefined for simulated GPUs, which have no devices */
   gpuAccess: GpuAccess | undefined;
 }
 
 /**
- * Finds the GPUs of a host, which are this machine's: those of an engine elsewhere cannot be seen.
+ * Detects the GPUs of this machine. Those of a remote Docker engine cannot be detected.
  * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
 export async function gpusOf(
@@ -49,29 +49,30 @@ export async function gpusOf(
   return { capacity: { ...capacity, vramMb }, gpuAccess };
 }
 
-/** What a host has beside its GPUs is pretended, as in simulations. */
+/** CPU and memory capacity are not measured: they are the simulator's defaults. */
 function capacityOf(gpus: number): Capacity {
   const [type] = hostTypesOf(resolveConfig({ gpusPerHost: gpus }));
   const { cpuMillis, memoryMb, vramMb } = type!;
   return { gpus, cpuMillis, memoryMb, vramMb };
 }
 
-/** What the command line of one host wishes: all that the driver has when it says nothing. */
-export function describedGpus(given: Arguments): GpuWishes {
-  return { devices: wordsOf(given, 'gpu-device'), count: numberOf(given, 'gpus-per-host') };
+/** The GPUs requested for one host. By default, all that the driver reports. */
+export function describedGpus(given: Settings): GpuWishes {
+  return { devices: given['gpu-device'] ?? [], count: given['gpus-per-host'] };
 }
 
 /**
- * The devices of each of `hosts` hosts on this machine, which share those that are named evenly;
- * undefined when none are named. @throws NbosError usage, gpu-device-invalid, gpu-unusable
+ * Divides the devices of --gpu-device evenly among `hosts` hosts on this machine. Undefined if no
+ * devices are named.
+ * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
 export async function sharedDevices(
-  given: Arguments,
+  given: Settings,
   hosts: number,
 ): Promise<string[][] | undefined> {
-  const devices = wordsOf(given, 'gpu-device');
+  const devices = given['gpu-device'] ?? [];
   if (devices.length === 0) return undefined;
-  if (numberOf(given, 'gpus-per-host') !== undefined)
+  if (given['gpus-per-host'] !== undefined)
     throw new NbosError(
       'usage',
       '--gpu-device and --gpus-per-host: hosts have either these devices or pretend ones',

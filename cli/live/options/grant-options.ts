@@ -1,23 +1,25 @@
+import { dirname } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import { containerOf, specsOf } from '../../../live/gateway/grants/environments.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
+import { isIn } from '../../../live/gateway/user-folders.ts';
 import { ACCOUNTS, GRANT_SECTIONS, type GrantSettings } from '../../../live/grants/settings.ts';
-import { type Arguments, textOf } from '../../arguments.ts';
+import type { Settings } from '../site/settings.ts';
 import { readSite } from '../site/site-file.ts';
 
 export const GRANTS_SHAPE = z.object({ ...GRANT_SECTIONS, accounts: ACCOUNTS.optional() });
 
 /**
- * Accounts, environments and data sets as the file of --config has them; as they were `before` when
- * no file is given. @throws NbosError as readSite
+ * Accounts, environments and data sets from the --config file, or `before` if there is no file.
+ * @throws NbosError as readSite
  */
-export function describedGrants(given: Arguments, before: GrantSettings = {}): GrantSettings {
-  const path = textOf(given, 'config');
+export function describedGrants(given: Settings, before: GrantSettings = {}): GrantSettings {
+  const path = given.config;
   if (path === undefined) return before;
-  const { accounts, environments, datasets } = readSite(path).settings;
+  const { accounts, environments, datasets } = readSite(path).grants;
   if (accounts === undefined && before.accounts !== undefined)
     throw new NbosError(
       'config-bad-value',
@@ -27,15 +29,19 @@ export function describedGrants(given: Arguments, before: GrantSettings = {}): G
   return { accounts: accounts || undefined, environments, datasets };
 }
 
-/** The same for a gateway that serves. @throws NbosError config-bad-value */
+/**
+ * Reloads the grants of a running gateway, and rejects changes that need a restart.
+ * @throws NbosError config-bad-value
+ */
 export function changedGrants(
-  given: Arguments,
+  given: Settings,
   before: GrantSettings,
   hasProcesses: boolean,
   log: Logger,
+  workspace: string,
 ): GrantSettings {
   const now = describedGrants(given, before);
-  checkGrants(now, hasProcesses, log);
+  checkGrants(now, hasProcesses, log, workspace);
   const fixed = ({ accounts }: GrantSettings) => `${accounts?.minUid} ${accounts?.gatewayUser}`;
   if (fixed(now) === fixed(before)) return now;
   throw new NbosError(
@@ -44,7 +50,7 @@ export function changedGrants(
   );
 }
 
-/** `image`: that of kernelspecs which name none, where the gateway knows it. */
+/** Adds a kernelspec for each environment. `image` is the default image, if known. */
 export function withEnvironments(
   installed: InstalledSpecs,
   image: string | undefined,
@@ -56,10 +62,16 @@ export function withEnvironments(
 }
 
 /**
- * Refuses what this system could not keep to. `hasProcesses`: its kernels are known to be plain
- * processes. @throws NbosError config-bad-value
+ * Rejects grants that this system cannot enforce. `hasProcesses` is true if kernels are known to be
+ * plain processes.
+ * @throws NbosError config-bad-value
  */
-export function checkGrants(settings: GrantSettings, hasProcesses: boolean, log: Logger): void {
+export function checkGrants(
+  settings: GrantSettings,
+  hasProcesses: boolean,
+  log: Logger,
+  workspace: string,
+): void {
   const { accounts, environments = {}, datasets = {} } = settings;
   const refuse = (message: string, hint: string): never => {
     throw new NbosError('config-bad-value', message, hint);
@@ -78,7 +90,18 @@ export function checkGrants(settings: GrantSettings, hasProcesses: boolean, log:
         `datasets.${name}.groups names Unix groups, and users have no Unix accounts here`,
         'Add the section "accounts", or name users.',
       );
-  // An error, because only those are shown where the command was started.
+  const written = Object.values(datasets).flatMap(({ path, writable }) => (writable ? [path] : []));
+  // With accounts, root may own directories in the workspace. Hosts check the permissions there.
+  if (accounts === undefined) written.push(workspace);
+  for (const [name, { path }] of hasProcesses ? [] : Object.entries(datasets)) {
+    const open = written.find((folder) => isIn(dirname(path), folder));
+    if (open !== undefined)
+      refuse(
+        `datasets.${name}.path lies in ${open}, where users can replace it by a link to other people's files`,
+        'Move the data set elsewhere, or bind-mount it elsewhere on every host and name that path.',
+      );
+  }
+  // Log as an error: warnings do not reach the terminal.
   if (hasProcesses && Object.keys(datasets).length > 0)
     log.error('kernels are processes: only file permissions decide who reads and writes datasets');
 }

@@ -1,15 +1,15 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { isReserved, withheldVariables } from '../../../live/agent/kernel/environment.ts';
-import { type Arguments, wordsOf } from '../../arguments.ts';
+import type { Settings } from '../site/settings.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;
 
 /** The names of --kernel-env; undefined when it is not given. @throws NbosError usage */
-export function describedKernelEnv(given: Arguments): string[] | undefined {
+export function describedKernelEnv(given: Settings): string[] | undefined {
   if (given['kernel-env'] === undefined) return undefined;
-  const names = wordsOf(given, 'kernel-env').filter((name) => name !== 'none');
-  // The word is not repeated: it may be NAME=VALUE with a secret.
+  const names = given['kernel-env'].filter((name) => name !== 'none');
+  // Do not echo the argument: it may be NAME=VALUE with a secret.
   if (!names.every((name) => NAME.test(name)))
     throw new NbosError(
       'usage',
@@ -27,7 +27,7 @@ export function describedKernelEnv(given: Arguments): string[] | undefined {
 
 /** Tells the operator of variables that kernels of this host will not have. */
 export function checkKernelEnv(named: readonly string[], log: Logger, outer = process.env): void {
-  // Errors, because only those are shown where the command was started.
+  // Log as errors: warnings do not reach the terminal.
   for (const name of named.filter((each) => outer[each] === undefined))
     log.error(`--kernel-env: ${name} is not set on this host, so its kernels do not have it`);
   for (const name of withheldVariables(outer).filter((each) => !named.includes(each)))

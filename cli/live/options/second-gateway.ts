@@ -1,35 +1,34 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
-import { type Arguments, textOf } from '../../arguments.ts';
+import { NONE, type Settings } from '../site/settings.ts';
 
-/** A gateway that is one of two. */
+/** Settings of a gateway in a failover pair. */
 export interface SecondGateway {
-  /** ids of the hosts that decide which of them leads */
+  /** ids of the hosts that vote on which gateway leads */
   voters: string[];
-  /** URL of the other one; '' when it was not said */
+  /** URL of the other gateway, or '' if `--other-gateway` was not given */
   other: string;
 }
 
 export const SECOND_SHAPE = z.object({ voters: z.array(z.string()).min(3), other: z.string() });
 
-const NONE = 'none';
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 
 /**
- * What a command line says of a second gateway, over what was said before; undefined: there is
- * none.
+ * Failover settings: the given ones, over those of the previous start. Undefined for a single
+ * gateway.
  * @throws NbosError usage
  */
 export function describedSecond(
-  given: Arguments,
+  given: Settings,
   before: SecondGateway | undefined,
   isOpen: boolean,
 ): SecondGateway | undefined {
-  const text = textOf(given, 'voters');
-  const url = textOf(given, 'other-gateway');
-  const voters = text?.split(',') ?? before?.voters;
-  if (text === NONE || (voters === undefined && url === undefined)) return undefined;
+  const url = given['other-gateway'];
+  const voters = given.voters ?? before?.voters;
+  const isOff = voters?.length === 0 || voters?.join() === NONE;
+  if (isOff || (voters === undefined && url === undefined)) return undefined;
   const other = url === undefined ? (before?.other ?? '') : plainUrl(url, '--other-gateway');
   if (voters === undefined)
     throw new NbosError('usage', '--other-gateway: which hosts are the --voters?');

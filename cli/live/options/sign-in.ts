@@ -4,27 +4,27 @@ import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import type { GatewayOptions } from '../../../live/gateway/gateway.ts';
 import { OPENID_SETTINGS, type OpenIdSettings } from '../../../live/gateway/openid/provider.ts';
-import { type Arguments, switchOf, textOf } from '../../arguments.ts';
+import type { Settings } from '../site/settings.ts';
 
 /**
- * The services whose users may come in beside those with tokens of ours.
+ * Settings for logging in through JupyterHub or OpenID, in addition to our own tokens.
  * @throws NbosError usage, file-not-found, config-bad-value
  */
 export function describedSignIn(
-  given: Arguments,
+  given: Settings,
 ): Pick<GatewayOptions['http'], 'jupyterhub' | 'openid'> {
-  const hub = textOf(given, 'jupyterhub');
-  const file = textOf(given, 'openid');
-  const trustsAdmins = switchOf(given, 'jupyterhub-admins') ?? false;
+  const hub = given.jupyterhub;
+  const file = given.openid;
+  const trustsAdmins = given['jupyterhub-admins'] ?? false;
   if (hub === undefined && trustsAdmins)
     throw new NbosError('usage', '--jupyterhub-admins: which hub is it? Give --jupyterhub URL');
   return {
     ...(hub === undefined ? {} : { jupyterhub: { api: apiOf(hub), trustsAdmins } }),
-    ...(file === undefined ? {} : { openid: openIdOf(file, textOf(given, 'url')) }),
+    ...(file === undefined ? {} : { openid: openIdOf(file, given.url) }),
   };
 }
 
-/** The hub's own address, or that of its API as notebook servers are told it. */
+/** Accepts the hub's base URL or its API URL, and returns the API URL. */
 function apiOf(hub: string): string {
   return `${plainUrl(hub, '--jupyterhub').replace(/\/hub(\/api)?$/, '')}/hub/api`;
 }
@@ -44,7 +44,7 @@ function openIdOf(path: string, url: string | undefined): OpenIdSettings {
   try {
     value = JSON.parse(text);
   } catch {
-    // Never with its text, which has the secret.
+    // Omit the parser's message: it could quote the secret in the file.
     throw new NbosError('config-bad-value', `--openid: ${path} is no JSON`);
   }
   const settings = OPENID_SETTINGS.safeParse({ url, ...(value as object) });

@@ -13,8 +13,8 @@ import { type Seal, sealOf } from '../../../live/stores/seal.ts';
 import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
-import { type Arguments, numberOf, switchOf, textOf, wordsOf } from '../../arguments.ts';
 import { type ClusterFile, readCluster } from '../serve/cluster-file.ts';
+import { GATEWAY, type Settings } from '../site/settings.ts';
 import { ALL_OPTIONS, readSite } from '../site/site-file.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
@@ -24,8 +24,8 @@ import { describedKernelEnv } from './kernel-env.ts';
 import { describedSecond } from './second-gateway.ts';
 
 /**
- * Loads a policy by name or path and layers options over its defaults; checks the whole. Given to
- * the commands from outside, because policy files are read by what simulations share.
+ * Loads a policy by name or path, layers options over its defaults and validates the result.
+ * Injected into the commands, because the loader belongs to the simulator.
  */
 export type LoadPolicy = (
   nameOrPath: string,
@@ -34,35 +34,35 @@ export type LoadPolicy = (
 
 const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
-/** Of hosts that join: beyond this --hosts is needed. */
+/** Default limit on the number of hosts that join; --hosts overrides it. */
 const MOST_HOSTS = 16;
-/** --store that has hosts keep state to themselves. */
+/** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
 
 /**
- * The system that a command line describes, over what its data directory says already: what is
- * given now wins.
+ * Builds the system's description from the given settings. Settings that are not given keep the
+ * values stored in the data directory.
  * @throws NbosError usage, config-unknown-key, config-bad-value, file-corrupt, gpu-device-invalid
  */
-export async function describedCluster(given: Arguments, data: string): Promise<ClusterFile> {
+export async function describedCluster(given: Settings, data: string): Promise<ClusterFile> {
   const before = readCluster(data);
   const link = await describedLink(given, before);
   const { joins } = link;
   const hosts = joins === undefined ? await describedHosts(given, before) : (before?.hosts ?? []);
-  const policy = policyPath(textOf(given, 'policy') ?? before?.policy ?? 'notebookos');
-  const python = textOf(given, 'python') ?? before?.python ?? '';
+  const policy = policyPath(given.policy ?? before?.policy ?? GATEWAY.policy.default!);
+  const python = given.python ?? before?.python ?? '';
   const docker = describedDocker(given, before?.docker);
   const most = Math.max(joins?.most ?? 1, hosts.length);
   const elastic = describedElastic(given, before?.elastic, most);
   const second = describedSecond(given, before?.second, joins !== undefined);
-  const workspace = textOf(given, 'workspace') ?? before?.workspace ?? process.cwd();
+  const workspace = given.workspace ?? before?.workspace ?? process.cwd();
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);
   return {
     v: 1,
     http: {
-      host: unbracketed(textOf(given, 'host') ?? before?.http.host ?? '127.0.0.1'),
-      port: numberOf(given, 'port') ?? before?.http.port ?? 0,
+      host: unbracketed(given.host ?? before?.http.host ?? GATEWAY.host.default!),
+      port: given.port ?? before?.http.port ?? 0,
     },
     ...link,
     hosts,
@@ -71,15 +71,15 @@ export async function describedCluster(given: Arguments, data: string): Promise<
     limits: consistentLimits({ ...before?.limits, ...options.limits }),
     python,
     kernelEnv: describedKernelEnv(given) ?? before?.kernelEnv ?? [],
-    kernelSpec: textOf(given, 'kernel-spec') ?? before?.kernelSpec ?? '',
+    kernelSpec: given['kernel-spec'] ?? before?.kernelSpec ?? '',
     workspace: resolve(workspace),
-    store: describedStore(textOf(given, 'store')) ?? before?.store ?? '',
+    store: describedStore(given.store) ?? before?.store ?? '',
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
-    enableFaults: switchOf(given, 'enable-faults') ?? before?.enableFaults ?? false,
-    moveEveryCell: switchOf(given, 'move-every-cell') ?? before?.moveEveryCell ?? false,
-    sharedWorkspace: switchOf(given, 'shared-workspace') ?? before?.sharedWorkspace ?? false,
+    enableFaults: given['enable-faults'] ?? before?.enableFaults ?? false,
+    moveEveryCell: given['move-every-cell'] ?? before?.moveEveryCell ?? false,
+    sharedWorkspace: given['shared-workspace'] ?? before?.sharedWorkspace ?? false,
     traces: describedTraces(given) ?? before?.traces ?? [],
-    trustUsers: switchOf(given, 'trust-users') ?? before?.trustUsers ?? false,
+    trustUsers: given['trust-users'] ?? before?.trustUsers ?? false,
     ...(docker === undefined ? {} : { docker }),
     ...(Object.values(grants).some(Boolean) ? { grants } : {}),
     ...(elastic === undefined ? {} : { elastic }),
@@ -87,18 +87,18 @@ export async function describedCluster(given: Arguments, data: string): Promise<
   };
 }
 
-/** Where agents are heard: --listen opens the system to other machines. */
+/** Where the gateway listens for agents. --listen opens the system to other machines. */
 async function describedLink(
-  given: Arguments,
+  given: Settings,
   before: ClusterFile | undefined,
 ): Promise<Pick<ClusterFile, 'joins' | 'linkPort'>> {
-  const listen = textOf(given, 'listen');
+  const listen = given.listen;
   const at = listen === undefined ? undefined : addressOf('listen', listen);
   const host = at?.host ?? before?.joins?.host;
   const linkPort = at?.port ?? before?.linkPort ?? (await freePort());
   if (host === undefined) return { linkPort };
-  const most = numberOf(given, 'hosts') ?? before?.joins?.most ?? MOST_HOSTS;
-  const gpusPerHost = numberOf(given, 'gpus-per-host') ?? before?.joins?.gpusPerHost ?? 0;
+  const most = given.hosts ?? before?.joins?.most ?? MOST_HOSTS;
+  const gpusPerHost = given['gpus-per-host'] ?? before?.joins?.gpusPerHost ?? 0;
   return { linkPort, joins: { host, most, gpusPerHost } };
 }
 
@@ -110,7 +110,10 @@ export function addressOf(option: string, text: string): HostPort {
   throw new NbosError('usage', `--${option}: expected ADDRESS:PORT, found "${text}"`, hint);
 }
 
-/** Checked as far as that goes without asking it. @throws NbosError config-bad-value */
+/**
+ * Validates the store's URL without connecting.
+ * @throws NbosError config-bad-value
+ */
 export function describedStore(given: string | undefined): string | undefined {
   if (given === undefined || given === NO_STORE) return given;
   const url = absoluteStore(given);
@@ -119,7 +122,7 @@ export function describedStore(given: string | undefined): string | undefined {
 }
 
 /**
- * The store that hosts of a system bring state to; undefined for none. Nothing is connected yet.
+ * The store to which a system's hosts save state; undefined for none. Does not connect yet.
  * @throws NbosError config-bad-value, key-invalid
  */
 export async function kernelStoreOf(
@@ -130,7 +133,7 @@ export async function kernelStoreOf(
   return kernelStoreAt(url, await sealOf(join(data, 'keys')), limits);
 }
 
-/** The same for a host that joined, which has the seal with its keys. */
+/** Like `kernelStoreOf`, for a joined host, whose encryption key comes from its key file. */
 export function kernelStoreAt(
   url: string,
   seal: Seal,
@@ -143,11 +146,11 @@ export function kernelStoreAt(
 }
 
 async function describedHosts(
-  given: Arguments,
+  given: Settings,
   before: ClusterFile | undefined,
 ): Promise<ClusterFile['hosts']> {
-  const count = numberOf(given, 'hosts') ?? before?.hosts.length ?? DEFAULT_HOSTS;
-  const gpus = numberOf(given, 'gpus-per-host');
+  const count = given.hosts ?? before?.hosts.length ?? DEFAULT_HOSTS;
+  const gpus = given['gpus-per-host'];
   const shared = await sharedDevices(given, count);
   return Array.from({ length: count }, (_, index) => {
     const known = before?.hosts[index];
@@ -159,9 +162,9 @@ async function describedHosts(
 }
 
 /** @throws NbosError file-not-found */
-function describedTraces(given: Arguments): string[] | undefined {
-  if (given['traces'] === undefined) return undefined;
-  const folders = wordsOf(given, 'traces').map((folder) => resolve(folder));
+function describedTraces(given: Settings): string[] | undefined {
+  if (given.traces === undefined) return undefined;
+  const folders = given.traces.map((folder) => resolve(folder));
   const missing = folders.find(
     (folder) => !statSync(folder, { throwIfNoEntry: false })?.isDirectory(),
   );
@@ -169,18 +172,18 @@ function describedTraces(given: Arguments): string[] | undefined {
   throw new NbosError('file-not-found', `--traces: ${missing} is no folder`, 'Name a folder.');
 }
 
-/** A path must mean the same file when the gateway is started again from elsewhere. */
+/** Makes a policy's path absolute, so that it survives a restart from another directory. */
 function policyPath(policy: string): string {
   return /[/\\]|\.[cm]?[jt]s$/.test(policy) ? resolve(policy) : policy;
 }
 
 /** --config and --set: options of the scheduler, and limits of a live system. */
-export function describedOptions(given: Arguments): { config: PartialConfig; limits: GivenLimits } {
-  const file = textOf(given, 'config');
-  const replicas = numberOf(given, 'replicas');
+export function describedOptions(given: Settings): { config: PartialConfig; limits: GivenLimits } {
+  const file = given.config;
+  const replicas = given.replicas;
   const all = {
     ...(file === undefined ? {} : readSite(file).options),
-    ...parseSettings(wordsOf(given, 'set'), ALL_OPTIONS),
+    ...parseSettings(given.set ?? [], ALL_OPTIONS),
     ...(replicas === undefined ? {} : { replicas }),
   };
   const isLimit = ([name]: [string, unknown]): boolean => Object.hasOwn(LIVE_OPTIONS, name);
@@ -192,12 +195,12 @@ export function describedOptions(given: Arguments): { config: PartialConfig; lim
   };
 }
 
-/** Scaling rounds are shorter than in a simulation, so that hosts which come back get work soon. */
+/** Shorter than the simulator's scaling interval, so that returning hosts get work soon. */
 const LIVE_ROUND_MS = 1_000;
 
 /**
- * The scheduler's options for a system: its hosts are all there from the start and stay, or come
- * and go without any that are kept ready beyond the load.
+ * The policy and scheduler options of a live system. Its hosts are either fixed, or autoscaled with
+ * no spare hosts by default.
  * @throws NbosError as `load`
  */
 export async function liveConfig(
@@ -238,9 +241,9 @@ export async function liveConfig(
 /**
  * PEM of --tls-cert and --tls-key; undefined without them. @throws NbosError usage, file-not-found
  */
-export function describedTls(given: Arguments): { cert: string; key: string } | undefined {
-  const cert = textOf(given, 'tls-cert');
-  const key = textOf(given, 'tls-key');
+export function describedTls(given: Settings): { cert: string; key: string } | undefined {
+  const cert = given['tls-cert'];
+  const key = given['tls-key'];
   if (cert === undefined && key === undefined) return undefined;
   if (cert === undefined || key === undefined)
     throw new NbosError('usage', '--tls-cert and --tls-key: one is of no use without the other');
@@ -248,8 +251,8 @@ export function describedTls(given: Arguments): { cert: string; key: string } | 
 }
 
 /** --url without a slash at its end. @throws NbosError usage */
-export function describedUrl(given: Arguments): string | undefined {
-  const text = textOf(given, 'url');
+export function describedUrl(given: Settings): string | undefined {
+  const text = given.url;
   if (text === undefined) return undefined;
   const { origin, pathname, href } = new URL(plainUrl(text, '--url'));
   if (href === origin + pathname && /^(\/[\w.~@-]+)*\/?$/.test(pathname)) return plainUrl(href);

@@ -8,13 +8,14 @@ import { NO_STORE } from './system-options.ts';
  */
 export function usedStores(data: string, { hosts, hostStores = {}, store }: ClusterFile): string[] {
   const own = store || `file:${join(data, 'store')}`;
-  const urls = hosts.length === 0 ? [own] : hosts.map(({ id }) => hostStores[id] ?? own);
+  const reported = new Map(Object.entries(hostStores));
+  const urls = hosts.length === 0 ? [own] : hosts.map(({ id }) => reported.get(id) ?? own);
   return [...new Set(urls)].filter((url) => url !== NO_STORE);
 }
 
-/** Says which hosts' store is only assumed; '' for none. */
+/** A note that lists the hosts whose store is only assumed; '' if there are none. */
 export function assumedStores({ joins, hosts, hostStores = {} }: ClusterFile): string {
-  const silent = hosts.filter(({ id }) => hostStores[id] === undefined).map(({ id }) => id);
+  const silent = hosts.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
   if (joins === undefined || silent.length === 0) return '';
   return `the gateway's own --store is assumed for hosts that have not reported theirs: ${silent.join(', ')}`;
 }

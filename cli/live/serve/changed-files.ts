@@ -1,24 +1,28 @@
 import { unwatchFile, watchFile } from 'node:fs';
 import type { Logger } from 'pino';
 import type { Changeable } from '../../../live/gateway/gateway.ts';
-import { type Arguments, textOf } from '../../arguments.ts';
 import { describedOptions, describedTls } from '../options/system-options.ts';
+import type { Settings } from '../site/settings.ts';
 
 const LOOK_MS = 5_000;
 
 /**
- * Reads the certificate and the file of options again when they have changed, each without the
- * other. A change that is wrong is logged, and what was there before stays in use. Returns how to
- * end it.
+ * Watches the TLS certificate and the site file, and reloads each independently when it changes. An
+ * invalid change is logged, and the previous values stay in use. Returns a function that stops
+ * watching.
  */
 export function followFiles(
-  given: Arguments,
+  given: Settings,
   log: Logger,
   use: (now: Changeable) => void,
   lookMs = LOOK_MS,
 ): () => void {
-  const follow = (what: string, flags: string[], read: () => Changeable): (() => void)[] => {
-    const paths = flags.flatMap((name) => textOf(given, name) ?? []);
+  const follow = (
+    what: string,
+    files: (string | undefined)[],
+    read: () => Changeable,
+  ): (() => void)[] => {
+    const paths = files.filter((path) => path !== undefined);
     const changed = (): void => {
       try {
         use(read());
@@ -35,11 +39,11 @@ export function followFiles(
     return paths.map((path) => () => unwatchFile(path, changed));
   };
   const ends = [
-    ...follow('the certificate was', ['tls-cert', 'tls-key'], () => ({
+    ...follow('the certificate was', [given['tls-cert'], given['tls-key']], () => ({
       tls: describedTls(given)!,
       limits: {},
     })),
-    ...follow('limits were', ['config'], () => ({ limits: describedOptions(given).limits })),
+    ...follow('limits were', [given.config], () => ({ limits: describedOptions(given).limits })),
   ];
   return () => {
     for (const end of ends) end();

@@ -4,33 +4,33 @@ import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../../live/within.ts';
 import { interruption } from '../../arguments.ts';
 
-/** Set for children: they end when the process that started them is gone. */
+/** Environment variable that tells a child process to exit when its parent is gone. */
 const CHILD = 'NBOS_CHILD';
-/** How long a part whose parent is gone may take to end. */
+/** Grace period for a child to shut down after its parent is gone. */
 const ORPHAN_END_MS = 5_000;
 
-/** How long a child may take to end by itself. */
-const END_MS = 20_000;
+/** Grace period between SIGTERM and SIGKILL. One container alone may take `containerEndMs`. */
+export const CHILD_END_MS = 60_000;
 
 /** A process of the system that `nbos up --split` starts. */
 export interface Child {
   readonly name: string;
   readonly pid: number;
-  /** resolves with how it ended */
+  /** resolves with the exit code, signal or spawn error, as text */
   readonly ended: Promise<string>;
-  /** Ends it: gracefully, or at once when that takes too long. */
+  /** Sends SIGTERM, then SIGKILL if the grace period runs out. */
   stop(): Promise<void>;
 }
 
-/** The words that start this program again. */
+/** The command line that starts another instance of this program. */
 export function thisProgram(): string[] {
   return [process.execPath, ...process.execArgv, process.argv[1]!];
 }
 
 /**
- * Starts a command of this program as a child and waits for its line `ready WHAT` on stdout.
+ * Starts an nbos command as a child process, and waits for `ready WHAT` on its stdout.
  * @returns the child and WHAT
- * @throws NbosError child-failed, with what it said, when it ends before
+ * @throws NbosError child-failed, with the last line of stderr, if the child exits or times out
  */
 export async function startChild(
   name: string,
@@ -39,7 +39,7 @@ export async function startChild(
 ): Promise<{ child: Child; ready: string }> {
   const [node, ...program] = thisProgram();
   const process_ = spawn(node!, [...program, ...words], {
-    // Its stdin ends with this process, however that ends.
+    // The child's stdin closes when this process ends, even if it is killed.
     stdio: ['pipe', 'pipe', 'pipe'],
     env: { ...process.env, [CHILD]: '1' },
   });
@@ -58,24 +58,24 @@ export async function startChild(
   const late = new Promise<undefined>((resolve) => {
     const timer = setTimeout(() => resolve(undefined), limitMs);
     timer.unref();
-    // One that tells how far it is (a pull of an image takes minutes) is waited for.
+    // Progress output resets the timeout, because pulling an image takes minutes.
     process_.stderr.on('data', () => void timer.refresh());
   });
   const first = await Promise.race([ready, ended.then(() => undefined), late]);
-  const child = { name, pid: process_.pid ?? 0, ended, stop: () => stopped(process_, ended) };
+  const child = { name, pid: process_.pid ?? 0, ended, stop: () => stopped(name, process_, ended) };
   if (first !== undefined) return { child, ready: first };
   await child.stop();
   const reason = said.trim().split('\n').at(-1) ?? '';
   throw new NbosError('child-failed', `${name} did not start${reason && `: ${reason}`}`);
 }
 
-/** A part of a system ends as by Ctrl-C once the process that started it is gone. */
+/** In a child process, shuts down as on Ctrl-C once the parent is gone. */
 export function endWithParent(): void {
   const isChild = process.env[CHILD] !== undefined;
   delete process.env[CHILD];
   if (!isChild) return;
   const { stdin, stdout, stderr } = process;
-  // Nobody reads what it says any more.
+  // Ignore pipe errors after the parent has exited.
   for (const stream of [stdin, stdout, stderr]) stream.on('error', () => undefined);
   stdin.once('close', () => {
     interruption.abort();
@@ -92,8 +92,13 @@ function endOf(child: ChildProcess): Promise<string> {
   });
 }
 
-async function stopped(child: ChildProcess, ended: Promise<string>): Promise<void> {
+async function stopped(name: string, child: ChildProcess, ended: Promise<string>): Promise<void> {
   child.kill('SIGTERM');
-  if (!(await isOverWithin(ended, END_MS))) child.kill('SIGKILL');
+  if (!(await isOverWithin(ended, CHILD_END_MS))) {
+    child.kill('SIGKILL');
+    process.stderr.write(
+      `nbos: ${name} did not end within ${CHILD_END_MS / 1000} s and was killed. The next start removes what it has left.\n`,
+    );
+  }
   await ended;
 }

@@ -4,105 +4,28 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
-import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { runningData } from '../../../live/client/running.ts';
 import { refuseNewer } from '../../../live/format-version.ts';
-import type { GrantSettings } from '../../../live/grants/settings.ts';
 import { HeldFile } from '../../../live/held-file.ts';
-import type { GivenLimits } from '../../../live/options.ts';
 import { readJson } from '../../../traces/files/config.ts';
 import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
 import { DOCKER_SHAPE } from '../options/docker-options.ts';
-import { ELASTIC_SHAPE, type Elastic } from '../options/elastic-options.ts';
+import { ELASTIC_SHAPE } from '../options/elastic-options.ts';
 import { GRANTS_SHAPE } from '../options/grant-options.ts';
-import { SECOND_SHAPE, type SecondGateway } from '../options/second-gateway.ts';
+import { SECOND_SHAPE } from '../options/second-gateway.ts';
 
 const CLUSTER_FORMAT = 1;
 
-/** A system that is open to hosts of other machines. */
-export interface Joins {
-  /** address on which agents are heard */
-  host: string;
-  /** most hosts at once */
-  most: number;
-  /** the most that one of them has */
-  gpusPerHost: number;
-}
-
-export interface HostOfCluster {
-  id: string;
-  gpus: number;
-  /** what its GPUs are: character devices, uuids of NVIDIA's; left out: nothing but numbers */
-  devices?: string[];
-}
-
-/** How users reach the gateway and prove who they are, by flag. Files are named, never copied. */
-export type Access = z.infer<typeof ACCESS>;
-
-/** The site file of the last start. */
-export interface SiteInUse {
-  path: string;
-  /** the flags that its settings stood for */
-  said: string[];
-  /** those of them that the command line overruled */
-  overruled: string[];
-  /** words of --set, which overruled its options */
-  set: string[];
-}
-
-/** What the processes of one system must agree on: DATA/cluster.json. Times and secrets are not. */
-export interface ClusterFile {
-  v: 1;
-  http: { host: string; port: number };
-  /** left out by earlier versions */
-  access?: Access;
-  site?: SiteInUse;
-  /** TCP port on which the gateway hears agents */
-  linkPort: number;
-  /** of a system that hosts of other machines join; left out: only those of `hosts`, on this one */
-  joins?: Joins;
-  hosts: HostOfCluster[];
-  /** name, or absolute path of a file */
-  policy: string;
-  /** options over the policy's defaults and those of a live system */
-  config: PartialConfig;
-  /** limits of gateway and hosts that are not the usual ones */
-  limits: GivenLimits;
-  /** path of the interpreter; '' to look for one */
-  python: string;
-  /** names of further variables that kernels get from their agent's environment */
-  kernelEnv: string[];
-  /** kernelspec for clients that name none; '' for the gateway's choice */
-  kernelSpec: string;
-  workspace: string;
-  /** URL of the store of state; '' for a folder of the data directory, 'none' for none */
-  store: string;
-  /** by host that joined: the store that its agent reported last, without credentials */
-  hostStores?: Record<string, string>;
-  enableFaults: boolean;
-  /** a new executor before each cell, as in tests of what moves */
-  moveEveryCell: boolean;
-  /** all users have all of the workspace */
-  sharedWorkspace: boolean;
-  /** folders whose traces admins may play */
-  traces: string[];
-  /** there may be several users though kernels are processes of one */
-  trustUsers: boolean;
-  /** how kernels run in containers; left out: they are processes */
-  docker?: DockerSettings;
-  /** accounts, environments and data sets; left out: none */
-  grants?: GrantSettings;
-  /** hosts come and go with the load; left out: all are in use */
-  elastic?: Elastic;
-  /** this gateway is one of two; left out: the only one */
-  second?: SecondGateway;
-}
-
+const WORDS = z.array(z.string());
 const HOST = z.strictObject({
   id: z.string().regex(/^[A-Za-z0-9_-]{1,32}$/),
   gpus: z.int().min(0),
-  devices: z.array(z.string().min(1)).optional(),
+  /** character devices or NVIDIA uuids; left out for simulated GPUs */
+  devices: z.array(z.string().min(1)).exactOptional(),
 });
+export type HostOfCluster = z.infer<typeof HOST>;
+
+/** How users reach the gateway and authenticate. Files are stored by path, never copied. */
 const ACCESS = z
   .object({
     url: z.string(),
@@ -114,37 +37,67 @@ const ACCESS = z
     'jupyterhub-admins': z.boolean(),
   })
   .partial();
-const WORDS = z.array(z.string());
+export type Access = z.infer<typeof ACCESS>;
+export const ACCESS_NAMES: readonly string[] = ACCESS.keyof().options;
+
+/** The site file of the last start. */
+const SITE_IN_USE = z.object({
+  path: z.string(),
+  /** names of the settings in the file, and of those that flags overrode */
+  said: WORDS,
+  overruled: WORDS,
+  /** names of settings since deleted from the file; absent in files of earlier versions */
+  deleted: WORDS.optional(),
+  /** the --set arguments, which overrode the file's options */
+  set: WORDS,
+});
+export type SiteInUse = z.infer<typeof SITE_IN_USE>;
+
+/** What the processes of one system must agree on: DATA/cluster.json. It holds no secrets. */
 const CLUSTER = z.object({
   v: z.int(),
   http: z.object({ host: z.string(), port: z.int().min(0).max(65_535) }),
-  access: ACCESS.optional(),
-  site: z.object({ path: z.string(), said: WORDS, overruled: WORDS, set: WORDS }).optional(),
+  /** left out by earlier versions */
+  access: ACCESS.exactOptional(),
+  site: SITE_IN_USE.exactOptional(),
+  /** TCP port on which the gateway listens for agents */
   linkPort: z.int().min(1).max(65_535),
+  /** listen address, host limit and most GPUs per host for remote hosts; absent if none may join */
   joins: z
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
-    .optional(),
+    .exactOptional(),
   hosts: z.array(HOST),
+  /** name, or absolute path of a file */
   policy: z.string().min(1),
-  config: z.record(z.string(), z.unknown()),
+  /** options over the policy's defaults and those of a live system */
+  config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
+  /** explicitly set limits of the gateway and hosts */
   limits: z.record(z.string(), z.number()).default({}),
+  /** path of the interpreter; '' to look for one */
   python: z.string(),
-  kernelEnv: z.array(z.string()).default([]),
+  kernelEnv: WORDS.default([]),
+  /** '' for the gateway's choice */
   kernelSpec: z.string(),
   workspace: z.string(),
+  /** URL; '' for a folder of the data directory, 'none' for none */
   store: z.string().default(''),
-  hostStores: z.record(z.string(), z.string()).optional(),
+  /** the store that each joined host last reported, without credentials */
+  hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
-  // The versions that left this out gave every user the whole workspace, so their files lie there.
+  // Versions without this field shared the whole workspace, so users' files are spread over it.
   sharedWorkspace: z.boolean().default(true),
-  traces: z.array(z.string()).default([]),
+  traces: WORDS.default([]),
   trustUsers: z.boolean().default(false),
-  docker: DOCKER_SHAPE.optional(),
-  grants: GRANTS_SHAPE.optional(),
-  elastic: ELASTIC_SHAPE.optional(),
-  second: SECOND_SHAPE.optional(),
+  /** left out: kernels are processes */
+  docker: DOCKER_SHAPE.exactOptional(),
+  grants: GRANTS_SHAPE.exactOptional(),
+  /** left out: all hosts are always in use */
+  elastic: ELASTIC_SHAPE.exactOptional(),
+  /** left out: this is the only gateway */
+  second: SECOND_SHAPE.exactOptional(),
 });
+export type ClusterFile = z.infer<typeof CLUSTER>;
 
 /** --data, else ${XDG_DATA_HOME:-~/.local/share}/nbos; absolute. */
 export function dataFolder(given: string | undefined, env = process.env): string {
@@ -152,7 +105,7 @@ export function dataFolder(given: string | undefined, env = process.env): string
   return join(env['XDG_DATA_HOME'] || join(homedir(), '.local', 'share'), 'nbos');
 }
 
-/** --data, else that of the running system, else the usual one: for commands beside a gateway. */
+/** For commands run next to a gateway: --data, else the running system's, else the default. */
 export function servedFolder(given: string | undefined): string {
   return dataFolder(given ?? runningData());
 }
@@ -161,15 +114,18 @@ function fileOf(data: string): string {
   return join(data, 'cluster.json');
 }
 
-/** undefined for a data directory that is new. @throws NbosError file-corrupt, format-version */
+/**
+ * Reads cluster.json; undefined for a new data directory.
+ * @throws NbosError file-corrupt, format-version
+ */
 export function readCluster(data: string): ClusterFile | undefined {
   const path = fileOf(data);
-  // A gateway that did not start may leave an empty one.
+  // A failed gateway start may leave an empty file.
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
   const value = readJson(path);
   refuseNewer(path, value, CLUSTER_FORMAT);
   const parsed = CLUSTER.safeParse(value);
-  if (parsed.success) return parsed.data as ClusterFile;
+  if (parsed.success) return parsed.data;
   const { path: member, message } = parsed.error.issues[0]!;
   throw new NbosError(
     'file-corrupt',
@@ -184,7 +140,7 @@ export function writeCluster(data: string, cluster: ClusterFile): void {
   writeWholeFile(fileOf(data), textOf(cluster));
 }
 
-/** As `writeCluster`, later, for a process that becomes another user until then. */
+/** Opens cluster.json now and returns a writer that still works after dropping root. */
 export function holdCluster(data: string): (cluster: ClusterFile) => void {
   const file = new HeldFile(fileOf(data));
   return (cluster) => file.write(textOf(cluster));
@@ -194,7 +150,7 @@ function textOf(cluster: ClusterFile): string {
   return `${JSON.stringify(cluster, null, 2)}\n`;
 }
 
-/** Has the file say again what it says now, unless nothing has changed it since. */
+/** Returns a function that restores cluster.json to its current content. */
 export function clusterUndo(data: string): () => void {
   const path = fileOf(data);
   const textNow = (): string => (existsSync(path) ? readFileSync(path, 'utf8') : '');
@@ -206,7 +162,10 @@ export function clusterUndo(data: string): () => void {
   };
 }
 
-/** The file of a system that a gateway has been started on. @throws NbosError system-not-found */
+/**
+ * Reads cluster.json of a data directory in which a gateway has run before.
+ * @throws NbosError system-not-found
+ */
 export function knownCluster(data: string): ClusterFile {
   const cluster = readCluster(data);
   if (cluster !== undefined) return cluster;

@@ -1,16 +1,17 @@
 import { NbosError } from '../../../core/errors.ts';
 import { AccountProcesses } from '../../../live/gateway/contents/accounts/processes.ts';
 import { gatewayAccount } from '../../../live/gateway/grants/accounts.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/gateway/grants/directory.ts';
 import type { GrantOptions } from '../../../live/gateway/grants/open-grants.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
 import { ownFolders } from '../options/own-folders.ts';
 import type { ClusterFile } from './cluster-file.ts';
 import { leavesRoot } from './leave-root.ts';
 
 /**
- * Where users have Unix accounts: the gateway's own, and the processes that will work on files for
- * it once it is root no more. @throws NbosError account-refused
+ * With Unix accounts enabled: looks up the gateway's account, and starts the helper processes that
+ * access files for the gateway after it drops root.
+ * @throws NbosError account-refused
  */
 export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantOptions['unix']> {
   const { workspace, docker, joins, store, sharedWorkspace: isShared, limits } = cluster;

@@ -25,14 +25,7 @@ import {
 import { type HostKeys, readHostKeys } from '../../../live/wire/host-keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { unwritable } from '../../../traces/files/output.ts';
-import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  printNote,
-  textOf,
-} from '../../arguments.ts';
+import { type Arguments, demandedText, interruption, printNote } from '../../arguments.ts';
 import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
 import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
 import { describedGrants } from '../options/grant-options.ts';
@@ -44,6 +37,7 @@ import {
   describedStore,
   kernelStoreAt,
 } from '../options/system-options.ts';
+import type { Settings } from '../site/settings.ts';
 import { dataFolder } from './cluster-file.ts';
 import { hostId } from './host-id.ts';
 import { openLog } from './log.ts';
@@ -51,10 +45,10 @@ import { processesOf } from './run-agent.ts';
 import { runtimeFolder } from './runtime-folder.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
-/** Without a word from the gateway for so long, a person is told what to look at; and then anew. */
+/** How long the gateway may stay silent before a troubleshooting hint is printed, and repeated. */
 const QUIET_MS = 10_000;
 const QUIET_AGAIN_MS = 300_000;
-/** How long a name or a way to the gateway may take to be there. */
+/** How long to retry until the gateway's name resolves and a route to it exists. */
 const NAME_MS = 30_000;
 const NAME_AGAIN_MS = 1_000;
 
@@ -62,7 +56,7 @@ interface Joining {
   id: string;
   data: string;
   keys: HostKeys;
-  /** the first is tried first */
+  /** in the order in which they are tried */
   gateways: HostPort[];
   reach: Reach;
   workspace: string;
@@ -70,30 +64,34 @@ interface Joining {
 }
 
 /** `nbos agent --join`: one host of a system whose gateway is elsewhere, until Ctrl-C. */
-export async function joinSystem(given: Arguments, isInvited = false): Promise<void> {
+export async function joinSystem(
+  given: Settings,
+  output: Arguments,
+  isInvited: boolean,
+): Promise<void> {
   const keysFile = resolve(demandedText(given, 'keys'));
-  const join = demandedText(given, 'join');
+  const join = given.join?.join(',') ?? '';
   const gateways = join.split(',').map((each) => addressOf('join', each));
   const keys = await readHostKeys(keysFile);
-  const id = hostId(textOf(given, 'host'), keys.host);
-  const data = dataFolder(textOf(given, 'data'));
-  const workspace = workspaceOf(textOf(given, 'workspace'));
+  const id = hostId(given.host, keys.host);
+  const data = dataFolder(given.data);
+  const workspace = workspaceOf(given.workspace);
   const docker = describedDocker(given, undefined);
-  refuseOwnFolders(data, { workspace, docker, store: textOf(given, 'store') });
+  refuseOwnFolders(data, { workspace, docker, store: given.store });
   const limits = consistentLimits(describedOptions(given).limits);
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits);
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
-    // A new host takes one command, so it builds the usual image itself.
+    // Build the default image here, so that an invited host joins with a single command.
     const lacksImage = error.code === 'image-missing' && docker?.image === DEFAULT_IMAGE;
     if (!isInvited || !lacksImage) throw error;
     const { buildKernelImage } = await import('../image-actions.ts');
-    await buildKernelImage({ engine: docker.engine, quiet: given['quiet'] });
+    await buildKernelImage({ engine: docker.engine, quiet: output['quiet'] });
     return runtimesOf(given, place, gpus.gpuAccess);
   });
-  const wait = new Acceptance(given, join, keysFile);
+  const wait = new Acceptance(output, join, keysFile);
   const agent = await startJoined(given, place, { gpus, runtimes }, wait);
   const accepted = await Promise.race([wait.done.then(() => true), untilInterrupted()]);
   if (accepted === true) process.stdout.write(`ready ${id}\n`);
@@ -105,14 +103,14 @@ export async function joinSystem(given: Arguments, isInvited = false): Promise<v
 }
 
 async function startJoined(
-  given: Arguments,
+  given: Settings,
   { id, data, keys, gateways, reach, workspace, log }: Joining,
   { gpus, runtimes }: { gpus: HostGpus; runtimes: RuntimeFactory },
   wait: Acceptance,
 ): Promise<Agent> {
   const allowed = new KnownHosts(keys);
   const [endpoint = '', ...others] = gateways.map(endpointOf);
-  const store = describedStore(textOf(given, 'store')) ?? 'none';
+  const store = describedStore(given.store) ?? 'none';
   const { limits } = describedOptions(given);
   return startAgent({
     host: id,
@@ -139,7 +137,7 @@ async function startJoined(
 function workspaceOf(given: string | undefined): string {
   const workspace = resolve(given ?? process.cwd());
   try {
-    // Not refused: with --workspace-mount the host itself needs no files there.
+    // Only warn: with --workspace-mount the host itself needs no files there.
     if (mkdirSync(workspace, { recursive: true }) !== undefined)
       process.stderr.write(
         `nbos: the workspace ${workspace} was missing and is empty now. Is it mounted?\n`,
@@ -151,7 +149,7 @@ function workspaceOf(given: string | undefined): string {
 }
 
 async function runtimesOf(
-  given: Arguments,
+  given: Settings,
   place: Joining,
   gpus: GpuAccess | undefined,
 ): Promise<RuntimeFactory> {
@@ -173,10 +171,10 @@ async function runtimesOf(
       folder: join(data, 'hosts', id),
       gateway: keys.gateway,
       gpus,
-      hidden: ownFolders(data, textOf(given, 'store')),
+      hidden: ownFolders(data, given.store),
     });
   }
-  if (!isSet(given, 'trust-network'))
+  if (!given['trust-network'])
     throw new NbosError(
       'bind-insecure',
       `${reach.listen} is heard by others, and kernels that are plain processes may do all that ` +
@@ -184,16 +182,19 @@ async function runtimesOf(
       'Add --docker, or --trust-network when all who use the system may be this user here.',
     );
   return processesOf(
-    { workspace, python: textOf(given, 'python') ?? '', kernelEnv, limits, grants },
+    { workspace, python: given.python ?? '', kernelEnv, limits, grants },
     join(data, 'hosts', id),
     log,
   );
 }
 
-/** @throws NbosError usage, gateway-unreachable when no way leads to the gateway */
-async function reachOf(given: Arguments, gateway: HostPort): Promise<Reach> {
-  const advertise = addressWithPort('advertise', textOf(given, 'advertise'));
-  const listen = addressWithPort('listen', textOf(given, 'listen'));
+/**
+ * The addresses on which this host listens and which it advertises.
+ * @throws NbosError usage, gateway-unreachable if there is no route to the gateway
+ */
+async function reachOf(given: Settings, gateway: HostPort): Promise<Reach> {
+  const advertise = addressWithPort('advertise', given.advertise);
+  const listen = addressWithPort('listen', given.listen);
   const own = advertise?.host ?? listen?.host;
   const isAny = own === undefined || isWildcard(own);
   const address = isAny ? await addressTowards(gateway) : own;
@@ -212,7 +213,7 @@ function addressWithPort(option: string, text: string | undefined): HostPort | u
   return { host: addressOf(option, `${text}:1`).host, port: 0 };
 }
 
-/** As ownAddress; names may be there only a moment after this machine has started. */
+/** Retries `ownAddress`, because DNS may not work yet right after boot. */
 async function addressTowards(gateway: HostPort): Promise<string> {
   const late = performance.now() + NAME_MS;
   for (;;) {
@@ -225,7 +226,7 @@ async function addressTowards(gateway: HostPort): Promise<string> {
   }
 }
 
-/** The address of this machine on the way to another; nothing is sent. */
+/** The local address of the route to the given host. No packet is sent. */
 async function ownAddress({ host, port }: HostPort): Promise<string> {
   const socket = createSocket((await needsIpv6(endpointOf({ host, port }))) ? 'udp6' : 'udp4');
   return new Promise<string>((done, reject) => {
@@ -238,7 +239,7 @@ async function ownAddress({ host, port }: HostPort): Promise<string> {
         ),
       );
     socket.once('error', fail);
-    // Called with the error of a name that is not found, whatever its type says.
+    // The callback receives DNS errors, although its declared type has no parameter.
     socket.connect(port, host, (error?: Error | null) => {
       if (error instanceof Error) fail(error);
       else done(socket.address().address);
@@ -246,7 +247,7 @@ async function ownAddress({ host, port }: HostPort): Promise<string> {
   }).finally(() => socket.close());
 }
 
-/** Waits for the gateway's first word, and tells a person what may be wrong while none comes. */
+/** Waits for the gateway to accept this host, and prints troubleshooting hints meanwhile. */
 class Acceptance {
   readonly done: Promise<void>;
   readonly #tell: (text: string) => void;
@@ -254,8 +255,8 @@ class Acceptance {
   #resolve: () => void = () => undefined;
   #why = '';
 
-  constructor(given: Arguments, gateway: string, keysFile: string) {
-    this.#tell = (text) => printNote(given, text);
+  constructor(output: Arguments, gateway: string, keysFile: string) {
+    this.#tell = (text) => printNote(output, text);
     this.done = new Promise((resolve) => {
       this.#resolve = resolve;
     });
@@ -276,7 +277,7 @@ class Acceptance {
     this.#resolve();
   }
 
-  /** Once for each reason. */
+  /** Prints the reason, unless it is the same as last time. */
   refused(why: string): void {
     if (why === this.#why) return;
     this.#why = why;

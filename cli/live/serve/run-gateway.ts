@@ -3,22 +3,24 @@ import { access } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import type { EffectiveSettings } from '../../../live/admin-types.ts';
 import { findKernelSpecs, type InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
 import { inBackground } from '../../../live/background.ts';
 import { holdRunning } from '../../../live/client/running.ts';
-import type { GatewayOptions } from '../../../live/gateway/gateway.ts';
+import { type GatewayOptions, liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
 import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { isIn, type WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
+import type { GivenLimits } from '../../../live/options.ts';
 import { succeeds } from '../../../live/succeeds.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
-import { type Arguments, printNote, textOf } from '../../arguments.ts';
+import { type Arguments, printNote } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
 import { connectText } from '../inspect/connect-text.ts';
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
@@ -33,8 +35,10 @@ import {
   liveConfig,
   NO_STORE,
 } from '../options/system-options.ts';
+import { effectiveSettings } from '../site/effective.ts';
 import { gatewayStart, outsideFiles } from '../site/remembered.ts';
-import { readSite } from '../site/site-file.ts';
+import type { Settings } from '../site/settings.ts';
+import { readSite, type Site } from '../site/site-file.ts';
 import { followFiles } from './changed-files.ts';
 import { thisProgram } from './children.ts';
 import { type ClusterFile, dataFolder, holdCluster, writeCluster } from './cluster-file.ts';
@@ -52,24 +56,25 @@ export interface RunningGateway {
   readonly token: string;
   readonly data: string;
   readonly cluster: ClusterFile;
-  /** how to connect, for people */
+  /** connection instructions to print */
   readonly text: string;
   readonly log: Logger;
-  /** Stops serving; with `drain` cells that run may end before. */
+  /** Stops serving. With `drain`, running cells may finish first. */
   close(drain: boolean): Promise<void>;
 }
 
 /**
- * Starts the gateway that a command line describes, and writes down how its system is found.
- * @throws NbosError data-locked, python-missing, port-taken, and what options can be wrong in
+ * Starts a gateway from its command line, and registers it so that other commands find it.
+ * @throws NbosError data-locked, python-missing, port-taken, and the errors of invalid options
  */
 export async function runGateway(
   typed: Arguments,
   load: LoadPolicy,
   nearby?: Nearby,
 ): Promise<RunningGateway> {
-  const { given, kept } = gatewayStart(typed);
-  const data = dataFolder(textOf(given, 'data'));
+  const start = gatewayStart(typed);
+  const { given, kept } = start;
+  const data = dataFolder(given.data);
   const described = { ...(await describedCluster(given, data)), ...kept };
   refuseOwnFolders(data, described);
   const { policy, config } = await liveConfig(described, load);
@@ -78,7 +83,7 @@ export async function runGateway(
   const { find: installed, python } = await specsOf(described, data);
   const find = async () => withEnvironments(await installed(), described.docker?.image, grants);
   const unlock = await lockData(data);
-  const keys = textOf(given, 'keys');
+  const { keys } = given;
   let cluster = described;
   try {
     if (keys !== undefined) await installGatewayKeys(join(data, 'keys'), resolve(keys));
@@ -87,10 +92,28 @@ export async function runGateway(
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;
     const hasProcesses = described.docker === undefined && joins === undefined;
-    checkGrants(grants, hasProcesses, log);
+    checkGrants(grants, hasProcesses, log, described.workspace);
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
-    const site = joins && kept.site && currentSite(kept.site.path);
+    const siteNow = start.site && currentSite(start.site);
+    const site = joins && kept.site && siteNow && (() => siteNow().portable);
+    let reloaded: GivenLimits = {};
+    const settings = (): EffectiveSettings =>
+      effectiveSettings({
+        start,
+        data,
+        cluster: { ...cluster, grants },
+        config: gatewayConfig(config, config.hosts, described.elastic !== undefined),
+        site: siteNow?.(),
+        reloaded,
+      });
+    const warnOfSettings = (): void => {
+      for (const warning of settings().warnings) {
+        log.warn(warning);
+        printNote(typed, `warning: ${warning}`);
+      }
+    };
+    warnOfSettings();
     const unix = await unixOf(data, described);
     const { write, reached } = await staying(data, described, log, unix?.own);
     const gateway = await KeptGateway.start({
@@ -98,15 +121,16 @@ export async function runGateway(
       http,
       linkPort: described.linkPort,
       ...(joins === undefined ? {} : { linkHost: joins.host, mostHosts: joins.most }),
-      // Those that joined are waited for after a restart.
+      // Remember joined hosts, so that the gateway waits for them after a restart.
       onJoined: (id, store) => {
         const before = cluster;
         cluster = withHost(cluster, id, store, log);
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
       site,
+      settings,
       elastic: described.elastic,
-      leadership: leadershipOf(described, reached.data, given, log),
+      leadership: leadershipOf(described, reached.data, typed, log),
       hosts: described.hosts.map(({ id }) => id),
       ...{ policy, policyName: described.policy },
       hasStore: described.store !== NO_STORE,
@@ -128,8 +152,11 @@ export async function runGateway(
     const system = { url, token: gateway.token, data };
     const withdraw = announce({ v: 1, ...system, pid: process.pid, startedAt: Date.now() });
     followFiles(given, log, (now) => {
-      if (now.tls === undefined) grants = changedGrants(given, grants, hasProcesses, log);
+      if (now.tls === undefined)
+        grants = changedGrants(given, grants, hasProcesses, log, described.workspace);
       gateway.change(now);
+      reloaded = { ...reloaded, ...now.limits };
+      if (now.tls === undefined) warnOfSettings();
     });
     const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
     return {
@@ -147,7 +174,10 @@ export async function runGateway(
   }
 }
 
-/** Whoever can change the site file decides what hosts mount and run, as root. */
+/**
+ * Warns if kernels could reach the site or TLS files. The site file controls what hosts mount and
+ * run as root.
+ */
 function warnOfWorkspace(cluster: ClusterFile, log: Logger): void {
   const { workspace, docker, joins } = cluster;
   if (docker === undefined && joins === undefined) return;
@@ -155,20 +185,20 @@ function warnOfWorkspace(cluster: ClusterFile, log: Logger): void {
     log.error(`${path} lies in the workspace, where kernels may reach it: move it elsewhere`);
 }
 
-/** Reads the site file each time. One that has become unusable counts as it was last. */
-function currentSite(path: string): () => Record<string, unknown> {
-  let { portable } = readSite(path);
+/** Returns a getter that rereads the site file, and falls back to the last valid content. */
+function currentSite(first: Site): () => Site {
+  let site = first;
   return () => {
     try {
-      portable = readSite(path).portable;
+      site = readSite(site.path);
     } catch {
       // `followFiles` logs the reason.
     }
-    return portable;
+    return site;
   };
 }
 
-/** The system with this host and the store that it reports; the same object if neither is new. */
+/** Adds a host and its reported store to the cluster. Returns the same object if neither is new. */
 function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger): ClusterFile {
   const { hosts, hostStores = {}, joins } = cluster;
   const known = hosts.some((host) => host.id === id)
@@ -185,8 +215,8 @@ function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger)
 }
 
 /**
- * How the gateway reaches its folders while it serves, and how its system is written down: one that
- * may not stay root becomes another user here.
+ * Drops root if required. Returns the paths through which the gateway then reaches its folders, and
+ * a function that writes cluster.json.
  */
 async function staying(
   data: string,
@@ -195,7 +225,7 @@ async function staying(
   own?: { uid: number; gid: number },
 ) {
   const { workspace, docker, joins } = cluster;
-  // Hosts that join look for themselves.
+  // Joined hosts check their own workspace.
   if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
   if (!leavesRoot(cluster)) {
     if (joins !== undefined) await tellUnwritable(workspace, workspace, log);
@@ -213,9 +243,7 @@ async function staying(
   return { reached, write };
 }
 
-/**
- * Notebooks could not be saved through /api/contents. A workspace may be on other machines only.
- */
+/** Logs an error if /api/contents cannot save. A missing workspace may be on other machines. */
 async function tellUnwritable(workspace: string, reached: string, log: Logger): Promise<void> {
   const refusal = await access(reached, constants.W_OK).catch((error) => error);
   if (refusal?.code !== 'EACCES') return;
@@ -256,13 +284,16 @@ function leadershipOf(
   return leadership;
 }
 
-/** How traces are played on the system: by this program. */
+/** The gateway plays workloads by starting this same program. */
 function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadParts {
   return { program: thisProgram(), folders, limits };
 }
 
-/** Where clients are served. @throws NbosError usage, file-not-found */
-function httpOf({ http }: ClusterFile, given: Arguments): GatewayOptions['http'] {
+/**
+ * The options of the HTTP server.
+ * @throws NbosError usage, file-not-found
+ */
+function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] {
   const [tls, publicUrl] = [describedTls(given), describedUrl(given)];
   return {
     ...http,
@@ -273,7 +304,7 @@ function httpOf({ http }: ClusterFile, given: Arguments): GatewayOptions['http']
   };
 }
 
-/** NBOS_TOKEN, or what is in the file NBOS_TOKEN_FILE; '' has one made. */
+/** NBOS_TOKEN, or the content of NBOS_TOKEN_FILE. With '', the gateway generates a token. */
 function givenToken(env: NodeJS.ProcessEnv): string {
   const file = env['NBOS_TOKEN_FILE'];
   if (env['NBOS_TOKEN'] || !file) return env['NBOS_TOKEN'] ?? '';
@@ -288,14 +319,14 @@ function givenToken(env: NodeJS.ProcessEnv): string {
   }
 }
 
-/** With its error: whoever looks after this process sees that. */
+/** Crashes with the error, so that the process supervisor sees it. */
 function endProcess(error: unknown): void {
   setImmediate(() => {
     throw error;
   });
 }
 
-/** A host that is not remembered is only waited for a moment less when the gateway starts again. */
+/** A failed write only means that the gateway does not wait for this host after a restart. */
 function rewrite(write: () => void, log: Logger): void {
   try {
     write();
@@ -304,15 +335,15 @@ function rewrite(write: () => void, log: Logger): void {
   }
 }
 
-/** Where kernels' specs come from, and the Python of this machine; '' when the image has it. */
+/** Returns the kernelspec finder and the path of Python, which may be '' if it is not local. */
 async function specsOf(
   { docker, joins, python: wanted, workspace, grants }: ClusterFile,
   data: string,
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
-  // What Python there is on other machines is for their agents to find.
+  // On remote hosts, the agents find Python themselves.
   if (docker !== undefined || (joins !== undefined && wanted === ''))
     return { find: () => Promise.resolve(plainSpecs(data)), python: wanted };
-  // Root must run no Python that a user has put in the workspace.
+  // Root must not run a Python that a user has put in the workspace.
   const cwd = grants?.accounts === undefined ? workspace : '/';
   const python = await findPython({ python: wanted, outer: process.env, cwd });
   const find = async (): Promise<InstalledSpecs> =>
@@ -320,7 +351,7 @@ async function specsOf(
   return { find, python: python.path };
 }
 
-/** Kernelspecs of this machine; --kernel-spec says which one clients get that name none. */
+/** Finds the kernelspecs. --kernel-spec selects the default. */
 async function kernelspecs(
   { kernelSpec }: ClusterFile,
   find: () => Promise<Specs>,
@@ -337,14 +368,14 @@ async function kernelspecs(
   );
 }
 
-/** Of package.json, which lies above the source and above the build. */
+/** Reads package.json, whose relative path differs between the source and the build. */
 function version(): string {
   for (const place of ['../../../package.json', '../../../../package.json']) {
     try {
       const text = readFileSync(new URL(place, import.meta.url), 'utf8');
       return (JSON.parse(text) as { version: string }).version;
     } catch {
-      // The other one, then.
+      // Try the next location.
     }
   }
   return '0.0.0';

@@ -1,14 +1,16 @@
 import { NbosError } from '../../../core/errors.ts';
-import { type Arguments, demandedText, isSet, textOf } from '../../arguments.ts';
-import { JOIN_OPTIONS } from '../options/join-flags.ts';
+import { type Arguments, demandedText, isSet } from '../../arguments.ts';
 import type { LoadPolicy } from '../options/system-options.ts';
 import { joinedArguments } from '../site/joined.ts';
-import { hostArguments } from '../site/site-flags.ts';
+import { hostSettings } from '../site/site-file.ts';
 import { endWithParent } from './children.ts';
 import { dataFolder, knownCluster } from './cluster-file.ts';
 import { openLog } from './log.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
+
+/** Settings of `nbos agent` that only a host with --join uses. */
+const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-network'] as const;
 
 // Each command imports its own half of the system: loading the other half would delay its start.
 
@@ -18,7 +20,7 @@ export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<
   putSessionFirst();
   const { runGateway } = await import('./run-gateway.ts');
   const gateway = await Promise.race([runGateway(given, load), untilInterrupted()]);
-  // One that waits for the other gateway to fail has nothing to end.
+  // Interrupted during startup, for example as a standby: there is nothing to close.
   if (gateway === undefined) process.exit(0);
   process.stdout.write(`ready ${gateway.url}\n`);
   if (!isSet(given, 'quiet')) process.stdout.write(`${gateway.text}\n`);
@@ -32,16 +34,16 @@ export async function serveAgent(typed: Arguments): Promise<void> {
   endWithParent();
   putSessionFirst();
   const joined = await joinedArguments(typed);
-  const given = hostArguments(joined ?? typed);
-  if (given['join'] !== undefined) {
+  const given = hostSettings(joined ?? typed);
+  if (given.join !== undefined) {
     const { joinSystem } = await import('./join-actions.ts');
-    await joinSystem(given, joined !== undefined);
+    await joinSystem(given, { quiet: isSet(joined ?? typed, 'quiet') }, joined !== undefined);
     return;
   }
   const idle = JOIN_OPTIONS.find((name) => given[name] !== undefined);
   if (idle !== undefined)
     throw new NbosError('usage', `--${idle} is for a host that joins from another machine: --join`);
-  const data = dataFolder(textOf(given, 'data'));
+  const data = dataFolder(given.data);
   const cluster = knownCluster(data);
   const id = demandedText(given, 'host');
   const host = cluster.hosts.find((each) => each.id === id);

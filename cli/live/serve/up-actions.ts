@@ -4,20 +4,12 @@ import type { Agent } from '../../../live/agent/agent-options.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';
-import {
-  type Arguments,
-  interruption,
-  isSet,
-  printNote,
-  switchOf,
-  textOf,
-  wordsOf,
-} from '../../arguments.ts';
+import { type Arguments, interruption, isSet, printNote, textOf } from '../../arguments.ts';
 import { connectText } from '../inspect/connect-text.ts';
-import { DOCKER_FLAGS } from '../options/docker-flags.ts';
 import { describedDocker } from '../options/docker-options.ts';
 import { describedGrants } from '../options/grant-options.ts';
 import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
+import { commandLineOf, settingsOf } from '../site/flags.ts';
 import { gatewayStart } from '../site/remembered.ts';
 import { type Child, startChild } from './children.ts';
 import {
@@ -32,7 +24,7 @@ import { openLog } from './log.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
-/** Time for a process to start, and for hosts to say hello. */
+/** Timeout for a process to start, and for hosts to connect. */
 const START_MS = 60_000;
 const POLL_MS = 50;
 
@@ -42,12 +34,12 @@ type TellReady = (url: string, text: string) => void;
 export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void> {
   putSessionFirst();
   const start = gatewayStart(given).given;
-  const data = dataFolder(textOf(start, 'data'));
+  const data = dataFolder(start.data);
   refuseCommand(data);
-  if (start['listen'] !== undefined)
+  if (start.listen !== undefined)
     throw new NbosError(
       'usage',
-      `${start['config']} has gateway.listen: its hosts are other machines`,
+      `${start.config} has gateway.listen: its hosts are other machines`,
       'Start it with nbos gateway.',
     );
   const forget = clusterUndo(data);
@@ -59,18 +51,19 @@ export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void
   try {
     const docker = describedDocker(start, readCluster(data)?.docker);
     const grants = describedGrants(start, readCluster(data)?.grants);
-    // A gateway that may not stay root cannot be in one process with hosts that must.
+    // A gateway that drops root cannot share a process with hosts that need root.
     const isApart = isSet(given, 'split') || leavesRoot({ docker, grants });
-    await (isApart ? serveSplit : serveTogether)({ ...given, data }, load, ready);
+    if (isApart) await serveSplit({ ...given, data }, load, ready);
+    else await serveTogether(given, load, ready);
   } catch (error) {
-    // Options with which it cannot start are not those of the next start.
+    // Do not remember options with which the system failed to start.
     if (!isReady) forget();
     throw error;
   }
   process.exit(0);
 }
 
-/** A program that ends hosts would end this one process. */
+/** Rejects --provision-command, which would stop this whole process when it stops a host. */
 function refuseCommand(data: string): void {
   if ((readCluster(data)?.elastic?.command ?? '') === '') return;
   throw new NbosError(
@@ -100,13 +93,14 @@ async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellRead
   await Promise.all(agents.map((agent) => agent.close()));
 }
 
-/** The gateway as a process of its own, and each host with --split; else hosts are in this one. */
+/** Runs the gateway as a child process. Hosts are children too with --split, else in-process. */
 async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady): Promise<void> {
   const data = dataFolder(textOf(given, 'data'));
   const children: Child[] = [];
   let agents: Agent[] = [];
   try {
-    const words = ['gateway', ...passedOn(given), '--data', data];
+    const quiet = isSet(given, 'quiet') ? ['--quiet'] : [];
+    const words = ['gateway', ...commandLineOf(settingsOf(given)), ...quiet];
     const { child, ready: url } = await startChild('the gateway', words, START_MS);
     children.push(child);
     const cluster = knownCluster(data);
@@ -131,7 +125,7 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady):
   }
 }
 
-/** All hosts of a system, in this process. */
+/** Starts the agents of all hosts in this process. */
 async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): Promise<Agent[]> {
   const { runAgent } = await import('./run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
@@ -148,7 +142,7 @@ function tellReady(given: Arguments, url: string, text: string): void {
   if (!isSet(given, 'quiet')) process.stdout.write(`${text}\n`);
 }
 
-/** A part that ends by itself is only told of: whoever killed it starts it again, or not. */
+/** Reports a child's exit and the command that restarts it. There is no automatic restart. */
 function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string): void {
   const host = /^host (.*)$/.exec(name)?.[1];
   const again =
@@ -159,56 +153,7 @@ function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string):
   });
 }
 
-const PASSED_WORDS = [
-  'hosts',
-  'min-hosts',
-  'port',
-  'host',
-  'policy',
-  'replicas',
-  'config',
-  'gpus-per-host',
-  'python',
-  'kernel-spec',
-  'workspace',
-  'store',
-  'url',
-  'tls-cert',
-  'tls-key',
-  'jupyterhub',
-  'openid',
-  ...Object.keys(DOCKER_FLAGS),
-];
-const PASSED_FLAGS = [
-  'enable-faults',
-  'move-every-cell',
-  'behind-proxy',
-  'jupyterhub-admins',
-  'shared-workspace',
-  'trust-users',
-  'quiet',
-];
-
-/** Options of `nbos up` for its gateway. */
-function passedOn(given: Arguments): string[] {
-  const words = PASSED_WORDS.flatMap((name) => {
-    const text = textOf(given, name);
-    if (text === undefined) return [];
-    // --docker may be alone.
-    return text === '' ? [`--${name}`] : [`--${name}`, text];
-  });
-  const flags = PASSED_FLAGS.flatMap((name) => {
-    const isOn = switchOf(given, name);
-    return isOn === undefined ? [] : [isOn ? `--${name}` : `--no-${name}`];
-  });
-  const lists = ['set', 'gpu-device', 'kernel-env', 'traces'].flatMap((name) => {
-    const all = wordsOf(given, name);
-    return all.length === 0 ? [] : [`--${name}`, ...all];
-  });
-  return [...words, ...flags, ...lists];
-}
-
-/** Waits until every host has been heard: from then on nothing has to wait for one. */
+/** Waits until all hosts have connected, so that the first kernels need not wait for them. */
 async function untilHostsUp(client: AdminClient): Promise<void> {
   const late = performance.now() + START_MS;
   while (!interruption.signal.aborted) {

@@ -3,20 +3,41 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
+import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { isLoopback } from '../../../live/gateway/http/secret-path.ts';
 import { invitationSecret, invitationText, pinOf } from '../../../live/wire/invitation.ts';
+import { InvitationList } from '../../../live/wire/invitation-list.ts';
 import { keyPair } from '../../../live/wire/keys.ts';
-import { type Arguments, numberOf, printNote, printResult } from '../../arguments.ts';
+import { textTable } from '../../../traces/files/text-table.ts';
+import {
+  type Arguments,
+  isSet,
+  numberOf,
+  printNote,
+  printResult,
+  textOf,
+} from '../../arguments.ts';
 import { knownCluster, servedFolder } from '../serve/cluster-file.ts';
-import { readSite } from './site-file.ts';
-import { gatewayData, linkOf } from './site-flags.ts';
+import { gatewayData, readSite } from './site-file.ts';
 
 /** `nbos invite`: the one command that makes a machine a host. @throws NbosError usage */
 export async function invite(given: Arguments): Promise<void> {
   const data = servedFolder(gatewayData(given));
-  const { site, joins, access = {} } = knownCluster(data);
-  const settings = site && readSite(site.path).settings;
-  const link = settings && (settings.agents?.join ?? linkOf(settings));
+  const { site, joins, access = {}, limits } = knownCluster(data);
+  const list = new InvitationList(join(data, 'keys'));
+  const withdrawn = textOf(given, 'withdraw');
+  if (withdrawn !== undefined) {
+    await list.withdraw(withdrawn);
+    return printResult(given, `${withdrawn}: withdrawn; hosts that have joined stay`, {
+      id: withdrawn,
+    });
+  }
+  if (isSet(given, 'list')) {
+    const valid = await list.valid();
+    const rows = valid.map(({ id, createdAt, endsAt }) => [id, createdAt, endsAt]);
+    return printResult(given, textTable(['id', 'since', 'until'], rows), valid);
+  }
+  const link = site && readSite(site.path).hosts.join;
   if (link === undefined || joins === undefined || access.url === undefined)
     throw new NbosError(
       'usage',
@@ -30,12 +51,21 @@ export async function invite(given: Arguments): Promise<void> {
       `hosts would get their keys from ${url} in the clear`,
       'Serve it with TLS, or make key files: nbos keys.',
     );
-  const endsAt = Date.now() + Math.round(numberOf(given, 'for')!);
+  const forMs = Math.round(numberOf(given, 'for')!);
+  const { mostInvitationMs } = { ...HTTP_LIMITS, ...limits };
+  if (forMs > mostInvitationMs)
+    throw new NbosError(
+      'usage',
+      `--for: an invitation lasts at most ${mostInvitationMs / 3_600_000} hours`,
+      "Invite again later, or raise the gateway's option mostInvitationMs.",
+    );
+  const endsAt = Date.now() + forMs;
   const secret = invitationSecret(await keyPair(join(data, 'keys'), 'gateway'), endsAt);
   const certificate = access['tls-cert'];
   const pin = certificate && pinOf(new X509Certificate(readFileSync(certificate)));
   const invitation = invitationText({ url, secret, pin });
   const until = new Date(endsAt).toISOString();
-  printNote(given, `Run this on each new host before ${until}. Until then it is a secret:`);
-  printResult(given, `NBOS_INVITATION=${invitation} nbos agent`, { invitation, endsAt: until });
+  const id = await list.add(secret, endsAt);
+  printNote(given, `Run this on each new host before ${until}. It is a secret, with the id ${id}:`);
+  printResult(given, `NBOS_INVITATION=${invitation} nbos agent`, { invitation, endsAt: until, id });
 }

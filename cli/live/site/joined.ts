@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { askToJoin } from '../../../live/client/ask-to-join.ts';
+import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
 import { refuseNewer } from '../../../live/format-version.ts';
 import { succeeds } from '../../../live/succeeds.ts';
 import { HOST_KEYS_FORMAT, type HostKeys } from '../../../live/wire/host-keys.ts';
@@ -16,21 +16,20 @@ import { type Arguments, printNote, textOf } from '../../arguments.ts';
 import { dataFolder } from '../serve/cluster-file.ts';
 import { hostId } from '../serve/host-id.ts';
 import { readSite } from './site-file.ts';
-import { stated } from './site-flags.ts';
 
 const FORMAT = 1;
 const FIRST_WAIT_MS = 2_000;
 const LONGEST_WAIT_MS = 300_000;
 const JOINED = z.object({
   host: z.string(),
-  /** with the host's ticket as its secret */
+  /** the invitation, with the host's ticket as its secret */
   gateway: INVITATION,
-  /** the flags of this host's starts since its last invitation */
+  /** flags accumulated over this host's starts since its last invitation */
   flags: z.record(z.string(), z.unknown()),
 });
 type Joined = z.infer<typeof JOINED>;
 
-/** Arguments that say nothing about the host. */
+/** Arguments that are not remembered for the next start. */
 const PASSING = ['_', '$0', 'data', 'host', 'quiet', 'json'];
 const PATHS = ['config', 'workspace'];
 
@@ -52,7 +51,7 @@ export async function joinedArguments(given: Arguments): Promise<Arguments | und
   const ways = [invitation, before?.gateway].filter((way) => way !== undefined);
   for (const way of ways)
     try {
-      gateway = await fetchSite(folder, way, host);
+      gateway = await fetchSite(folder, way, host, way !== invitation);
       if (way === invitation) flags = {};
       break;
     } catch (error) {
@@ -71,21 +70,21 @@ export async function joinedArguments(given: Arguments): Promise<Arguments | und
 }
 
 /**
- * Hosts that start together with their gateway, as after a loss of power, find nobody to ask. They
- * fetch the file once they can, so that the next start has it, and say if it has changed.
+ * Retries fetching the site file with backoff, for a host that started before its gateway (as after
+ * a power failure). The next start uses the new copy. Prints a note if the file has changed.
  */
 async function fetchLater(folder: string, { gateway, host }: Joined): Promise<void> {
   const copy = (): Promise<string> => readFile(join(folder, 'site.json'), 'utf8').catch(() => '');
   const used = await copy();
   for (let waitMs = FIRST_WAIT_MS; ; waitMs = Math.min(2 * waitMs, LONGEST_WAIT_MS)) {
     await sleep(waitMs, undefined, { ref: false });
-    if (await succeeds(fetchSite(folder, gateway, host))) break;
+    if (await succeeds(fetchSite(folder, gateway, host, true))) break;
   }
   if ((await copy()) !== used)
     process.stderr.write('the site file has changed: restart this agent to apply it\n');
 }
 
-/** The same from what is stored, for commands that change nothing. */
+/** Like `joinedArguments`, but only reads the stored files. For read-only commands. */
 export function storedArguments(given: Arguments): Arguments | undefined {
   const joined = joinedBefore(given);
   return joined && argumentsOf(given, joined);
@@ -97,11 +96,16 @@ function argumentsOf(given: Arguments, { flags }: Joined): Arguments {
   return { ...own, ...flags, ...stated(given), data: dataFolder(textOf(given, 'data')) };
 }
 
+/** Drops the undefined values that yargs lists for flags that were not given. */
+function stated(given: Arguments): Arguments {
+  return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
+}
+
 function folderOf(given: Arguments): string {
   return join(dataFolder(textOf(given, 'data')), 'joined');
 }
 
-/** Not for a command line that brings keys of its own, or means another host. */
+/** The stored join state, unless the command line has --keys or names another host. */
 function joinedBefore(given: Arguments): Joined | undefined {
   const joined = given['keys'] === undefined ? readJoined(folderOf(given)) : undefined;
   return (textOf(given, 'host') ?? joined?.host) === joined?.host ? joined : undefined;
@@ -125,14 +129,23 @@ function flagsToKeep(given: Arguments): Arguments {
   );
 }
 
-/** Stores keys and site file; returns how to ask for them the next time. */
-async function fetchSite(folder: string, way: Invitation, host: string): Promise<Invitation> {
-  // Stored first: a host that is killed now asks again with the same key.
+/** Fetches and stores the keys and site file. Returns the credentials for the next fetch. */
+async function fetchSite(
+  folder: string,
+  known: Invitation,
+  host: string,
+  hasTicket: boolean,
+): Promise<Invitation> {
+  // Store the key pair first, so that a host that is killed now retries with the same key.
   const pair = await keyPair(folder, 'host');
+  // The certificate may have been renewed. Connection errors are reported by `askToJoin`.
+  const way = hasTicket
+    ? await withPresentPin(known, host, pair.publicKey).catch(() => known)
+    : known;
   const { site, ticket, ...told } = await askToJoin(way, host, pair.publicKey);
   const keys: HostKeys = { v: HOST_KEYS_FORMAT, host, pair, ...told };
   await writeWhole(join(folder, 'host.keys'), JSON.stringify(keys));
-  // A newer gateway may have settings that this version refuses: the last copy then stays.
+  // Validate before replacing the copy: a newer gateway may send settings that are unknown here.
   const [fetched, path] = [join(folder, 'fetched-site.json'), join(folder, 'site.json')];
   await writeWhole(fetched, JSON.stringify(site, null, 2));
   readSite(fetched);

@@ -3,17 +3,40 @@ import { z } from 'zod';
 import { OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { suggestion } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
+import { bracketed, isWildcard, parseAddress } from '../../../live/wire/addresses.ts';
 import { parseConfig, readJson } from '../../../traces/files/config.ts';
-import { flagSections, type SiteSettings, siteSchema } from './schema.ts';
+import { type Arguments, textOf } from '../../arguments.ts';
+import { settingsOf } from './flags.ts';
+import { siteSchema } from './schema.ts';
+import {
+  AGENT,
+  CLUSTER,
+  DOCKER,
+  GATEWAY,
+  memberOf,
+  NONE,
+  type Settings,
+  SHARED,
+  type Table,
+  withoutContainers,
+} from './settings.ts';
+
+type Content = z.infer<ReturnType<typeof siteSchema>>;
 
 /** The file of `--config`, checked. */
 export interface Site {
   /** absolute */
   path: string;
-  settings: SiteSettings;
-  /** of the scheduler, and limits of a live system */
+  /** the settings for the gateway, and those for hosts */
+  gateway: Settings;
+  hosts: Settings;
+  grants: Pick<Content, keyof typeof GRANT_SECTIONS>;
+  /** scheduler options, and limits of a live system */
   options: PartialConfig;
+  /** false for a file of options alone */
+  hasSettings: boolean;
   /** the file's content with absolute paths, which means the same on another machine */
   portable: Record<string, unknown>;
 }
@@ -32,17 +55,63 @@ export function readSite(file: string): Site {
   const isOption = (key: string): boolean => Object.hasOwn(ALL_OPTIONS, key);
   const parsed = schema.safeParse(part((key) => !isOption(key)));
   if (!parsed.success) throw mistake(file, schema, parsed.error.issues[0]!);
-  const settings = parsed.data;
-  const withPaths = Object.entries(settings).filter(([key]) => key in flagSections(''));
+  const { data } = parsed;
+  const shared = { ...sectionOf(SHARED, data), ...containersOf(data) };
+  const gateway = sectionOf({ ...GATEWAY, ...CLUSTER }, data.gateway);
+  // The Python of hosts that join need not be on the gateway's machine.
+  const { python: _, ...withoutPython } = shared;
+  const withPaths = Object.entries(data).filter(([key]) => !(key in GRANT_SECTIONS));
   return {
-    ...{ path, settings },
+    path,
+    gateway: { ...(gateway.listen === undefined ? shared : withoutPython), ...gateway },
+    hosts: { ...shared, ...linkTo(gateway), ...sectionOf(AGENT, data.agents) },
+    grants: data,
     options: parseConfig(part(isOption), file, ALL_OPTIONS),
+    hasSettings: Object.keys(data).length > 0,
     portable: { ...content, ...Object.fromEntries(withPaths) },
   };
 }
 
+/** The settings in a section that the schema has checked. */
+function sectionOf(table: Table, section: Record<string, unknown> = {}): Settings {
+  const values = Object.entries(table).map(([name, row]) => [
+    name,
+    section[memberOf(name, row) || ''],
+  ]);
+  return Object.fromEntries(values.filter(([, value]) => value !== undefined));
+}
+
+function containersOf({ docker }: Content): Settings {
+  if (docker === undefined) return {};
+  if (typeof docker === 'boolean') return { docker: docker ? '' : NONE };
+  return { docker: '', ...sectionOf(DOCKER, docker) };
+}
+
+/** Derives the hosts' default --join address from the gateway's settings, if possible. */
+function linkTo({ listen = '', url }: Settings): Pick<Settings, 'join'> {
+  const address = parseAddress(listen);
+  if (address === undefined) return {};
+  if (!isWildcard(address.host)) return { join: [`${bracketed(address.host)}:${address.port}`] };
+  return url === undefined ? {} : { join: [`${new URL(url).hostname}:${address.port}`] };
+}
+
+/** The settings of a host: its flags, over the file of --config. */
+export function hostSettings(given: Arguments): Settings {
+  const flags = settingsOf(given);
+  if (flags.config === undefined) return flags;
+  const { hosts } = readSite(flags.config);
+  return { ...(flags.docker === NONE ? withoutContainers(hosts) : hosts), ...flags };
+}
+
+/** --data, else the gateway's data directory in the file of --config. */
+export function gatewayData(given: Arguments): string | undefined {
+  const file = textOf(given, 'config');
+  const site = file === undefined || file === NONE ? undefined : readSite(file);
+  return textOf(given, 'data') ?? site?.gateway.data;
+}
+
 function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): NbosError {
-  // Of `true` or an object, the object's complaint is the one that helps.
+  // For a union of boolean and object, the object's error is the helpful one.
   const inner = issue.code === 'invalid_union' ? issue.errors.at(-1)?.[0] : undefined;
   if (inner !== undefined && (inner.path.length > 0 || inner.code === 'unrecognized_keys'))
     return mistake(file, schema, { ...inner, path: [...issue.path, ...inner.path] });

@@ -5,33 +5,36 @@ import {
   kernelEnvironment,
   userBase,
 } from '../kernel/environment.ts';
-import { existing, historyOf } from '../kernel/launch.ts';
+import { historyOf } from '../kernel/launch.ts';
 import type { Launch, LaunchOptions } from '../kernel/place.ts';
 import { placeOf } from '../kernel/user-place.ts';
 import { HOME } from './container-request.ts';
 import { placeOfDataset } from './dataset-mounts.ts';
+import { ENGINE_LIMITS } from './limits.ts';
+import { entriesAt } from './path-probe.ts';
 
-/** Libraries ask for the name of a user that the image does not know. */
+/** Default user name. Libraries ask for one, and the image does not know the uid. */
 const USER = 'kernel';
 
 export interface InsideOptions {
   workspace: string;
-  /** whether the workspace is a folder of this machine, which can be looked at */
+  /** Whether the workspace is a local directory that the agent can inspect. */
   isHere: boolean;
   /** PATH of the image */
   searched: string;
-  /** environment of the agent, and the variables of it that the operator has named for kernels */
+  /** The agent's environment. `named` lists the variables that the operator passes to kernels. */
   outer: NodeJS.ProcessEnv;
   named: readonly string[];
 }
 
 /**
- * Command, environment and working directory of a kernel in a container. Packages that it installs
- * go to the workspace, as the user's.
+ * Builds the command, environment and working directory of a kernel in a container. Packages that
+ * the kernel installs go to its user's directory in the workspace.
  */
 export async function launchInside(
   { workspace, isHere, searched, outer: all, named }: InsideOptions,
   { argv, env: own, hashSeed, cwd, rights = {}, ...user }: LaunchOptions,
+  mountCheckMs = ENGINE_LIMITS.mountCheckMs,
 ): Promise<Launch> {
   const { account, datasets } = rights;
   const { reached, packages } = placeOf(workspace, user, account);
@@ -52,7 +55,9 @@ export async function launchInside(
   const isInside =
     workspace !== '' && reached.some((each) => `${cwd}${sep}`.startsWith(each + sep));
   const whole = { argv: [...argv, ...historyOf(argv)], env, reached, rights };
-  // The engine would enter the folder as root, whom NFS may refuse. The helper goes there later.
+  // The engine would enter `cwd` as root, whom NFS may refuse. The helper changes to it later.
   if (account !== undefined) return { ...whole, cwd: HOME };
-  return { ...whole, cwd: isInside && isHere ? await existing(cwd, home) : home };
+  // A folder that was removed since the kernel was made must not keep a replica from starting.
+  const found = isInside && isHere ? await entriesAt([`${cwd}/.`], mountCheckMs) : [];
+  return { ...whole, cwd: found.length > 0 ? cwd : home };
 }

@@ -15,11 +15,11 @@ const RETRY_MS = 500;
 export interface ContainerParts {
   engine: Engine;
   id: string;
-  /** of its first process, on the host */
+  /** Host pid of the container's first process. */
   pid: number;
   niced: boolean;
   memoryMb: number;
-  /** folder with its sockets */
+  /** Directory of the kernel's sockets. */
   sockets: string;
   share: StateShare;
   onExit: ProcessOptions['onExit'];
@@ -35,19 +35,19 @@ export class ContainerProcess implements StartedProcess {
   readonly #gone: Promise<void>;
   readonly #output: ContainerOutput;
   #running = true;
-  /** how we ended it, '' while we did not */
+  /** How the agent ended the container, or '' if it has not. */
   #killedBy = '';
   #niced: boolean;
   #wantsNormal = false;
   #wantsPause = false;
-  /** as far as the engine has said */
+  /** As last confirmed by the engine. */
   #isPaused = false;
-  /** until it stands or runs as it is wanted */
+  /** Pending until the container is paused or running as requested. */
   #settling: Promise<void> | undefined;
-  /** times that this was wanted */
+  /** Counts pause and resume requests. */
   #holds = 0;
   #attending = false;
-  /** its first process has ended */
+  /** The container's first process has ended. */
   #isOver = false;
 
   constructor(parts: ContainerParts) {
@@ -83,7 +83,7 @@ export class ContainerProcess implements StartedProcess {
     void this.#raise();
   }
 
-  /** Its engine gives it the normal share once, for good. */
+  /** Does nothing: a container keeps normal CPU shares once it has them. */
   standBy(): void {}
 
   async kill(): Promise<void> {
@@ -111,9 +111,9 @@ export class ContainerProcess implements StartedProcess {
     return takeBack(this.#parts.sockets);
   }
 
-  /** What the engine could not be told is told again; what others did to it is undone. */
+  /** Retries failed engine requests, and undoes pauses and resumes that others have made. */
   async attend(): Promise<void> {
-    // An engine that hangs is asked one thing at a time.
+    // Do not pile up requests on a hanging engine.
     if (this.#attending) return;
     this.#attending = true;
     try {
@@ -125,7 +125,7 @@ export class ContainerProcess implements StartedProcess {
     }
   }
 
-  /** Somebody else may have paused it, or resumed what must not run. */
+  /** Corrects the pause state if somebody else has paused or resumed the container. */
   async #look(): Promise<void> {
     const holds = this.#holds;
     const found = await this.#try('its state', (each) => each.inspect());
@@ -138,12 +138,11 @@ export class ContainerProcess implements StartedProcess {
     this.#hold(this.#wantsPause);
   }
 
-  async give(name: string, text: string): ReturnType<StartedProcess['give']> {
-    const path = await this.#parts.share.give(name, text);
-    return { path, inside: path };
+  give(name: string, text: string): ReturnType<StartedProcess['give']> {
+    return this.#parts.share.give(name, text);
   }
 
-  /** A folder that containers write could be read by none of the others. */
+  /** No cache: a directory that one container writes is not safe for others to read. */
   async cache(): Promise<string> {
     return '';
   }
@@ -160,7 +159,7 @@ export class ContainerProcess implements StartedProcess {
     });
   }
 
-  /** An engine without an answer may have done it, may do it later, or never: it is asked again. */
+  /** Pauses or resumes until confirmed. An unanswered request may take effect late, or never. */
   async #settle(): Promise<void> {
     while (this.#isOurs && this.#wantsPause !== this.#isPaused) {
       const paused = this.#wantsPause;
@@ -177,7 +176,7 @@ export class ContainerProcess implements StartedProcess {
     }
   }
 
-  /** It runs, and nobody ends it. */
+  /** Whether the container is running and not being ended. */
   get #isOurs(): boolean {
     return this.#running && !this.#isOver && this.#killedBy === '';
   }
@@ -191,7 +190,7 @@ export class ContainerProcess implements StartedProcess {
     if (done === true) this.#niced = false;
   }
 
-  /** A quick request that may fail: a container that is gone is told of by its exit. */
+  /** Makes a short request; undefined on failure. `#watch` reports a container that is gone. */
   async #try<T>(
     what: string,
     call: (container: Docker.Container) => Promise<T>,
@@ -210,7 +209,7 @@ export class ContainerProcess implements StartedProcess {
 
   async #remove(): Promise<void> {
     const { engine, id, log } = this.#parts;
-    // An engine that hangs must not keep it alive.
+    // A hanging engine must not keep the container alive.
     const late = setTimeout(() => void this.#killDirectly(), engine.limits.engineQuickMs);
     try {
       await this.#settling;
@@ -226,23 +225,23 @@ export class ContainerProcess implements StartedProcess {
     }
   }
 
-  /** Where the engine fails, its first process can still be ended; all others go with that. */
+  /** Kills the container's first process without the engine. Its other processes die with it. */
   async #killDirectly(): Promise<void> {
     if (!(await this.#lives())) return;
     try {
       process.kill(this.pid, 'SIGKILL');
     } catch {
-      // It is another user's, or gone.
+      // The process is gone, or belongs to another user.
     }
   }
 
-  /** Whether its first process is there, as far as that can be seen from here. */
+  /** Whether the container's first process is visibly alive. */
   async #lives(): Promise<boolean> {
     const before = await this.#startedAt;
     return before !== '' && (await startTime(this.pid)) === before;
   }
 
-  /** Until it has ended; an engine that goes away meanwhile does not end it. */
+  /** Waits for the container to end. Losing the engine does not by itself count as the end. */
   async #watch(): Promise<void> {
     const { engine, id } = this.#parts;
     let silentSince = performance.now();
@@ -252,7 +251,8 @@ export class ContainerProcess implements StartedProcess {
         return await this.#ended(await engine.exitCode(id));
       } catch (error) {
         if (statusOf(error) === 404) return this.#end(REMOVED);
-        // An answer that took long was being waited for all that time.
+        // A request that failed only after a long wait had reached the engine, so restart the
+        // clock.
         if (performance.now() - askedAt > RETRY_MS) silentSince = performance.now();
         if (await this.#lives()) silentSince = performance.now();
         else if ((await this.#startedAt) !== '')

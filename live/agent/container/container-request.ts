@@ -3,7 +3,7 @@ import type { GpuCreation } from '../gpu/access.ts';
 import { type ContainerKind, LABELS } from './names.ts';
 import { seccompProfile } from './seccomp.ts';
 
-/** What a container may use; 0 for no limit, or for the standard one where that is still to come. */
+/** Resource limits of a container. 0 means the default before `limitsOn`, and no limit after. */
 export interface ContainerLimits {
   cpus: number;
   memoryMb: number;
@@ -11,7 +11,7 @@ export interface ContainerLimits {
   shmMb: number;
 }
 
-/** What is the same for all containers of a host. */
+/** Settings shared by all containers of a host. */
 export interface ContainerSettings {
   image: string;
   system: string;
@@ -33,28 +33,28 @@ export interface ContainerRequest {
   argv: readonly string[];
   env: Readonly<Record<string, string>>;
   cwd: string;
-  /** where its agent finds it again */
+  /** The process's directory on the host, recorded in a label. */
   directory: string;
   mounts: NonNullable<HostConfig['Mounts']>;
   niced: boolean;
 }
 
-/** Shares of the processor: of a container that runs cells, and of one that stands by. */
+/** CPU shares of a container that runs cells, and of a standby. */
 export const SHARES = { normal: 1024, niced: 128 };
 
-/** Where a user without a home has one: memory, gone with the container. */
+/** Home directory of users who have none: a tmpfs that disappears with the container. */
 export const HOME = '/tmp';
 
 const MB = 1024 * 1024;
 
-/** A bind of a host's folder or file to the same path inside. */
-export function bindOf(path: string, readOnly = false): ContainerRequest['mounts'][number] {
-  return { Type: 'bind', Source: path, Target: path, ReadOnly: readOnly };
+/** A bind mount of a host path at the same path in the container. */
+export function bindOf(path: string): ContainerRequest['mounts'][number] {
+  return { Type: 'bind', Source: path, Target: path, ReadOnly: false };
 }
 
 /**
- * A container that can do no more than its kernel needs: no root, no capability, no way to get one,
- * nothing writable but its own mounts and memory, and nothing of the engine's.
+ * Creation options for a least-privilege container: no root, no capabilities or way to gain them,
+ * no access to the engine, and nothing writable but its own mounts and tmpfs.
  */
 export function creationOf(
   settings: ContainerSettings,
@@ -93,7 +93,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     NetworkMode: network,
     ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
-    // What is compiled at run time is loaded from there.
+    // `exec`, because code that is compiled at run time is loaded from here.
     Tmpfs: { [HOME]: `rw,exec,nosuid,nodev,mode=1777${size}` },
     ReadonlyRootfs: true,
     CapDrop: ['ALL'],
@@ -102,7 +102,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     CpuShares: niced ? SHARES.niced : SHARES.normal,
     NanoCpus: Math.round(limits.cpus * 1e9),
     Memory: memory,
-    // The same as its memory: no swap on top of it.
+    // Equal to the memory limit, which disables swap.
     MemorySwap: memory,
     PidsLimit: limits.pids > 0 ? limits.pids : null,
     ...(limits.shmMb > 0 ? { ShmSize: limits.shmMb * MB } : {}),

@@ -5,6 +5,7 @@ import type Docker from 'dockerode';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
+import { died } from '../kernel/bare-kernel.ts';
 import { kernelsFolder } from '../kernel/connection-file.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
@@ -18,6 +19,7 @@ import {
   type ContainerRequest,
   type ContainerSettings,
   creationOf,
+  HOME,
 } from './container-request.ts';
 import { datasetMountsOf } from './dataset-mounts.ts';
 import { type Engine, engineAt, refuseUnfit, statusOf } from './engine.ts';
@@ -27,13 +29,18 @@ import { LABELS } from './names.ts';
 import { removed, removeLater } from './removal.ts';
 import { limitsOn } from './standard-limits.ts';
 import { type Owner, own, StateShare } from './state-share.ts';
-import { coversOf, ownerOf, type SharedWorkspace, workspaceMountOf } from './workspace-mount.ts';
+import {
+  coversOf,
+  ownerOf,
+  type SharedWorkspace,
+  workspaceMountOf,
+  writerOf,
+} from './workspace-mount.ts';
 
-/** Where programs lie in images that do not say. */
+/** PATH for images that set none. */
 const USUAL_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
-/** Removals that an engine is asked for at the same time. */
 const REMOVED_AT_ONCE = 4;
-/** An engine that did not answer in time may make a container for so long after that, ms. */
+/** How long after a timed-out request the engine may still create the container. */
 const LATE_MS = 60_000;
 
 export interface ContainerHost extends SharedWorkspace {
@@ -42,32 +49,31 @@ export interface ContainerHost extends SharedWorkspace {
   image: string;
   /** id of this host, a label of its containers */
   host: string;
-  /** uid:gid of kernels; '' for ours, or 1000:1000 when we are root */
+  /** uid:gid of kernels. '' means the agent's user, or 1000:1000 if that is root. */
   user: string;
   /** none, or a network of the engine */
   network: string;
-  /** variables of the agent's environment that the operator has named for kernels */
+  /** Environment variables of the agent that the operator passes to kernels. */
   named?: readonly string[];
   limits: ContainerLimits;
-  /** limits of kernels and of the engine that are not the usual ones */
+  /** Overrides of the default kernel and engine limits. */
   waits?: Partial<KernelLimits & EngineLimits>;
   /** most bytes of state of a kernel, 0 for no limit */
   quotaBytes: number;
   gpus: GpuAccess | undefined;
   /**
-   * The host's data folder: state goes through it, for it lies where the blobs do. Without one it
-   * goes through the folder of the sockets.
+   * The host's data directory. State is exchanged through it, because it is on the same file system
+   * as the blobs. Defaults to the directory of the sockets.
    */
   data?: string;
   log: Log;
-  /** is told what takes long before the host is there */
+  /** Receives progress messages during a slow startup, such as an image pull. */
   note?: (text: string) => void;
 }
 
 /**
- * Kernels in containers of one engine. Its image is there then, and folders of the workspace that
- * kernels write to. Rejects `engine-absent`, `engine-denied`, `engine-failed`, `image-missing`,
- * `usage`.
+ * Creates the factory for kernels in containers: checks the engine, and pulls the image if needed.
+ * Rejects `engine-absent`, `engine-denied`, `engine-failed`, `image-missing`, `usage`.
  */
 export async function containerFactory(host: ContainerHost): Promise<KernelFactory> {
   const engine = engineAt(host.engine, process.env, host.waits);
@@ -93,6 +99,22 @@ function searchedIn({ Config }: Docker.ImageInspectInfo): string {
   return Config.Env?.find((each) => each.startsWith('PATH='))?.slice(5) || USUAL_PATH;
 }
 
+/**
+ * No image knows a site's accounts, and `whoami` and `pwd.getpwuid` fail for an unknown uid. This
+ * file hides the image's other users, whom a kernel cannot become anyway.
+ */
+async function passwdMountOf(
+  { rights, env }: ProcessOptions,
+  share: StateShare,
+): Promise<ContainerRequest['mounts']> {
+  if (rights?.account === undefined) return [];
+  const { name, uid, gid } = rights.account;
+  const fields = [name, 'x', uid, gid, '', env['HOME'] ?? HOME, '/bin/sh'];
+  const own = fields.map((field) => String(field).replace(/[:\n]/g, '_')).join(':');
+  const { path } = await share.give('passwd', `root:x:0:0::/root:/bin/sh\n${own}\n`);
+  return [{ Type: 'bind', Source: path, Target: '/etc/passwd', ReadOnly: true }];
+}
+
 interface PlaceParts {
   engine: Engine;
   host: ContainerHost;
@@ -109,6 +131,9 @@ class ContainerPlace implements KernelPlace {
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor looks.';
   readonly #parts: PlaceParts;
+  /** All containers, including starting ones: an engine completes even an abandoned start. */
+  readonly #started = new Set<Promise<ContainerProcess>>();
+  #isClosed = false;
 
   constructor(parts: PlaceParts) {
     this.#parts = parts;
@@ -132,7 +157,8 @@ class ContainerPlace implements KernelPlace {
         : searchedIn(await imageOf(engine, image, host.log));
     const { workspace, workspaceMount, named = [] } = host;
     const isHere = workspaceMount === '';
-    return launchInside({ workspace, isHere, searched, outer: process.env, named }, options);
+    const inside = { workspace, isHere, searched, outer: process.env, named };
+    return launchInside(inside, options, engine.limits.mountCheckMs);
   }
 
   async canPrioritize(): Promise<boolean> {
@@ -140,10 +166,27 @@ class ContainerPlace implements KernelPlace {
   }
 
   async start(options: ProcessOptions): Promise<ContainerProcess> {
+    if (this.#isClosed) throw died('its agent ends');
+    const onExit = (exit: string): void => {
+      this.#started.delete(started);
+      options.onExit(exit);
+    };
+    const started = this.#start({ ...options, onExit });
+    this.#started.add(started);
+    started.catch(() => this.#started.delete(started));
+    return started;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.allSettled([...this.#started].map(async (started) => (await started).kill()));
+  }
+
+  async #start(options: ProcessOptions): Promise<ContainerProcess> {
     const { engine, host } = this.#parts;
     const { directory, niced, onExit, rights = {} } = options;
-    const owner = rights.account ?? this.#parts.owner;
-    const settings = this.#settingsFor(rights);
+    const owner = rights.account ?? (await this.#ownerFor(options));
+    const settings = this.#settingsFor(rights, owner);
     const folder = kernelsFolder(directory);
     for (const name of await readdir(folder)) await own(join(folder, name), owner);
     await own(folder, owner);
@@ -162,10 +205,17 @@ class ContainerPlace implements KernelPlace {
     }
   }
 
-  #settingsFor({ account, container = {} }: Rights): PlaceParts['settings'] {
+  async #ownerFor({ reached: [home = ''], rights }: ProcessOptions): Promise<Owner> {
+    const { engine, host, owner } = this.#parts;
+    const mayChoose = host.user === '' && process.getuid?.() === 0;
+    if (!mayChoose || host.workspaceMount !== '' || home === '') return owner;
+    return writerOf(home, owner, rights?.gatewayUser, engine.limits.mountCheckMs);
+  }
+
+  #settingsFor({ account, container = {} }: Rights, { uid, gid }: Owner): PlaceParts['settings'] {
     const { settings } = this.#parts;
     const { image = settings.image, ...limits } = container;
-    const user = account && { user: `${account.uid}:${account.gid}`, groups: account.groups };
+    const user = { user: `${uid}:${gid}`, ...(account && { groups: account.groups }) };
     return { ...settings, ...user, image, limits: { ...settings.limits, ...limits } };
   }
 
@@ -180,7 +230,7 @@ class ContainerPlace implements KernelPlace {
       const some = left.slice(at, at + REMOVED_AT_ONCE);
       pids.push(...(await Promise.all(some.map(({ Id }) => this.#endLeftover(Id)))));
     }
-    // What begins with a dot is no kernel's.
+    // Names that begin with a dot are not kernel directories.
     for (const folder of new Set([root, this.#shares(root)]))
       for (const name of await readdir(folder).catch(() => []))
         if (!name.startsWith('.')) await removeTree(join(folder, name));
@@ -196,7 +246,7 @@ class ContainerPlace implements KernelPlace {
     return found?.State.Pid ?? 0;
   }
 
-  /** Holds one folder a container. */
+  /** The parent directory of the containers' StateShares. */
   #shares(root: string): string {
     const { data } = this.#parts.host;
     return data === undefined ? join(root, '.state') : join(data, 'processes');
@@ -208,17 +258,20 @@ class ContainerPlace implements KernelPlace {
     share: StateShare,
   ): Promise<ContainerRequest> {
     const { system, host } = this.#parts.settings;
+    const { mountCheckMs } = this.#parts.engine.limits;
     const { argv, env, cwd, reached, directory, niced, pooled } = options;
+    const hasAccount = options.rights?.account !== undefined;
     return {
       ...{ argv, env, cwd, directory, niced },
       name: `nbos-${system}-${host.replace(/[^\w.-]/g, '_')}-${id}`,
       kind: pooled ? 'pooled' : 'kernel',
       mounts: [
         bindOf(kernelsFolder(directory)),
-        ...(await workspaceMountOf(this.#parts.host, reached)),
+        ...(await workspaceMountOf(this.#parts.host, reached, mountCheckMs, hasAccount)),
         ...coversOf(this.#parts.host, reached),
-        ...(await datasetMountsOf(options.rights?.datasets ?? [], this.#parts.host.hidden ?? [])),
+        ...(await datasetMountsOf(options.rights?.datasets ?? [], this.#parts.host, mountCheckMs)),
         ...share.mounts(),
+        ...(await passwdMountOf(options, share)),
       ],
     };
   }

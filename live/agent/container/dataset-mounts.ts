@@ -1,39 +1,59 @@
-import { realpath } from 'node:fs/promises';
-import { join, sep } from 'node:path';
+import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { ContainerRequest } from './container-request.ts';
+import { contains, type Resolved, resolved } from './resolved-path.ts';
+import type { SharedWorkspace } from './workspace-mount.ts';
 
-/** Where a container has a data set. */
+/** Mount point of a data set in a container. */
 export function placeOfDataset({ name }: Dataset): string {
   return join('/datasets', name);
 }
 
 /**
- * Rejects `kernel-failed` for a data set that overlaps a `hidden` folder. One that is missing is
- * left to the engine to refuse, which may see other files than its agent.
+ * Rejects `kernel-failed` for a data set that users could redirect, that overlaps a `hidden`
+ * folder, or whose file system does not answer within `ms`. A missing data set is left to the
+ * engine to refuse, since the engine may see other files than its agent.
  */
 export async function datasetMountsOf(
   datasets: readonly Dataset[],
-  hidden: readonly string[],
+  { workspace, hidden = [] }: Pick<SharedWorkspace, 'workspace' | 'hidden'>,
+  ms: number,
 ): Promise<ContainerRequest['mounts']> {
   if (datasets.length === 0) return [];
-  const real = async (path: string) => join(await realpath(path).catch(() => path), sep);
-  const secret = await Promise.all(hidden.map(real));
-  for (const { name, path } of datasets) {
-    const own = await real(path);
-    const exposed = secret.find((each) => each.startsWith(own) || own.startsWith(each));
-    if (exposed !== undefined)
+  // An outage of the store, which is one of the hidden folders, must not stop kernels.
+  const real = async (path: string): Promise<string> =>
+    (await resolved(path, ms).catch(() => ({ path }))).path;
+  const [sources, secret, shared] = await Promise.all([
+    Promise.all(datasets.map(({ path }) => resolved(path, ms))),
+    Promise.all(hidden.map(real)),
+    Promise.all(workspace === '' ? [] : [real(workspace)]),
+  ]);
+  const written = sources.filter((_, at) => datasets[at]!.writable).map(({ path }) => path);
+  return datasets.map((dataset, at) => {
+    const fault = faultOf(sources[at]!, [...shared, ...written], secret);
+    if (fault !== undefined)
       throw new NbosError(
         'kernel-failed',
-        `the data set ${name} (${path}) overlaps ${exposed}, where this host keeps secrets`,
-        'Give it another path under "datasets".',
+        `the data set ${dataset.name} (${dataset.path}) ${fault}`,
+        'Give it another path under "datasets", below directories that only root can change.',
       );
-  }
-  return datasets.map((each) => ({
-    Type: 'bind',
-    Source: each.path,
-    Target: placeOfDataset(each),
-    ReadOnly: !each.writable,
-  }));
+    const Source = sources[at]!.path;
+    return { Type: 'bind', Source, Target: placeOfDataset(dataset), ReadOnly: !dataset.writable };
+  });
+}
+
+/** Why a path must not be mounted, if so. `written`: the directories in which kernels write. */
+function faultOf(
+  { path, replaceable }: Resolved,
+  written: readonly string[],
+  secret: readonly string[],
+): string | undefined {
+  const exposed = secret.find((each) => contains(each, path) || contains(path, each));
+  if (exposed !== undefined) return `overlaps ${exposed}, where this host keeps secrets`;
+  // The engine resolves the path again, so a check that it is no link now would not be enough.
+  const open = replaceable.find(
+    (entry) => entry.isLink || written.some((folder) => contains(folder, dirname(entry.path))),
+  );
+  return open && `is reached through ${open.path}, which users can replace by a link of their own`;
 }

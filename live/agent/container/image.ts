@@ -5,10 +5,10 @@ import { type Engine, imageMissing } from './engine.ts';
 import { loginFor, registryOf } from './registry-login.ts';
 
 const PROGRESS_EVERY_MS = 5_000;
-/** These are built here. On Docker Hub the name may be anybody's. */
+/** These images are built locally and never pulled: on Docker Hub anybody may own the name. */
 const OF_THIS_PROJECT = /^notebookos\//;
 
-/** What a registry says to those whom it does not know. */
+/** Matches a registry's authentication errors. */
 const UNKNOWN_USER = /no basic auth credentials|unauthorized|denied|authentication required/i;
 /** Hosts of one process that want the same image of the same engine wait for one pull. */
 const pulls = new Map<string, Promise<void>>();
@@ -21,8 +21,8 @@ interface Progress {
 }
 
 /**
- * An image of kernels, pulled with the login of Docker's configuration when it is not there;
- * `note` is told how far that is. Rejects `image-missing`, and as Engine.ask.
+ * Inspects a kernel image, first pulling it with Docker's configured login if it is missing. `note`
+ * receives progress messages. Rejects `image-missing`, and like Engine.ask.
  */
 export async function imageOf(
   engine: Engine,
@@ -60,7 +60,7 @@ async function pull(
   let stalled: NodeJS.Timeout | undefined;
   let stream: NodeJS.ReadableStream | undefined;
   const registry = registryOf(image);
-  const authconfig = await loginFor(registry, process.env);
+  const authconfig = await loginFor(image, process.env);
   try {
     const begin = (docker: Engine['docker']) => docker.pull(image, authconfig && { authconfig });
     const coming = await engine.ask(what, begin, { ms: pullStallMs });

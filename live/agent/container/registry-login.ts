@@ -8,9 +8,10 @@ import { NbosError } from '../../../core/errors.ts';
 type Variables = Readonly<Record<string, string | undefined>>;
 
 const HUB = 'docker.io';
-/** Under this name Docker keeps the login of its own registry. */
+/** The key under which Docker stores the login for Docker Hub. */
 const HUB_LOGIN = 'https://index.docker.io/v1/';
 const HELPER_MS = 30_000;
+const REGISTRY = /^([^/]*[.:][^/]*|localhost)\//;
 
 const TEXT = z.string().optional();
 const CONFIG = z.object({
@@ -25,28 +26,53 @@ const CONFIG = z.object({
 });
 const HELPED = z.object({ Username: z.string(), Secret: z.string() });
 
-/** As the engine's API takes it. */
+/** Registry credentials in the format of the engine's API. */
 export type Login = { serveraddress: string } & (
   | { username: string; password: string }
   | { identitytoken: string }
 );
 
-/** The part before the first slash, where that is a host: quay.io/…, localhost:5000/…. */
+/** The registry host in an image name (quay.io/…, localhost:5000/…), or else Docker Hub. */
 export function registryOf(image: string): string {
-  return hostOf(/^([^/]*[.:][^/]*|localhost)\//.exec(image)?.[1] ?? HUB);
+  return hostOf(REGISTRY.exec(image)?.[1] ?? HUB);
 }
 
-/** Logins are filed under a host or under a URL. */
+/** Normalizes a login's key, which may be a host or a URL, to a host. */
 function hostOf(address: string): string {
   const host = address.replace(/^https?:\/\//, '').split('/')[0]!;
   return /^(index|registry-1)\.docker\.io$/.test(host) ? HUB : host;
 }
 
 /**
- * What `docker login` or a Kubernetes pull secret has left for a registry; undefined for nothing.
- * It is read for each pull, since such logins expire. Rejects `file-corrupt`, `file-not-found`.
+ * Whether a pull secret's key covers an image, by the kubelet's rules: `*` stands for any text
+ * within one label of the host name, the ports are equal, and the key's path begins the image's.
  */
-export async function loginFor(registry: string, env: Variables): Promise<Login | undefined> {
+function covers(key: string, image: string): boolean {
+  const pattern = hostOf(key)
+    .replace(/[^\w*]/g, '\\$&')
+    .replaceAll('*', '[^.:]*');
+  const path = image.replace(REGISTRY, '');
+  return new RegExp(`^${pattern}$`).test(registryOf(image)) && path.startsWith(pathOf(key));
+}
+
+/** The path in a login's key, without the API prefix `v1/` or `v2/`. */
+function pathOf(key: string): string {
+  return key.replace(/^(https?:\/\/)?[^/]*\/?(v[12]\/)?/, '');
+}
+
+/** Picks the login as the kubelet does: longer paths first, and exact hosts before wildcards. */
+function mostSpecific<T>(all: Record<string, T> | null | undefined, image: string): T | undefined {
+  const rank = (key: string): string => `${hostOf(key)}/${pathOf(key)}`;
+  const covering = Object.entries(all ?? {}).filter(([key]) => covers(key, image));
+  return covering.sort(([a], [b]) => (rank(a) < rank(b) ? 1 : -1))[0]?.[1];
+}
+
+/**
+ * The credentials for an image from `docker login` or a Kubernetes pull secret, if any. They are
+ * read for each pull, because they expire. Rejects `file-corrupt`, `file-not-found`.
+ */
+export async function loginFor(image: string, env: Variables): Promise<Login | undefined> {
+  const registry = registryOf(image);
   const folder = env['DOCKER_CONFIG'] || join(env['HOME'] ?? homedir(), '.docker');
   const { auths, credHelpers, credsStore } = await configIn(join(folder, 'config.json'));
   const ofRegistry = <T>(all: Record<string, T> | null | undefined): T | undefined =>
@@ -55,7 +81,8 @@ export async function loginFor(registry: string, env: Variables): Promise<Login 
   const keeper = ofRegistry(credHelpers) ?? credsStore;
   const helped = keeper ? await loginFromProgram(keeper, serveraddress, env) : undefined;
   if (helped !== undefined) return helped;
-  const { auth, identitytoken, ...plain } = ofRegistry(auths) ?? {};
+  // Docker ignores the path of a key, so any login of the registry is better than none.
+  const { auth, identitytoken, ...plain } = mostSpecific(auths, image) ?? ofRegistry(auths) ?? {};
   if (identitytoken) return { serveraddress, identitytoken };
   const [, username = plain.username, password = plain.password] =
     /^([^:]*):(.*)$/s.exec(Buffer.from(auth ?? '', 'base64').toString()) ?? [];
@@ -73,7 +100,7 @@ async function configIn(file: string): Promise<z.output<typeof CONFIG>> {
   throw new NbosError('file-corrupt', `${file} is not a configuration of Docker`);
 }
 
-/** A helper that has no login for this registry, or is missing, leaves the pull anonymous. */
+/** Asks a Docker credential helper. Undefined if it is missing or has no such login. */
 function loginFromProgram(name: string, serveraddress: string, env: Variables) {
   return new Promise<Login | undefined>((resolve) => {
     const program = `docker-credential-${name}`;

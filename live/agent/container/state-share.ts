@@ -1,47 +1,55 @@
 import { constants } from 'node:fs';
 import { chmod, copyFile, lchown, link, lstat, mkdir, open, readdir, rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import type { StateFolders } from '../kernel/place.ts';
+import { join, relative } from 'node:path';
+import type { StartedProcess, StateFolders } from '../kernel/place.ts';
 import { removeTree } from '../kernel/remove-tree.ts';
 import { filesOf } from '../kernel/state-exchange.ts';
-import { bindOf, type ContainerRequest } from './container-request.ts';
+import type { ContainerRequest } from './container-request.ts';
 
-/** Links that nothing needs any more are looked for at most so often. */
+/** Shortest interval between searches for unused links. */
 const TIDY_EVERY_MS = 5_000;
 const HASH = /^[0-9a-f]{64}$/;
+/**
+ * Where a container has its share. The host's own path would not do: the image may have a folder on
+ * that path which the kernel's user cannot enter, such as /root above the default data directory.
+ */
+const CONTAINER_HOME = '/.nbos-state';
 
 /**
- * The folder through which a container and its agent exchange state, made before it is known whose
- * kernel the container becomes. The container writes `spool` and reads `blobs`, where the agent
- * links in what concerns its kernel and nothing else.
+ * The directory through which a container and its agent exchange state. It is created before the
+ * container is assigned to a kernel. The container writes to `spool` and reads `blobs`, into which
+ * the agent links only that kernel's blobs.
  */
 export class StateShare {
   readonly home: string;
   readonly spool: string;
   readonly shown: string;
   readonly #user: Owner;
+  /** the path by which the kernel's process reaches `home` */
+  readonly #inside: string;
   #tidiedAt = Number.NEGATIVE_INFINITY;
 
-  private constructor(home: string, user: Owner) {
+  private constructor(home: string, user: Owner, inside: string) {
     this.home = home;
     this.spool = join(home, 'spool');
     this.shown = join(home, 'blobs');
     this.#user = user;
+    this.#inside = inside;
   }
 
-  static async make(home: string, user: Owner): Promise<StateShare> {
-    const share = new StateShare(home, user);
+  static async make(home: string, user: Owner, inside = CONTAINER_HOME): Promise<StateShare> {
+    const share = new StateShare(home, user, inside);
     await mkdir(share.spool, { recursive: true, mode: 0o700 });
     await chmod(home, 0o700);
     await own(share.spool, user);
-    // Others than its owner read it: those who may enter the folder above.
+    // The kernel's user must be able to read it. The parent directory keeps other users out.
     await mkdir(share.shown, { recursive: true });
     await chmod(share.shown, 0o755);
     return share;
   }
 
-  /** A file that the container reads. */
-  async give(name: string, text: string): Promise<string> {
+  /** Writes a file for the container to read. */
+  async give(name: string, text: string): ReturnType<StartedProcess['give']> {
     const path = join(this.shown, name);
     const file = await open(path, 'wx', 0o644);
     try {
@@ -50,14 +58,15 @@ export class StateShare {
     } finally {
       await file.close();
     }
-    return path;
+    return { path, inside: this.#pathInside(path) };
   }
 
-  /** For the kernel whose blobs lie in `blobs` on this host. */
+  /** The StateFolders of a kernel whose blobs are in the host directory `blobs`. */
   folders(blobs: string): StateFolders {
     const { home, spool, shown } = this;
     return {
       ...{ home, spool, shown },
+      inside: { home: this.#inside, shown: this.#pathInside(shown) },
       show: async ({ units }) => {
         const all = units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);
         await this.#show(blobs, filesOf(all));
@@ -70,9 +79,18 @@ export class StateShare {
     };
   }
 
-  /** Its folders as the container sees them: a mount cannot be replaced from inside. */
+  /** Mounts each directory separately, because a container cannot replace a mount point. */
   mounts(): ContainerRequest['mounts'] {
-    return [bindOf(this.spool), bindOf(this.shown, true)];
+    return [this.spool, this.shown].map((path) => ({
+      Type: 'bind',
+      Source: path,
+      Target: this.#pathInside(path),
+      ReadOnly: path === this.shown,
+    }));
+  }
+
+  #pathInside(path: string): string {
+    return join(this.#inside, relative(this.home, path));
   }
 
   async remove(): Promise<void> {
@@ -89,7 +107,7 @@ export class StateShare {
         await link(from, to);
       } catch (error) {
         const { code } = error as NodeJS.ErrnoException;
-        // One that is not there is told by the helper, with the names that it costs.
+        // The helper reports a missing blob, with the variables that it affects.
         if (code === 'EEXIST' || code === 'ENOENT') continue;
         if (code !== 'EXDEV' && code !== 'EPERM' && code !== 'EMLINK') throw error;
         await copyFile(from, to);
@@ -98,7 +116,7 @@ export class StateShare {
     }
   }
 
-  /** What the host has given up is of no use here either. */
+  /** Removes the links to blobs that the host has deleted. */
   async #tidy(blobs: string): Promise<void> {
     if (performance.now() - this.#tidiedAt < TIDY_EVERY_MS) return;
     this.#tidiedAt = performance.now();
@@ -108,24 +126,24 @@ export class StateShare {
   }
 }
 
-/** Who a container's processes are. */
+/** The user and group of a container's processes. */
 export interface Owner {
   uid: number;
   gid: number;
 }
 
 /**
- * Gives a file or folder to the user of containers, where that is another than ours. Nobody else
- * may be able to change the folders above it.
+ * Makes the container's user the owner of a path, unless that is the agent's user. No other user
+ * may be able to modify the parent directories.
  */
 export async function own(path: string, { uid, gid }: Owner): Promise<void> {
   if (uid !== process.getuid?.()) await lchown(path, uid, gid);
 }
 
 /**
- * Takes a folder and its files back from the user of containers, who may go on to read them. It may
- * lie in the memory of the machine, which somebody could fill with files. Where that user is ours
- * nothing can be taken from them.
+ * Makes the agent the owner of a directory and its files, leaving them readable. The directory may
+ * be a tmpfs, which the container could otherwise fill. Does nothing if the container runs as the
+ * agent's user.
  */
 export async function takeBack(folder: string): Promise<void> {
   const [uid, gid] = [process.getuid?.() ?? 0, process.getgid?.() ?? 0];
@@ -140,7 +158,7 @@ export async function takeBack(folder: string): Promise<void> {
   }
 }
 
-/** A blob that the user of containers may read and not change. */
+/** Makes a blob readable, but not writable, for the container's user. */
 async function readable(path: string, { uid }: Owner): Promise<void> {
   if (uid === process.getuid?.()) return;
   const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);

@@ -1,38 +1,46 @@
 import { createHash } from 'node:crypto';
-import { lstat } from 'node:fs/promises';
-import { sep } from 'node:path';
+import { dirname, sep } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { bindOf, type ContainerRequest } from './container-request.ts';
+import { ENGINE_LIMITS } from './limits.ts';
+import { entriesAt } from './path-probe.ts';
+import { contains, resolved } from './resolved-path.ts';
 import type { Owner } from './state-share.ts';
 
 type Mounts = ContainerRequest['mounts'];
 
-/** What the containers of a host reach of the workspace. */
+/** How a host's containers get the workspace. */
 export interface SharedWorkspace {
-  /** the directory that all replicas share, '' for none; the same path inside */
+  /** The directory that all replicas share, or ''. Has the same path in the container. */
   workspace: string;
   /** '' when `workspace` is a folder of this machine; else nfs:HOST:/PATH or volume:NAME */
   workspaceMount: string;
   /** id of this system, a label of its containers */
   system: string;
-  /** folders that kernels must not see, also where they lie in the workspace */
+  /** Directories that kernels must not see, even inside the workspace. */
   hidden?: readonly string[];
 }
 
-/** Who root's containers run as: the first user of most systems and images. */
+/** Default container user when the agent is root: the first regular user of most systems. */
 const FIRST_USER: Owner = { uid: 1000, gid: 1000 };
 
 /**
- * How what a kernel reaches of the workspace gets into its container. Rejects `usage`, and
- * `kernel-failed` where its user's folders cannot be had alone.
+ * The mounts for the workspace directories that a kernel may access. Rejects `usage`, or
+ * `kernel-failed` if the user's directories cannot be mounted separately or do not respond within
+ * `ms`.
  */
 export async function workspaceMountOf(
   host: SharedWorkspace,
   reached: readonly string[] = [host.workspace],
+  ms = ENGINE_LIMITS.mountCheckMs,
+  hasAccount = false,
 ): Promise<Mounts> {
   const { workspace, workspaceMount, system } = host;
   if (workspace === '') return [];
-  if (workspaceMount === '') return Promise.all(reached.map((each) => bindIn(workspace, each)));
+  if (workspaceMount === '')
+    return Promise.all(
+      reached.map((each, at) => bindIn(workspace, each, ms, hasAccount && at === 0)),
+    );
   if (reached[0] !== workspace)
     throw new NbosError(
       'kernel-failed',
@@ -55,11 +63,32 @@ export async function workspaceMountOf(
   return [volumeOf(name, workspace, { Name: 'local', Options: options })];
 }
 
-/** The engine follows links: one in the place of a user's folder must not lead it elsewhere. */
-async function bindIn(workspace: string, folder: string): Promise<Mounts[number]> {
-  const isFolder =
-    folder === workspace || (await lstat(folder).catch(() => undefined))?.isDirectory();
-  if (isFolder) return bindOf(folder);
+/**
+ * The engine follows symbolic links, so a link in place of a user's directory could redirect the
+ * mount. A nested or linked home is therefore mounted only if no user can change the path to it.
+ */
+async function bindIn(
+  workspace: string,
+  folder: string,
+  ms: number,
+  isHome: boolean,
+): Promise<Mounts[number]> {
+  if (folder === workspace) return bindOf(folder);
+  const [entry] = await entriesAt([folder], ms);
+  if (entry?.kind === 'directory' && (!isHome || dirname(folder) === workspace))
+    return bindOf(folder);
+  if (isHome && entry !== undefined) {
+    const { path, replaceable } = await resolved(folder, ms);
+    const open = replaceable.find((each) => !contains(each.path, workspace));
+    if (open !== undefined)
+      throw new NbosError(
+        'kernel-failed',
+        `${folder} cannot be mounted: users could replace ${open.path} by a link`,
+        `Let only root write in ${dirname(open.path)}.`,
+      );
+    const [target] = await entriesAt([path], ms);
+    if (target?.kind === 'directory') return { ...bindOf(folder), Source: path };
+  }
   throw new NbosError(
     'kernel-failed',
     `${folder} is no folder, and should be one of this kernel's user`,
@@ -67,13 +96,13 @@ async function bindIn(workspace: string, folder: string): Promise<Mounts[number]
   );
 }
 
-/** An engine would give an empty volume to the owner of what the image has at its place: root. */
+/** Without NoCopy, an empty volume would get the owner of the image's directory, which is root. */
 function volumeOf(name: string, target: string, driver?: object): Mounts[number] {
   const options = { NoCopy: true, Labels: {}, ...(driver && { DriverConfig: driver }) };
   return { Type: 'volume', Source: name, Target: target, VolumeOptions: options } as Mounts[number];
 }
 
-/** What hides folders of this machine that lie in the workspace: its keys are no kernel's business. */
+/** tmpfs mounts that mask the `hidden` directories in the workspace, such as the host's keys. */
 export function coversOf(
   { workspace, workspaceMount, hidden = [] }: SharedWorkspace,
   reached: readonly string[] = [workspace],
@@ -82,12 +111,28 @@ export function coversOf(
   const inside = hidden.filter((folder) => reached.some((each) => folder.startsWith(each + sep)));
   return inside.map((Target) => ({
     ...{ Type: 'tmpfs', Source: '', Target },
-    // The folders through which state goes lie below, and are reached through it.
+    // Must stay traversable, because the kernel's socket directory may be below it.
     TmpfsOptions: { SizeBytes: 65_536, Mode: 0o711 },
   }));
 }
 
-/** The user that kernels run as. Throws `usage` for what is none, root, or cannot be from here. */
+/**
+ * The user of a container without a Unix account. A gateway that has a user of its own, as under
+ * systemd, creates folders in which only that user can write, so the kernel runs as that user too.
+ * `usual` is kept if the folder is anybody else's, or was opened to others.
+ */
+export async function writerOf(
+  folder: string,
+  usual: Owner,
+  gateway: Owner | undefined,
+  ms: number,
+): Promise<Owner> {
+  if (gateway === undefined || gateway.uid === usual.uid || gateway.uid === 0) return usual;
+  const [entry] = await entriesAt([`${folder}/.`], ms);
+  return entry?.uid === gateway.uid && (entry.mode & 0o022) === 0 ? gateway : usual;
+}
+
+/** Parses the user that kernels run as. Throws `usage` if malformed, root or not permitted. */
 export function ownerOf(user: string): Owner {
   const own = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   if (user === '') return own.uid === 0 ? FIRST_USER : own;

@@ -18,17 +18,18 @@ import type { PackagesOrder } from './make-packages.ts';
 
 const SETPRIV = ['/usr/bin/setpriv', '/bin/setpriv'];
 const PACKAGES_MS = 45_000;
-/** Variables of the agent that name what is root's. */
+/** Environment variables of the agent that refer to root's own resources. */
 const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISPLAY$)/;
 /**
- * The process inherits the folders of its sockets and of its state as open files. So every folder
- * above them stays closed to all accounts.
+ * The process inherits its socket and state directories as file descriptors, so their parent
+ * directories can stay closed to all accounts.
  */
 const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
 
 /**
- * Kernels as processes of an agent that is root: each as the account of its grant, or as root where
- * the site has no accounts. `data` is the host's folder, through which state goes.
+ * The KernelPlace of an agent that runs as root. Each kernel is a process of the account in its
+ * grant, or of root if the site has no accounts. State is exchanged through the host directory
+ * `data`.
  */
 export function accountPlace(host: LaunchHost, data: string): KernelPlace {
   const plain = localPlace(host);
@@ -51,7 +52,7 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
       const outer = variablesOf(account, host);
-      // Python would import from a folder that others write in. The helper goes there later.
+      // Python would import from a directory that others can write. The helper enters it later.
       const cwd = options.language === 'python' ? '/' : options.cwd;
       return launchOf({ ...host, outer, userSite: '' }, { ...options, cwd }, packagesAs(account));
     },
@@ -93,20 +94,13 @@ async function startAs(account: Account, options: ProcessOptions, data: string) 
   for (const name of await readdir(sockets)) await own(join(sockets, name), account);
   await own(sockets, account);
   const home = join(data, 'spool', randomBytes(6).toString('hex'));
-  const share = await StateShare.make(home, account);
-  const inside = (path: string): string => STATE + path.slice(home.length);
+  const share = await StateShare.make(home, account, STATE);
   const files: ProcessFiles = {
     inherited: [sockets, home],
     answers: () => takeBack(sockets),
-    give: async (name, text) => {
-      const path = await share.give(name, text);
-      return { path, inside: inside(path) };
-    },
+    give: (name, text) => share.give(name, text),
     cache: async () => '',
-    folders: async (blobs) => ({
-      ...share.folders(blobs),
-      inside: { home: STATE, shown: inside(share.shown) },
-    }),
+    folders: async (blobs) => share.folders(blobs),
     remove: () => share.remove(),
   };
   try {

@@ -2,24 +2,26 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Grant, GrantWish } from '../../grants/grant.ts';
 import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 
-/** A link may lose the question or its answer. */
+/** Retry interval, because a link may lose the request or its answer. */
 const AGAIN_MS = 1_000;
 
 interface Question {
   wish: GrantWish;
+  /** Keep asking after a refusal. */
+  persists: boolean;
   settle(answer: Grant | Error): void;
 }
 
 /**
- * Asks the gateway what a process gets. Without a gateway a start waits, since a guess could give a
- * user's code the rights of another; no cell can start meanwhile anyway.
+ * Asks the gateway for each process's grant. Without a gateway the start waits, because a guess
+ * could give one user's code another's rights. No cell can start meanwhile anyway.
  */
 export class AskedGrants {
   readonly #tell: (notice: AgentNotice) => void;
   readonly #open = new Map<number, Question>();
-  /** whether the gateway gives grants; undefined until it has spoken */
+  /** Whether the gateway supports grants. Undefined until its first message. */
   #isGiven: boolean | undefined;
-  /** An answer to an agent before this one must fit no question. */
+  /** Starts at the current time, so that answers meant for an earlier agent match no request. */
   #ids = Date.now();
   readonly #timer = setInterval(() => this.#askAll(), AGAIN_MS).unref();
 
@@ -29,11 +31,11 @@ export class AskedGrants {
   }
 
   /**
-   * A kernel that is refused asks on, since an account or an environment may come back, and the
-   * gateway tells its user. A prewarmed process rejects `kernel-failed`. Both reject `kernel-died`
-   * once `stop` is aborted.
+   * Requests a grant. After a refusal a kernel keeps asking, since its account or environment may
+   * return, and the gateway informs its user. For a prewarmed or temporary process, a refusal
+   * rejects `kernel-failed`. Rejects `kernel-died` once `stop` is aborted.
    */
-  of(wish: GrantWish, stop: AbortSignal): Promise<Grant> {
+  of(wish: GrantWish, stop: AbortSignal, isTemporary = false): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const id = ++this.#ids;
       const stopped = (): void => settle(new NbosError('kernel-died', 'the start was given up'));
@@ -43,10 +45,11 @@ export class AskedGrants {
         if (answer instanceof Error) reject(answer);
         else resolve(answer);
       };
-      this.#open.set(id, { wish, settle });
+      const question = { wish, settle, persists: wish.kernel !== undefined && !isTemporary };
+      this.#open.set(id, question);
       stop.addEventListener('abort', stopped);
       if (stop.aborted) stopped();
-      else this.#ask(id, { wish, settle });
+      else this.#ask(id, question);
     });
   }
 
@@ -67,7 +70,7 @@ export class AskedGrants {
 
   take({ id, grant, refusal = '' }: Extract<GatewayNotice, { t: 'grant' }>): void {
     const question = this.#open.get(id);
-    if (grant !== undefined || question?.wish.kernel === undefined)
+    if (grant !== undefined || !question?.persists)
       question?.settle(grant ?? new NbosError('kernel-failed', refusal));
   }
 

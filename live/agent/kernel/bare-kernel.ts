@@ -19,42 +19,42 @@ import { removeTree } from './remove-tree.ts';
 import { type Guarded, guardSockets } from './socket-guard.ts';
 import { StartedFrom } from './started-from.ts';
 
-/** `argv` has {connection_file} in it. */
+/** `argv` contains the placeholder {connection_file}. */
 export interface BareOptions extends Launch {
   place: KernelPlace;
   directory: string;
   niced: boolean;
   pooled: boolean;
-  /** whether the helper goes in */
+  /** True for Python kernels, which get the helper. */
   python: boolean;
   limits: KernelLimits;
   log: Log;
 }
 
-/** What a message answers: `msg_id` and `session` of its parent, '' for none. */
+/** `msg_id` and `session` of a message's parent header, or '' if it has none. */
 export interface Parent {
   readonly msgId: string;
   readonly session: string;
 }
 
-/** Who hears a bare kernel: the pool at first, or the runtime of a user's kernel. */
+/** Receives a BareKernel's events: first the pool, then the runtime of a user's kernel. */
 export interface KernelOwner {
   message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void;
-  /** iopub messages whose parent is a request of ours */
+  /** Receives iopub messages whose parent is one of the agent's own requests. */
   ownOutput(message: JupyterMessage): void;
   exit(exit: string): void;
 }
 
-/** Between two looks whether a kernel that starts listens. */
+/** Shortest interval for polling whether a starting kernel is listening. */
 const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
 const NUDGE_GROWTH = 1.3;
 const MAX_NUDGE_MS = 500;
-/** Output that was on its way when the process died comes within so long. */
+/** After a process dies, its outputs count as drained once none has arrived for this long. */
 const QUIET_MS = 20;
 const MAX_DRAIN_MS = 250;
 
-/** Errors that say where and why as they are. */
+/** Errors that explain themselves, and so are not wrapped in `kernel-failed`. */
 const TELLING: ReadonlySet<ErrorCode> = new Set([
   'kernel-failed',
   'path-too-long',
@@ -64,10 +64,10 @@ const TELLING: ReadonlySet<ErrorCode> = new Set([
   'image-missing',
 ]);
 
-/** A kernel process with its sockets, and the helper in it: no kernel of a user's yet. */
+/** A kernel process with its sockets and the injected helper, not yet tied to a user's kernel. */
 export class BareKernel {
   readonly directory: string;
-  /** names our own requests among those of clients */
+  /** Distinguishes the agent's own requests from those of clients. */
   readonly session = randomUUID();
   #owner: KernelOwner;
   #helperError = '';
@@ -94,12 +94,12 @@ export class BareKernel {
     return this.#process?.pid ?? 0;
   }
 
-  /** '' while it lives, else how it ended */
+  /** How the process ended, or '' while it is alive. */
   get dead(): string {
     return this.#dead;
   }
 
-  /** Why the helper is not in, '' when it is or is not wanted. */
+  /** Why injecting the helper failed, or ''. */
   get helperError(): string {
     return this.#helperError;
   }
@@ -108,17 +108,19 @@ export class BareKernel {
     return this.#options.rights ?? {};
   }
 
-  /** The top of what its user has, '' for none. */
+  /** The user's own directory in the workspace, or ''. */
   get home(): string {
     return this.#options.reached[0] ?? '';
   }
 
-  /** Whether a pooled process misses packages whose installation ended `quietMs` ago. */
+  /**
+   * Whether packages were installed after this prewarmed process started, at least `quietMs` ago.
+   */
   async isOutdated(quietMs?: number): Promise<boolean> {
     return (await this.#startedFrom?.hasChanged(quietMs)) === true;
   }
 
-  /** A pooled process becomes a user's kernel: the pool hears nothing of it any more. */
+  /** Redirects the events of a prewarmed process from the pool to a user's kernel. */
   handOver(owner: KernelOwner): void {
     this.#owner = owner;
   }
@@ -128,13 +130,14 @@ export class BareKernel {
   }
 
   /**
-   * Starts the process and waits until it answers and the helper is in. Rejects `kernel-failed`.
+   * Starts the process, waits until it answers, and injects the helper. Rejects `kernel-failed`.
    */
   async launch(): Promise<void> {
     const { place, argv, env, cwd, reached, directory, niced, pooled, limits } = this.#options;
     const startedAt = Date.now();
     try {
       const { rights } = this;
+      const { userId } = this.#options;
       if (rights.account !== undefined) refuseRoot(rights.account, 1);
       const connection = await writeConnection(directory, place.socketsOf?.(rights));
       this.#process = await place.start({
@@ -144,6 +147,7 @@ export class BareKernel {
           cwd,
           reached,
           rights,
+          userId,
           directory,
           niced,
           pooled,
@@ -179,7 +183,7 @@ export class BareKernel {
     while (!(await holdSockets(this.directory))) {
       if (this.#dead !== '') throw died(this.#dead);
       if (await this.#isLate(until)) throw await this.#silent();
-      // A slow start means a busy machine, and frequent looks would make it busier.
+      // A slow start means a busy machine, and frequent polling would make it busier.
       await this.#wait(
         Math.max(LISTEN_MS, Math.min(MAX_NUDGE_MS, (performance.now() - from) / 20)),
         () => false,
@@ -187,9 +191,7 @@ export class BareKernel {
     }
   }
 
-  /**
-   * Until shell and iopub have both answered: the subscription may take hold after the first try.
-   */
+  /** Sends kernel_info until shell and iopub both respond. iopub may miss the first request. */
   async #nudge(until: number): Promise<void> {
     let patience = FIRST_NUDGE_MS;
     let answered = false;
@@ -197,7 +199,7 @@ export class BareKernel {
     while (!(answered && this.#iopubSeen)) {
       if (this.#dead !== '') throw died(this.#dead);
       if (await this.#isLate(until)) throw await this.#silent();
-      // A kernel that starts finds one question waiting, not one for each nudge.
+      // Send again only after a reply, so that requests do not pile up at a starting kernel.
       if (sent.length === 0 || answered) {
         const header = newHeader('kernel_info_request', this.session);
         sent.push(header.msg_id);
@@ -221,7 +223,7 @@ export class BareKernel {
     await this.#nudge(performance.now() + this.#options.limits.processStartMs);
   }
 
-  /** Whether anything arrives on iopub after a question, for which a kernel publishes `busy`. */
+  /** Tests iopub by sending a request, for which the kernel should publish `busy`. */
   async publishes(): Promise<boolean> {
     this.#iopubSeen = false;
     // A kernel that is too busy to answer says nothing about the connection.
@@ -230,7 +232,7 @@ export class BareKernel {
     return this.#iopubSeen;
   }
 
-  /** Waits for a core do not count: a new process would be as slow, and begin from nothing. */
+  /** Time spent waiting for a CPU does not count: a new process would be just as slow. */
   async #isLate(until: number): Promise<boolean> {
     const lateMs = performance.now() - until;
     return (
@@ -285,9 +287,7 @@ export class BareKernel {
     log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');
   }
 
-  /**
-   * Content of the answer to a request of ours. Rejects `kernel-died` and `kernel-timeout`.
-   */
+  /** Sends a request and returns the reply's content. Rejects `kernel-died`, `kernel-timeout`. */
   async ask(
     channel: 'shell' | 'control',
     type: string,
@@ -303,7 +303,7 @@ export class BareKernel {
     return parseObject(message.content) ?? {};
   }
 
-  /** Sends a request of ours whose answer nobody waits for. */
+  /** Sends a request without waiting for the reply. */
   tell(channel: 'shell' | 'control', type: string): void {
     this.send(channel, messageOf({ header: newHeader(type, this.session) }));
   }
@@ -312,7 +312,7 @@ export class BareKernel {
     this.#client?.send(channel, message);
   }
 
-  /** Whether a client's message may join those that the kernel has not read. */
+  /** Whether the channel's outbox has room for another client message. */
   hasRoom(channel: 'shell' | 'control' | 'stdin'): boolean {
     return !isFull(this.#client?.unsent(channel) ?? [], this.#options.limits);
   }
@@ -335,7 +335,7 @@ export class BareKernel {
     }
     if (channel === 'iopub') {
       this.#iopubCount++;
-      // The welcome of a subscription has no parent; it proves as much as any other message.
+      // Even the subscription's welcome message, which has no parent, proves that iopub works.
       this.#iopubSeen = true;
     }
     const parent = this.#parentOf(message.parent);
@@ -346,7 +346,7 @@ export class BareKernel {
     if (this.#iopubSeen) queueMicrotask(() => this.#wake());
   }
 
-  /** Messages of a cell have the same parent, byte by byte: it is read once. */
+  /** Caches the last parent header, since all messages of a cell share it. */
   #parentOf(bytes: Uint8Array): Parent {
     if (Buffer.compare(bytes, this.#lastParentBytes) === 0) return this.#lastParent;
     this.#lastParent = {
@@ -371,14 +371,19 @@ export class BareKernel {
     this.#owner.exit(exit);
   }
 
-  /** SIGKILL for all of it, and its folder away. */
+  /** Kills the process and its children, and removes its directory. */
   async kill(): Promise<void> {
-    this.#ending = true;
-    await this.#process?.kill();
+    await this.abortLaunch();
     await this.#away();
   }
 
-  /** shutdown_request, then SIGTERM, then SIGKILL; its folder goes. */
+  /** Makes `launch` fail. The directory stays, because an engine may be about to mount it. */
+  async abortLaunch(): Promise<void> {
+    this.#ending = true;
+    await this.#process?.kill();
+  }
+
+  /** Sends shutdown_request, then SIGTERM, then SIGKILL. Removes the directory. */
   async shutdown(): Promise<void> {
     this.#ending = true;
     if (this.#process?.running) {
@@ -392,7 +397,7 @@ export class BareKernel {
   async #away(): Promise<void> {
     this.#client?.close();
     this.#guard?.close();
-    // Stopped while it starts, it may be making its sockets at this moment.
+    // A process that is stopped during its start may still be creating sockets here.
     await removeTree(this.directory);
   }
 }

@@ -5,7 +5,7 @@ import type { Beside, Interpreter } from './python.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** A kernelspec as clients see it, and what runs it. */
+/** An installed kernelspec. */
 export interface InstalledSpec {
   name: string;
   /** content of kernel.json */
@@ -31,36 +31,37 @@ export interface InstalledSpecs {
 
 const NAME = /^[\w.-]{1,100}$/;
 const PYTHONS = /^python(3(\.\d+)?)?$/;
-/** Our own relay is a kernelspec too; listed here it would lead back to us. */
+/** Marks the kernelspec of our own relay, which is skipped because it would lead back here. */
 const RELAY_FIELD = 'nbos_relay';
 
 /**
- * All kernelspecs of this machine, found as Jupyter finds them and without it, the first of a name
- * counts. `python3` is always there and always `python`, which need not have one installed; a
- * virtual environment beside the notebooks is listed by the name of its folder.
+ * Finds this machine's kernelspecs on Jupyter's search path, without running Jupyter. The first of
+ * each name wins. `python3` always exists and runs `python`, even if no such spec is installed. A
+ * virtual environment in the workspace is listed under its directory name.
  */
 export async function findKernelSpecs(
   python: Interpreter,
   outer: Variables,
   beside: Beside = { pythons: [], problems: [] },
 ): Promise<InstalledSpecs> {
-  const specs: Record<string, InstalledSpec> = { python3: specOf(python) };
+  const specs = new Map([['python3', specOf(python)]]);
   const problems = [...beside.problems];
   for (const each of beside.pythons) {
     const name = basename(each.prefix).replace(/^\.+/, '');
-    if (each.prefix !== python.prefix && NAME.test(name)) specs[name] ??= specOf(each, name);
+    if (each.prefix !== python.prefix && NAME.test(name) && !specs.has(name))
+      specs.set(name, specOf(each, name));
   }
   for (const folder of specFolders(python, outer)) {
     const names = (await readdir(folder).catch(() => [])).filter((name) => NAME.test(name));
     for (const written of names.sort()) {
       const name = written.toLowerCase();
-      if (name in specs) continue;
+      if (specs.has(name)) continue;
       const found = await readSpec(join(folder, written), name, python);
       if (typeof found === 'string') problems.push(found);
-      else if (found !== undefined) specs[name] = found;
+      else if (found !== undefined) specs.set(name, found);
     }
   }
-  return { default: 'python3', specs, problems };
+  return { default: 'python3', specs: Object.fromEntries(specs), problems };
 }
 
 /** Folders that may hold kernelspecs, in the order in which Jupyter looks into them. */
@@ -79,7 +80,7 @@ function specFolders(python: Interpreter, outer: Variables): string[] {
   return [...new Set(folders)];
 }
 
-/** `environment` names the virtual environment, '' for the Python of all kernels. */
+/** `environment` is the name of the virtual environment, or '' for the default Python. */
 function specOf(python: Interpreter, environment = ''): InstalledSpec {
   const { path, version, prefix } = python;
   const minor = version.split('.').slice(0, 2).join('.');
@@ -98,7 +99,7 @@ function specOf(python: Interpreter, environment = ''): InstalledSpec {
   };
 }
 
-/** undefined when there is no kernel.json, or it is our own relay; a text when it is wrong. */
+/** Undefined if kernel.json is missing or is our own relay's; an error text if it is invalid. */
 async function readSpec(
   folder: string,
   name: string,
@@ -109,11 +110,12 @@ async function readSpec(
   if (text === undefined) return undefined;
   let spec: Partial<InstalledSpec['spec']>;
   try {
-    spec = JSON.parse(text);
+    spec = JSON.parse(text) ?? {};
   } catch (error) {
     return `${file}: it is not JSON: ${(error as Error).message}`;
   }
-  const { argv, env = {}, display_name = name, language = '', metadata = {} } = spec;
+  const { argv, display_name = name, language = '' } = spec;
+  const [env, metadata] = [spec.env ?? {}, spec.metadata ?? {}];
   if (!Array.isArray(argv) || argv.length === 0 || !argv.every((part) => typeof part === 'string'))
     return `${file}: argv must be a list of texts`;
   if (!argv.some((part) => part.includes('{connection_file}')))

@@ -5,28 +5,28 @@ import { packagePlace } from './packages.ts';
 import type { Launch, LaunchOptions, Log } from './place.ts';
 import { OPERATOR, placeOf, type UserPlace } from './user-place.ts';
 
-/** What is the same for all kernel processes of a host. */
+/** Launch settings shared by all kernel processes of a host. */
 export interface LaunchHost {
   readonly outer: Readonly<Record<string, string | undefined>>;
-  /** variables of `outer` that the operator has named for kernels */
+  /** Variables of `outer` that the operator passes to kernels. */
   readonly named?: readonly string[];
   /** directory that all replicas share, '' for none */
   readonly workspace: string;
-  /** of the interpreter, see python.ts; '' for none */
+  /** The interpreter's user site directory, or ''; see python.ts. */
   readonly userSite: string;
-  /** the interpreter of most kernels: its place for packages is made ahead */
+  /** The default interpreter. Its package environment is created in advance. */
   readonly python?: string;
   readonly log: Log;
 }
 
-/** Makes ready what the first kernel would have to wait for. */
+/** Creates the default package environment in the background, to speed up the first kernel. */
 export function prepareLaunch(host: LaunchHost): void {
   const { python } = host;
   const user = placeOf(host.workspace, OPERATOR);
   if (python !== undefined) void packagesOf(host, user, { argv: [python], language: 'python' });
 }
 
-/** With what command, environment and working directory a kernel's process is started. */
+/** Builds the command, environment and working directory of a kernel process. */
 export async function launchOf(
   host: LaunchHost,
   options: LaunchOptions,
@@ -50,11 +50,11 @@ export async function launchOf(
     packages: user.packages,
     kernel,
     hashSeed,
-    // In a place of our own it is part of that.
+    // Our own package environment already includes the user site.
     userSite: place === undefined ? userSite : '',
     ...(place === undefined ? {} : { place }),
   });
-  // ipykernel ends when this parent is gone, from its very start on, before the helper is in.
+  // Makes ipykernel exit when the agent dies, even before the helper is injected.
   if (argv.includes('ipykernel_launcher')) env['JPY_PARENT_PID'] = String(process.pid);
   return {
     argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
@@ -62,11 +62,12 @@ export async function launchOf(
     // Root may be unable to see a folder that the account can enter.
     cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
+    userId: options.userId,
     rights,
   };
 }
 
-/** A gateway that does not know this host's Python asks for `python3`: then it is ours. */
+/** Replaces `python3` by this host's interpreter, whose path the gateway may not know. */
 function programOf({ python }: LaunchHost, [program = '']: readonly string[]): string {
   return program === 'python3' && python !== undefined ? python : program;
 }
@@ -87,7 +88,7 @@ async function packagesOf(
   }
 }
 
-/** A folder that was removed since the kernel was made must not keep a replica from starting. */
+/** Falls back to `instead` if `cwd` is gone, so that a replica can still start. */
 export async function existing(cwd: string, instead: string): Promise<string> {
   const found = cwd === '' ? undefined : await stat(cwd).catch(() => undefined);
   if (found?.isDirectory() === true) return cwd;
@@ -95,7 +96,8 @@ export async function existing(cwd: string, instead: string): Promise<string> {
 }
 
 /**
- * Its history comes from the log: a file would have what ran on this replica, and of all kernels.
+ * Keeps IPython's history in memory. The log is its source; a file would hold only the cells run on
+ * this host, mixed with those of other kernels.
  */
 export function historyOf(argv: readonly string[]): readonly string[] {
   return argv.includes('ipykernel_launcher') ? ['--HistoryManager.hist_file=:memory:'] : [];

@@ -1,25 +1,27 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { describeExit, LAST_WORDS } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { writeWhole } from '../../write-whole.ts';
 import { CpuShare, SHARES } from './cpu-share.ts';
+import { markOf } from './detached.ts';
 import { compiledCache } from './injection.ts';
 import type { ProcessOptions, StartedProcess, StateFolders } from './place.ts';
+import { signalGroup, stopGroups } from './process-groups.ts';
 import { ownFolders } from './state-folders.ts';
 
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
 
-/** The files through which a process and its agent work together. */
+/** The files that a process shares with its agent. */
 export interface ProcessFiles
   extends Pick<StartedProcess, 'answers' | 'give' | 'cache' | 'folders'> {
-  /** folders that the process gets as its open files 3, 4, … */
+  /** Directories that the process inherits as file descriptors 3, 4, … */
   inherited: readonly string[];
-  /** The process has ended. */
+  /** Deletes the files after the process has ended. */
   remove(): Promise<void>;
 }
 
@@ -40,8 +42,8 @@ function ownFiles(directory: string): ProcessFiles {
 }
 
 /**
- * One operating system process in a session and process group of its own, so that an interrupt from
- * our terminal does not reach it and that all it started can be ended with it.
+ * A kernel's OS process. It has its own session and process group, so that Ctrl-C in the agent's
+ * terminal does not reach it, and so that its children can be killed with it.
  */
 export class KernelProcess implements StartedProcess {
   readonly pid: number;
@@ -50,9 +52,11 @@ export class KernelProcess implements StartedProcess {
   readonly #files: ProcessFiles;
   readonly #share: CpuShare;
   readonly #gone: Promise<string>;
-  /** how we ended it, '' while we did not */
+  /** How the agent ended the process, or '' if it has not. */
   #killedBy = '';
   #exit: string | undefined;
+  /** the process groups that `pause` has stopped */
+  #paused: ReadonlySet<number> = new Set();
 
   private constructor(child: ChildProcess, options: ProcessOptions, files: ProcessFiles) {
     this.#child = child;
@@ -62,7 +66,7 @@ export class KernelProcess implements StartedProcess {
     this.#share = new CpuShare(this.pid, () => this.running);
     this.#gone = new Promise((resolve) => {
       child.once('exit', (code, signal) => {
-        // What it started goes with it, while the group's number cannot be another's yet.
+        // Kill its children now, before the process group id can be reused.
         this.#signalGroup('SIGKILL');
         void this.#describe(code, signal).then((exit) => {
           this.#exit = exit;
@@ -88,18 +92,19 @@ export class KernelProcess implements StartedProcess {
       );
     const log = openSync(join(directory, 'kernel.log'), 'a', 0o600);
     const opened = [log];
+    const marked = { ...env, ...markOf(dirname(directory), options.userId ?? '') };
     let child: ChildProcess;
     try {
       for (const path of files.inherited) opened.push(openSync(path, 'r'));
       const stdio = ['ignore' as const, log, ...opened];
-      child = spawn(argv[0]!, argv.slice(1), { env: { ...env }, cwd, detached: true, stdio });
+      child = spawn(argv[0]!, argv.slice(1), { env: marked, cwd, detached: true, stdio });
     } finally {
       for (const each of opened) closeSync(each);
     }
     await started(child, argv[0]!);
     const process = new KernelProcess(child, options, files);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
-    // A stop during the start removes the folder. Nobody else knows of the process yet.
+    // A stop during the start removes the directory. Kill the process: no one else knows it.
     await writePidFile(directory, child.pid!).catch(async (error: unknown) => {
       await process.kill();
       throw error;
@@ -115,21 +120,18 @@ export class KernelProcess implements StartedProcess {
     if (this.running) this.#child.kill(name);
   }
 
-  /** To the process and all it has started. */
+  /** Signals the process's group, and the groups that were paused with it. */
   #signalGroup(name: NodeJS.Signals): void {
-    try {
-      process.kill(-this.pid, name);
-    } catch {
-      // Nothing of it is left.
-    }
+    for (const group of new Set([this.pid, ...this.#paused])) signalGroup(group, name);
   }
 
   pause(): void {
-    if (this.running) this.#signalGroup('SIGSTOP');
+    if (this.running) this.#paused = stopGroups(this.pid);
   }
 
   resume(): void {
     if (this.running) this.#signalGroup('SIGCONT');
+    this.#paused = new Set();
   }
 
   prioritize(): void {
@@ -234,20 +236,20 @@ function started(child: ChildProcess, program: string): Promise<void> {
   });
 }
 
-/** The pid file holds the start time too, so that a later process of that number is left alone. */
+/** The file also holds the start time, so that a process that reuses the pid is not killed. */
 async function writePidFile(directory: string, pid: number): Promise<void> {
   const file = join(directory, 'pid');
   const text = `${JSON.stringify({ v: 1, pid, startedAt: await startTime(pid) })}\n`;
   await writeWhole(file, text, { durable: false });
 }
 
-/** When a process started, in the system's own count; '' where it cannot be told, or it has ended. */
+/** A process's start time in the OS's own format, or '' if unknown or the process has ended. */
 export async function startTime(pid: number): Promise<string> {
   if (!existsSync('/proc/self/stat')) return startTimeByPs(pid);
   const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
-  // The name in brackets may hold spaces and brackets itself.
+  // The program name, in parentheses, may itself contain spaces and parentheses.
   const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
-  // One that has ended stays listed until its parent takes note.
+  // A zombie stays listed until its parent reaps it.
   return fields[0] === 'Z' || fields[0] === 'X' ? '' : (fields[19] ?? '');
 }
 

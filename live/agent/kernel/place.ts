@@ -2,44 +2,46 @@ import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { StateUpdate } from './runtime.ts';
 import type { KernelUser } from './user-place.ts';
 
-/** A logger as pino has it. */
+/** The subset of pino's logger that is needed here. */
 export interface Log {
   info(fields: object, text: string): void;
   warn(fields: object, text: string): void;
 }
 
 export interface ProcessOptions extends Launch {
-  /** 0700: connection file and sockets, and what is remembered of the process */
+  /** Private (0700) directory for the connection file, sockets and pid file. */
   directory: string;
   niced: boolean;
-  /** started before it is known whose kernel it becomes */
+  /** The process is prewarmed, and not yet assigned to a kernel. */
   pooled: boolean;
-  /** most that is kept in a file of what the process writes past Jupyter */
+  /** Size limit of the file that holds the process's stdout and stderr. */
   logBytes: number;
-  /** called once, with one line for the user on how it ended */
+  /** Called once, with a line for the user on how the process ended. */
   onExit: (exit: string) => void;
 }
 
 /** How kernel processes are started: directly on this machine, or in containers of it. */
 export interface KernelPlace {
-  /** With what command, environment and working directory a kernel is started. */
+  /** Builds a kernel's command, environment and working directory. */
   launch(options: LaunchOptions): Promise<Launch>;
-  /** Starts it; its connection file is written. Rejects with `kernel-failed`. */
+  /** Starts the process. Its connection file must exist. Rejects `kernel-failed`. */
   start(options: ProcessOptions): Promise<StartedProcess>;
   /** Whether a process that starts at low priority can get the normal one later. */
   canPrioritize(): Promise<boolean>;
-  /** Whether processes stand still while they wait for a kernel. */
+  /** Whether prewarmed processes are paused until they are assigned. */
   readonly pausesPooled: boolean;
-  /** Whether such a kernel is isolated from its agent, which then must not trust its sockets. */
+  /** Whether a kernel with these rights is isolated, so that its sockets must not be trusted. */
   isolates?(rights: Rights): boolean;
-  /** How such a kernel reaches the folder of its sockets, if not by the agent's path. */
+  /** The socket directory's path for a kernel with these rights, if it differs from the agent's. */
   socketsOf?(rights: Rights): string | undefined;
   /** Gets what the environment needs, such as its image. */
   prepare?(environment: HostEnvironment): Promise<void>;
-  /** what to do about a kernel that does not start */
+  /** Hint for the error when a kernel does not start. */
   readonly advice: string;
-  /** Ends what an agent before this one left; `root` holds one directory a process. */
+  /** Kills the processes that an earlier agent left. `root` holds one directory per process. */
   endLeftovers(root: string): Promise<readonly number[]>;
+  /** Ends every process of this place, also those that are starting, and starts no more. */
+  close?(): Promise<void>;
 }
 
 export interface LaunchOptions extends KernelUser {
@@ -48,7 +50,7 @@ export interface LaunchOptions extends KernelUser {
   env: Readonly<Record<string, string>>;
   language: string;
   hashSeed: number;
-  /** '' for the top of what its user has */
+  /** '' for the user's own directory. */
   cwd: string;
   rights?: Rights | undefined;
 }
@@ -57,16 +59,18 @@ export interface Launch {
   argv: readonly string[];
   env: Readonly<Record<string, string>>;
   cwd: string;
-  /** folders of the workspace that it sees, where it does not see all of this machine */
+  /** The workspace directories that an isolated kernel can access. */
   reached: readonly string[];
   rights?: Rights | undefined;
+  /** The kernel's user, for marking child processes that could outlive the kernel. */
+  userId?: string | undefined;
 }
 
-/** A kernel's process with all that it has started. */
+/** A kernel's process together with its children. */
 export interface StartedProcess {
   readonly pid: number;
   readonly running: boolean;
-  /** To the kernel's process alone. */
+  /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
   pause(): void;
   resume(): void;
@@ -74,21 +78,23 @@ export interface StartedProcess {
   prioritize(): void;
   /** More of a busy CPU for the first `ms` of a cell, where that can be changed cheaply. */
   headStart?(ms: number): void;
-  /** Cells of others come first from now on; `isNext`: before other standbys. */
+  /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
   standBy(isNext: boolean): void;
-  /** Ends all of it at once; resolves when it is gone. */
+  /** Kills the process and its children, and resolves when they are gone. */
   kill(): Promise<void>;
   /** Waits for it to end by itself, sends SIGTERM after `patienceMs` and SIGKILL a second later. */
   end(patienceMs: number): Promise<void>;
-  /** It is up: what it has written beside its sockets to start is all that it may write there. */
+  /**
+   * Called once the kernel answers. An isolated kernel may then no longer write beside its sockets.
+   */
   answers(): Promise<void>;
-  /** Looks after it, from time to time. */
+  /** Periodic maintenance. */
   attend(): Promise<void>;
-  /** A file that the process reads and does not write; its path for the agent and for the process. */
+  /** Writes a file for the process to read. Returns its paths for the agent and for the process. */
   give(name: string, text: string): Promise<{ path: string; inside: string }>;
-  /** Folder for what the helper compiles to, '' for none. */
+  /** Cache directory for the compiled helper, or ''. */
   cache(): Promise<string>;
-  /** Where it and its agent exchange state; `blobs` is the host's folder of this kernel's. */
+  /** The directories for exchanging state. `blobs` is this kernel's blob directory on the host. */
   folders(blobs: string): Promise<StateFolders>;
 }
 
@@ -102,9 +108,9 @@ export interface StateFolders {
   readonly shown: string;
   /** the process's own paths of `home` and `shown`, where they differ */
   readonly inside?: { home: string; shown: string };
-  /** Before an update is sent: what it refers to can be read. */
+  /** Makes an update's blobs readable for the process. Call before sending the update. */
   show(update: StateUpdate): Promise<void>;
-  /** After a record was taken, while the process writes none: shows what is of use, no more. */
+  /** Exposes these blobs and removes obsolete ones. Call between records. */
   refresh(hashes: readonly string[]): Promise<void>;
   remove(): Promise<void>;
 }

@@ -8,7 +8,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Delta } from '../../log/entries.ts';
+import type { Delta, Unit } from '../../log/entries.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
 import { asksToExit, requestOf } from './cell-request.ts';
@@ -23,6 +23,7 @@ import type {
   ApplyResult,
   CellResult,
   CellRun,
+  CompareOutcome,
   KernelRuntime,
   LoadProgress,
   RuntimeOptions,
@@ -41,9 +42,7 @@ export interface RuntimeHost {
   readonly log: Log;
 }
 
-/**
- * Between two cells only messages of these kinds can be worth keeping when their parent is ours.
- */
+/** Message types that are forwarded between cells even if their parent is the agent's request. */
 const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_output|comm_)/;
 
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
@@ -75,7 +74,7 @@ export class ProcessRuntime implements KernelRuntime {
   #running: Running | undefined;
   #helper = false;
   #skipsAnnouncement = false;
-  /** A client's request or a callback may be ahead of the next cell: only the kernel can tell. */
+  /** A client's request or a callback may be queued ahead of the next cell in the kernel. */
   #mayBeBusy = false;
   readonly #mark = new BegunMark();
   readonly #subshells = new Subshells();
@@ -85,7 +84,7 @@ export class ProcessRuntime implements KernelRuntime {
     () => this.#exchange!.folders.spool,
   );
   #isPaused = false;
-  /** state is being loaded: what it prints is nobody's output */
+  /** True while state is being loaded. Output printed meanwhile is discarded. */
   #applying = false;
   /** The user has called `exit()`. */
   #exits = false;
@@ -93,6 +92,11 @@ export class ProcessRuntime implements KernelRuntime {
   #saves: Promise<void> = Promise.resolve();
   #pings: NodeJS.Timeout | undefined;
   #setUpError = '';
+  /** The last recording error that was shown to the user. */
+  #toldError = '';
+  diedRecording = false;
+  hasUntested = false;
+  rechecks: readonly string[] = [];
   readonly #owner: KernelOwner = {
     message: (channel, message, parent) => this.#message(channel, message, parent),
     ownOutput: (message) => this.#ownOutput(message),
@@ -124,7 +128,7 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#helper ? this.#cuda : undefined;
   }
 
-  /** Why the helper is not in, '' when it is. */
+  /** Why the helper is unavailable, or ''. */
   get helperError(): string {
     return this.#kernel?.helperError || this.#setUpError;
   }
@@ -171,7 +175,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   async #fresh(rights: Rights, secrets: Secrets): Promise<BareKernel> {
     const { meta, directory, niced } = this.#options;
-    // Python gets secrets from its helper: a container's variables are on the engine's disk.
+    // Python gets secrets through the helper, since the engine stores a container's env on disk.
     const env = meta.language === 'python' ? meta.env : { ...meta.env, ...secrets };
     const options = {
       place: this.#host.place,
@@ -251,6 +255,7 @@ export class ProcessRuntime implements KernelRuntime {
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
+      this.#tellUnrecorded(cell, header, picked.delta === null ? picked.helperError : '');
       const pickedAt = performance.now();
       const captureMs = picked.captureMs + pickedAt - repliedAt;
       this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
@@ -260,6 +265,15 @@ export class ProcessRuntime implements KernelRuntime {
       clearTimeout(running.timer);
       this.#running = undefined;
     }
+  }
+
+  /** Warns the user once per cause, under the first cell whose changes were not recorded. */
+  #tellUnrecorded({ request }: CellRun, header: Uint8Array, error: string): void {
+    if (error === this.#toldError || parseObject(bytesOf(request.content))?.['silent']) return;
+    this.#toldError = error;
+    if (error === '') return;
+    const text = `NotebookOS: the variables of this kernel are not being saved (${error}). They exist in this process only. Write your results to files, and ask the administrator to run \`nbos doctor\`.\n`;
+    this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
   }
 
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
@@ -299,6 +313,8 @@ export class ProcessRuntime implements KernelRuntime {
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
       const { delta, error: helperError, gpu, captureMs } = record;
       this.#cuda.learn(gpu);
+      this.hasUntested ||= record.hasUntested === true;
+      this.rechecks = record.rechecks ?? [];
       return { delta, helperError, captureMs };
     } catch (error) {
       return { delta: null, helperError: (error as Error).message, captureMs: 0 };
@@ -336,6 +352,34 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
+  async describe(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined> {
+    const kernel = this.#usable('describe state');
+    if (!this.#helper) return undefined;
+    this.#applying = true;
+    try {
+      const update = { reset: false, units: waiting, dropped: [], count: 0 };
+      const { units } = waiting.length === 0 ? update : await this.#exchange!.shown(update);
+      return String((await this.#askOk(kernel, 'describe', { ids, units }))['copies']);
+    } finally {
+      this.#applying = false;
+    }
+  }
+
+  async compare(copies: string, versions: object): Promise<Record<string, CompareOutcome>> {
+    const answer = await this.#askOk(this.#usable('compare state'), 'compare', {
+      copies,
+      versions,
+    });
+    return { ...(answer['outcomes'] as Record<string, CompareOutcome>) };
+  }
+
+  async #askOk(kernel: BareKernel, what: string, content: object) {
+    const answer = await kernel.ask('shell', `nbos_${what}_request`, content, this.#limits.loadMs);
+    if (answer['status'] === 'ok') return answer;
+    const error = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
+    throw new NbosError('kernel-failed', `kernel process ${this.pid} could not ${what}: ${error}`);
+  }
+
   async progress(): Promise<LoadProgress> {
     const answer = await this.#kernel?.ask('control', 'nbos_progress_request', {});
     const { importing, cpuMs } = answer ?? {};
@@ -366,7 +410,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   #message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void {
-    // What a kernel says while it starts (warnings of its debugger, a welcome) is not for clients.
+    // Messages during startup, such as debugger warnings, are not for clients.
     if (this.#state === 'starting') return;
     if (channel === 'control') this.#subshells.learn(message);
     const running = this.#running;
@@ -378,7 +422,7 @@ export class ProcessRuntime implements KernelRuntime {
       running.timer ??= this.#impatience(running);
   }
 
-  /** Whether a message of the cell that runs goes no further: its reply, its idle, a save. */
+  /** Consumes the running cell's reply, idle status and saves. False for messages to forward. */
   #keeps(channel: KernelChannel, message: JupyterMessage, running: Running): boolean {
     const type = readField(message.header, 'msg_type');
     if (channel === 'shell' && type === 'execute_reply') {
@@ -395,7 +439,9 @@ export class ProcessRuntime implements KernelRuntime {
     return true;
   }
 
-  /** One of reply and idle is here: the other comes at once, or was lost. */
+  /**
+   * Times out when only one of reply and idle has arrived. The other follows at once or is lost.
+   */
   #impatience(running: Running): NodeJS.Timeout {
     return setTimeout(() => {
       if (this.#isPaused) running.timer = this.#impatience(running);
@@ -423,7 +469,9 @@ export class ProcessRuntime implements KernelRuntime {
     });
   }
 
-  /** A thread of the user's that prints while a request of ours is the kernel's latest. */
+  /**
+   * Output of a user's thread can get the agent's request as its parent. Moves it to the last cell.
+   */
   #ownOutput(message: JupyterMessage): void {
     if (this.#applying || this.#state !== 'ready') return;
     const type = readField(message.header, 'msg_type') ?? '';
@@ -434,9 +482,10 @@ export class ProcessRuntime implements KernelRuntime {
   #exited(exit: string): void {
     const wasReady = this.#state === 'ready';
     this.#state = 'dead';
+    this.diedRecording = this.#exchange?.isRecording ?? false;
     clearInterval(this.#pings);
     this.#running?.fail(died(exit));
-    // While it starts, the rejection of `start` says it.
+    // During startup, `start` reports the death by rejecting.
     if (wasReady && !this.#stopping) this.#options.events.died(exit);
   }
 
@@ -448,7 +497,7 @@ export class ProcessRuntime implements KernelRuntime {
   async interrupt(): Promise<void> {
     const kernel = this.#kernel;
     if (kernel === undefined || kernel.dead !== '') return;
-    // A kernel that has not come to its cell yet would ignore it.
+    // A kernel that has not begun the cell would ignore the interrupt.
     if (this.#running !== undefined) await this.#mark.gone(this.#limits.interruptMs);
     try {
       await kernel.ask('control', 'interrupt_request', {}, this.#limits.interruptMs);
@@ -481,7 +530,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#hurry.abort();
     clearInterval(this.#pings);
     const kernel = this.#kernel ?? this.#taken;
-    // After `exit()` Python writes open files and runs its exit handlers, as on a plain kernel.
+    // After `exit()`, let Python flush files and run its exit handlers, as in plain Jupyter.
     if (now && !this.#exits) await kernel?.kill();
     else await kernel?.shutdown();
     this.#state = 'dead';

@@ -1,5 +1,5 @@
 import type { HostEnvironment } from '../../grants/grant.ts';
-import { BareKernel, type BareOptions } from './bare-kernel.ts';
+import { BareKernel, type BareOptions, died } from './bare-kernel.ts';
 import { type LaunchHost, prepareLaunch } from './launch.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local-place.ts';
@@ -8,10 +8,10 @@ import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from
 import { StartTurns } from './start-turns.ts';
 import { userOf } from './user-place.ts';
 
-/** An installation that has changed nothing for so long has ended. */
+/** A package installation counts as finished after this long without a change. */
 const INSTALLED_MS = 3_000;
 
-/** Makes kernels in a place, and keeps those that were started ahead apart. */
+/** Creates runtimes and prewarmed processes in a KernelPlace. */
 export class KernelFactory implements RuntimeFactory {
   readonly #host: RuntimeHost;
   readonly #turns: StartTurns;
@@ -19,6 +19,10 @@ export class KernelFactory implements RuntimeFactory {
   constructor(host: RuntimeHost) {
     this.#host = host;
     this.#turns = new StartTurns({ ...KERNEL_LIMITS, ...host.limits });
+  }
+
+  get hasContainers(): boolean {
+    return this.#host.place.isolates?.({}) === true;
   }
 
   make(options: RuntimeOptions, pooled?: PooledKernel): ProcessRuntime {
@@ -51,6 +55,10 @@ export class KernelFactory implements RuntimeFactory {
   endLeftovers(root: string): Promise<readonly number[]> {
     return this.#host.place.endLeftovers(root);
   }
+
+  async close(): Promise<void> {
+    await this.#host.place.close?.();
+  }
 }
 
 /** Kernels as plain processes of this host. */
@@ -75,7 +83,20 @@ class PooledProcess implements PooledKernel {
   }
 
   async launch(pauses: boolean): Promise<void> {
-    await this.#kernel?.launch();
+    const { signal } = this.#options;
+    if (signal?.aborted) throw died('it was stopped before it started');
+    let killed: Promise<void> | undefined;
+    const kill = (): void => {
+      // A failed launch kills again, and reports what goes wrong.
+      killed = this.#kernel?.abortLaunch().catch(() => undefined);
+    };
+    signal?.addEventListener('abort', kill);
+    try {
+      await this.#kernel?.launch();
+    } finally {
+      signal?.removeEventListener('abort', kill);
+      await killed;
+    }
     this.#isLaunched = true;
     if (pauses) this.#kernel?.process?.pause();
   }
@@ -91,7 +112,7 @@ class PooledProcess implements PooledKernel {
     void this.#kernel.kill();
   }
 
-  /** Its command, and what a process cannot change after its start, are those of the kernel. */
+  /** Whether the command, and all that is fixed at process start, match the kernel's. */
   fits({ meta }: RuntimeOptions): boolean {
     const { argv, hashSeed, language, user, env = {} } = this.#options;
     const hasVariables = Object.entries(env).every(([name, value]) => meta.env[name] === value);

@@ -8,29 +8,34 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Blob, Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
 import { parseInTurns } from '../../log/json-in-turns.ts';
-import { isDuration } from '../../log/value-checks.ts';
+import { pinFields } from '../../log/pins.ts';
+import { areAll, isDuration, isText } from '../../log/value-checks.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
-/** A file up to this size is read at once: waiting for a thread would take longer. */
+/** Files up to this size are read synchronously, which is faster than using a thread. */
 const AT_ONCE_BYTES = 128 * 1024;
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
 const RECORD_FORMAT = 1;
 
-/** What the helper wrote down of a cell. */
+/** A record: the helper's report of what a cell has changed. */
 export interface PickedRecord {
-  /** null when it could not say what changed */
+  /** Null if the helper could not determine the changes. */
   delta: Delta | null;
   error: string;
   /** unchecked CudaFacts; undefined until the process has loaded CUDA */
   gpu?: unknown;
+  /** The process has imported libraries whose replication is untested. */
+  hasUntested?: true;
+  /** ids of units to verify again: their pickle is unchanged, but their objects may not be */
+  rechecks?: readonly string[];
   captureMs: number;
 }
 
 /**
- * Takes a record out of the spool: its large buffers go to the blob directory, then the record is
- * removed. A record comes from a process that runs a user's code, so nothing in it is
- * believed but its shape; names of files are checked. Throws `kernel-failed` for a damaged one.
+ * Reads a record from the spool, moves its blobs to the blob directory, and deletes it. Records
+ * come from a process that runs user code, so their shape and file names are validated. Throws
+ * `kernel-failed` for a damaged record.
  */
 export async function pickRecord(
   folders: BlobFolders,
@@ -45,7 +50,7 @@ export async function pickRecord(
   return record;
 }
 
-/** A record in its text: what it names in the spool goes to the blob directory. */
+/** Parses a record and moves its blobs from the spool to the blob directory. */
 export async function takeRecord(
   folders: BlobFolders,
   text: string,
@@ -63,14 +68,14 @@ export async function takeRecord(
 
 const IN_REPLY = Buffer.from('"nbos_record":');
 
-/** The reply as the kernel alone would have sent it, and the record that came in it, if any. */
+/** Separates the helper's record, if any, from the execute_reply that carries it. */
 export function splitReply(
   reply: JupyterMessage,
   mostBytes: number,
 ): { reply: JupyterMessage; text?: string } {
   const { content } = reply;
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-  // Nothing that takes long is done on the loop: whoever sends so much goes without its record.
+  // Parsing an oversized reply would block the event loop, so its record is ignored.
   if (bytes.length > mostBytes || !bytes.includes(IN_REPLY)) return { reply };
   const fields = parseObject(content);
   const text = fields?.['nbos_record'];
@@ -81,7 +86,7 @@ export function splitReply(
 
 const readLater = promisify(read);
 
-/** Nothing but a plain file is read: whoever runs in the process may put anything there. */
+/** Reads only regular files, because user code can put anything in the spool. */
 async function contentOf(file: string, mostBytes: number): Promise<string | undefined> {
   let handle: number;
   try {
@@ -94,7 +99,7 @@ async function contentOf(file: string, mostBytes: number): Promise<string | unde
     if (!found.isFile()) throw damaged(file, 'it is no file');
     if (found.size > mostBytes)
       throw damaged(file, `it has ${found.size} bytes, at most ${mostBytes} are taken`);
-    // It may grow meanwhile: no more is read than was there.
+    // The file may grow meanwhile, so read only the size that was checked.
     const bytes = Buffer.allocUnsafe(found.size);
     const isSmall = found.size <= AT_ONCE_BYTES;
     const count = isSmall
@@ -115,19 +120,22 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
     throw damaged(file, 'it is not JSON');
   }
   if (record.v !== RECORD_FORMAT) throw damaged(file, `its format is ${String(record.v)}`);
-  const { delta = null, error = '', gpu, captureMs = 0 } = record;
+  const { delta = null, error = '', gpu, rechecks, captureMs = 0 } = record;
   if (delta !== null && !isDelta(delta)) throw damaged(file, 'its delta is not one');
   const took = isDuration(captureMs) ? captureMs : 0;
   return {
     delta: delta && knownFields(delta),
     error: String(error),
     ...(gpu === undefined ? {} : { gpu }),
+    ...(record.hasUntested === true && { hasUntested: true }),
+    ...(areAll(rechecks, isText) && { rechecks: rechecks as string[] }),
     captureMs: took,
   };
 }
 
-/** User code can forge fields of any depth, which all replicas would keep and write again. */
-function knownFields({ units, dropped, unreplicated, pinned, stateBytes }: Delta): Delta {
+/** Drops unknown fields. User code could forge huge ones, which all replicas would then store. */
+function knownFields(delta: Delta): Delta {
+  const { units, dropped, unreplicated, stateBytes } = delta;
   const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
     inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
   return {
@@ -138,7 +146,7 @@ function knownFields({ units, dropped, unreplicated, pinned, stateBytes }: Delta
     unreplicated: unreplicated.map(({ name, reason, isGone }) =>
       typeof isGone === 'boolean' ? { name, reason, isGone } : { name, reason },
     ),
-    pinned,
+    ...pinFields(delta),
     stateBytes,
   };
 }
@@ -147,7 +155,7 @@ function damaged(file: string, reason: string): NbosError {
   return new NbosError('kernel-failed', `${file}: a record of the helper: ${reason}`);
 }
 
-/** A name that the helper gave a record, which becomes part of a path. */
+/** Whether a record name from the helper is safe to use in a path. */
 export function isRecordName(name: string): boolean {
   return /^[\w-]{1,100}$/.test(name);
 }

@@ -5,34 +5,49 @@ import type { KernelCuda, ShownDevices } from './cuda.ts';
 import type { KernelUser } from './user-place.ts';
 
 /**
- * One kernel process on this host with everything that talks to it. It knows nothing of
- * replication: a replica's controller tells it what to run and what state to take, and is told
- * what happened.
+ * Controls one kernel process on this host. It knows nothing of replication: the replica tells it
+ * what to run and which state to load, and receives its events.
  */
 export interface KernelRuntime {
   readonly pid: number;
   /**
-   * Whether code of the latest cell may have run: from then on it must not run again. False only
-   * when the process has ended and proves that it never came to it.
+   * Whether code of the latest cell may have run, in which case it must not run again. False only
+   * if the process has ended and provably never reached the cell.
    */
   readonly begun: boolean;
+  /** Whether the helper was recording or verifying variables when the process died. */
+  readonly diedRecording?: boolean;
+  /** Whether the process has imported libraries whose replication is untested. */
+  readonly hasUntested?: boolean;
+  /** Ids of the units that the latest cell may have changed without changing their pickle. */
+  readonly rechecks?: readonly string[];
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
-  /** undefined where no helper can tell of CUDA */
+  /** GPU operations. Undefined without the helper. */
   readonly cards?: KernelCuda | undefined;
-  /** Resolves once kernel_info is answered and the helper is in. Rejects with `kernel-failed`. */
+  /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
   start(): Promise<void>;
   /** Runs one cell; resolves after reply, idle and the helper's record of what changed. */
   run(cell: CellRun): Promise<CellResult>;
-  /** Brings the process to exactly this state, in one go; only on a process that runs nothing. */
+  /** Loads a state update into the process, which must be idle. */
   apply(state: StateUpdate): Promise<ApplyResult>;
   /** What the process is doing during `apply`; left out where it cannot say. */
   progress?(): Promise<LoadProgress>;
   /**
-   * What has changed since the last record while nothing ran; null for nothing. Only with `flush`
-   * is all on the cards looked at.
+   * Collects the changes made between cells since the last record, or null for none. Checks all GPU
+   * state only with `flush`.
    */
   collect(flush?: boolean): Promise<Delta | null>;
-  /** Passes a client's message on; what comes back is an event. */
+  /**
+   * Fingerprints of the first units of `ids`, as text for `compare`; undefined without a helper.
+   * `waiting`: the units that are not loaded because they need GPUs.
+   */
+  describe?(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined>;
+  /** Compares another process's fingerprints with the originals, which have these versions. */
+  compare?(
+    copies: string,
+    versions: Readonly<Record<string, number>>,
+  ): Promise<Readonly<Record<string, CompareOutcome>>>;
+  /** Forwards a client's message. Responses arrive as events. */
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
   interrupt(): Promise<void>;
@@ -41,15 +56,18 @@ export interface KernelRuntime {
   resume(): void;
   /** Normal priority from now on. */
   prioritize(): void;
-  /** Cells of others come first from now on; `isNext`: before other standbys. */
+  /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
   standBy(isNext: boolean): void;
   /** shutdown_request, 5 s, SIGTERM, SIGKILL; with `now` SIGKILL at once. Removes its folder. */
   stop(now?: boolean): Promise<void>;
 }
 
-/** What a kernel's process does by itself. */
+/** `checked` says nothing of the result: a difference becomes a pin in the next record. */
+export type CompareOutcome = 'checked' | 'skipped' | 'outdated';
+
+/** Events from a kernel process. */
 export interface KernelEvents {
-  /** Everything from the kernel but the helper's own traffic, reply and idle of `run`. */
+  /** Any kernel message except the helper's traffic, and the reply and idle status of `run`. */
   message(channel: 'shell' | 'control' | 'stdin' | 'iopub', message: JupyterMessage): void;
   /** The user asked for a save inside the running cell. */
   saved(delta: Delta): void;
@@ -59,14 +77,14 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
-  /** what the process gets from the site; left out: nothing. Rejects once `stop` is aborted. */
+  /** Fetches the process's grant; absent means an empty one. Rejects once `stop` is aborted. */
   grant?: ((stop: AbortSignal) => Promise<Grant>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
   /** the host's blob directory for this kernel; spooled blobs are moved here */
   blobs: string;
   niced: boolean;
-  /** ms without word from its agent after which the process ends itself */
+  /** The process exits after this long without hearing from its agent. */
   orphanMs: number;
 }
 
@@ -74,9 +92,9 @@ export interface CellRun {
   cell: number;
   attempt: number;
   count: number;
-  /** as the process calls them */
+  /** GPU numbers as the process sees them. */
   devices: readonly number[];
-  /** for the helper, where cards are behind the devices: see docs/helper-protocol.md */
+  /** Parameters for the helper when the GPUs are real; see docs/helper-protocol.md. */
   cards?: object;
   request: SubmitEntry;
 }
@@ -93,7 +111,7 @@ export interface CellResult {
   captureMs: number;
 }
 
-/** A unit that ended processes which loaded it, or made them hang. */
+/** A unit whose loading has crashed or hung a process. */
 export interface LostUnit {
   readonly id: string;
   readonly version: number;
@@ -101,53 +119,57 @@ export interface LostUnit {
   readonly message: string;
 }
 
-/** From the state a process has to the table's: the units that differ. */
+/** The units to load and drop so that a process matches the state table. */
 export interface StateUpdate extends Partial<ShownDevices> {
-  /** nothing of before remains; false when `units` and `dropped` are relative to what it has */
+  /** Discard all earlier state. If false, `units` and `dropped` are relative to that state. */
   reset: boolean;
   units: readonly Unit[];
   dropped: readonly string[];
   lost?: readonly LostUnit[];
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
-  /** last execution count given */
+  /** Latest execution count. */
   count: number;
 }
 
 export interface LoadProgress {
   /** the module that is being imported, '' for none */
   readonly importing: string;
-  /** CPU time so far of the thread that loads */
+  /** CPU time used so far by the loading thread. */
   readonly cpuMs: number;
 }
 
 export interface ApplyResult {
-  /** units that could not be loaded; they stay as they were and are told to the user */
+  /** Units that could not be loaded. They keep their old values, and the user is told. */
   failed: readonly { unit: string; names: readonly string[]; message: string }[];
   /** units that failed in an earlier update and are loaded now */
   recovered?: readonly string[];
-  /** units that need more cards than the update had; they must be given again with a lease */
+  /** Units that need more GPUs than the update had. Send them again with a lease. */
   waiting?: readonly string[];
   /**
-   * Packages that the process has loaded and that were upgraded or removed since. When there are
-   * any, nothing was taken: only a fresh process can have the state as the others have it.
+   * Imported packages that have since been upgraded or removed. If there are any, nothing was
+   * loaded: only a fresh process can match the other replicas.
    */
   outdated?: readonly string[];
 }
 
-/** Where an agent gets its kernel processes from; tests and benches put a light one in its place. */
+/** Creates an agent's kernel processes. Tests and benchmarks substitute a lightweight one. */
 export interface RuntimeFactory {
+  /** Whether kernels are isolated from each other even without Unix accounts. */
+  readonly hasContainers?: boolean;
   /**
-   * A runtime that is not started yet. With `pooled` it takes that process over, when it fits the
-   * kernel's argv and hash seed, and ends it and starts another otherwise.
+   * Creates a runtime without starting it. Uses `pooled` if it matches the kernel's argv and hash
+   * seed, and otherwise ends it and uses a new process.
    */
   make(options: RuntimeOptions, pooled?: PooledKernel): KernelRuntime;
-  /** A process of no kernel yet, started and with the helper in. Rejects with `kernel-failed`. */
+  /** Starts a prewarmed process and injects the helper. Rejects `kernel-failed`. */
   startPooled(options: PooledOptions): Promise<PooledKernel>;
   /** Gets what the environment needs, such as its image. */
   prepare?(environment: HostEnvironment): Promise<void>;
-  /** Ends what an agent before this one left in `root`, the parent of all `directory`s. */
+  /** Kills the processes that an earlier agent left in `root`, the parent of all `directory`s. */
   endLeftovers(root: string): Promise<readonly number[]>;
+  /** The agent ends. Resolves when nothing that was started here can outlive it. */
+  close?(): Promise<void>;
 }
 
 export interface PooledOptions {
@@ -155,25 +177,27 @@ export interface PooledOptions {
   spec: string;
   language: string;
   argv: readonly string[];
-  /** kernels made from it must have the same one */
+  /** Only kernels with the same seed can use the process. */
   hashSeed: number;
-  /** whose kernels may be made from it: the packages that it has loaded are theirs */
+  /** Only this user's kernels can use the process, since it has loaded that user's packages. */
   user: KernelUser;
   rights?: Rights | undefined;
-  /** variables of its environment, which a process may read only when it starts */
+  /** Environment variables that may be read only at process start. */
   env?: Readonly<Record<string, string>> | undefined;
   directory: string;
   niced: boolean;
   orphanMs: number;
-  /** The process has ended by itself while it waited for a kernel. */
+  /** Ends the process if it is still starting; `startPooled` rejects once it is gone. */
+  signal?: AbortSignal;
+  /** Called if the process dies before it is assigned to a kernel. */
   onDeath?: (exit: string) => void;
 }
 
 export interface PooledKernel {
   readonly pooled: string;
   readonly pid: number;
-  /** Packages were installed since it started: a fresh process finds what this one may not. */
+  /** Whether packages were installed since the process started, which it might not find. */
   isOutdated(): Promise<boolean>;
-  /** Ends the process and removes its folder; nothing once a runtime has taken it. */
+  /** Ends the process and removes its directory, unless a runtime has taken it. */
   stop(): Promise<void>;
 }

@@ -1,28 +1,47 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { within } from '../../within.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
+/** A folder that does not answer for this long counts as changed, so its process is replaced. */
+const SILENT_MS = 30_000;
+
+/** Checks under way, by folder. Each check of a silent file server blocks one of Node's threads. */
+const checks = new Map<string, Promise<number>>();
 
 /**
- * The folders of packages that a Python process found when it started. It reads their .pth files
- * once, and by then has loaded packages of its own: what is installed, upgraded or linked there
- * later (`pip install -e`) may be unknown to the process.
+ * Detects changes in a Python process's package directories since it started. Python reads .pth
+ * files only once and has already imported some packages, so it may miss later installs, upgrades
+ * and `pip install -e`.
  */
 export class StartedFrom {
   readonly #folders: readonly string[];
   readonly #atMs: number;
 
-  /** `path` is its sys.path; `atMs` since the epoch, before the process was started */
+  /** `path` is the process's sys.path. `atMs` is a time just before its start, in epoch ms. */
   constructor(path: readonly string[], atMs: number) {
     this.#folders = path.filter((folder) => PACKAGES.test(basename(folder)));
     this.#atMs = atMs;
   }
 
-  /** `quietMs`: and nothing more for so long, as when an installation has ended. */
+  /**
+   * With `quietMs`, a change counts only once the directories have been unchanged for that long.
+   */
   async hasChanged(quietMs = 0): Promise<boolean> {
-    const latest = Math.max(0, ...(await Promise.all(this.#folders.map(latestOf))));
+    const latest = Math.max(0, ...(await Promise.all(this.#folders.map(checked))));
+    if (latest === Number.POSITIVE_INFINITY) return true;
     return latest > this.#atMs && latest <= Date.now() - quietMs;
   }
+}
+
+function checked(folder: string): Promise<number> {
+  let check = checks.get(folder);
+  if (check === undefined) {
+    const latest = latestOf(folder).finally(() => checks.delete(folder));
+    check = within(latest, SILENT_MS, () => Number.POSITIVE_INFINITY);
+    checks.set(folder, check);
+  }
+  return check;
 }
 
 /** When packages or .pth files of the folder changed last, ms since the epoch. */

@@ -1,3 +1,5 @@
+import { lstatSync } from 'node:fs';
+import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Blob, Delta } from '../../log/entries.ts';
 import type { StateFolders } from './place.ts';
@@ -5,12 +7,12 @@ import { isRecordName, type PickedRecord, pickRecord, takeRecord } from './recor
 import type { CellRun, StateUpdate } from './runtime.ts';
 import { withChecks, withoutMuchInline } from './state-files.ts';
 
-/** State on its way between a process and the host's blobs of its kernel. */
+/** Moves state between a kernel process and the host's blob directory. */
 export class StateExchange {
   readonly folders: StateFolders;
   readonly #blobs: string;
   readonly #recordBytes: number;
-  /** A record was lost: the process thinks that its agent has what it does not have. */
+  /** A record was lost, so the helper wrongly assumes that the agent has its changes. */
   #isBehind = false;
 
   constructor(folders: StateFolders, blobs: string, recordBytes: number) {
@@ -19,7 +21,16 @@ export class StateExchange {
     this.#blobs = blobs;
   }
 
-  /** The record that the helper makes when it is asked between cells; undefined for none. */
+  /** The helper gives this file a length of one byte while it reads the variables. */
+  get isRecording(): boolean {
+    try {
+      return lstatSync(join(this.folders.home, 'recording')).size === 1;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Asks the helper for a record between cells. Undefined if there is none. */
   async collected(
     ask: (content: object) => Promise<Record<string, unknown>>,
   ): Promise<PickedRecord | undefined> {
@@ -35,19 +46,19 @@ export class StateExchange {
     return again ? { all: true } : {};
   }
 
-  /** What the helper is told of a cell. */
+  /** The helper's parameters for a cell. */
   askedOf({ count, devices, cards }: CellRun, record: string): object {
     return { record, count, devices, ...cards, ...this.#again() };
   }
 
-  /** The update as it is sent; all it refers to can be read then. */
+  /** Prepares an update for sending, and makes its blobs readable for the process. */
   async shown(state: StateUpdate): Promise<StateUpdate> {
     const update = await withoutMuchInline(state, this.#blobs);
     await this.folders.show(update);
     return withChecks(update, this.folders.shown);
   }
 
-  /** A record by its name; undefined when there is none, or the name is none. */
+  /** Takes a record from the spool. Undefined if it is missing or the name is invalid. */
   async record(name: unknown): Promise<PickedRecord | undefined> {
     if (typeof name !== 'string' || !isRecordName(name)) return undefined;
     return this.#taken(
@@ -55,7 +66,7 @@ export class StateExchange {
     );
   }
 
-  /** The record of a cell that has ended: in the text that came with its reply, or by its name. */
+  /** The record of a finished cell: `text` if the reply carried it, else the file `name`. */
   async recordOfCell(name: string, text: string | undefined): Promise<PickedRecord | undefined> {
     const record =
       text === undefined

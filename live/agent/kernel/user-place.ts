@@ -2,23 +2,23 @@ import { join } from 'node:path';
 import type { Account } from '../../grants/grant.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 
-/** Whose a kernel is, and what of the workspace that user may reach. */
+/** A kernel's user, and the workspace folders that the user may access. */
 export type KernelUser = Pick<KernelMeta, 'userId' | 'folders'>;
 
-/** Whom a system belongs to that nobody else uses yet. */
+/** The default user, assumed until another one uses the system. */
 export const OPERATOR: KernelUser = { userId: 'admin' };
 
 export function userOf({ userId, folders }: KernelUser): KernelUser {
   return folders === undefined ? { userId } : { userId, folders };
 }
 
-/** What of the workspace is a user's; '' for all of it where there is no workspace. */
+/** A user's directories in the workspace. The paths are '' if there is no workspace. */
 export interface UserPlace {
-  /** folders that their kernels reach, their own first */
+  /** The directories that the user's kernels can access, the user's own first. */
   readonly reached: readonly string[];
-  /** what their kernels install: no other user's kernels load anything from here */
+  /** Where the user's kernels install packages. No other user's kernels load from here. */
   readonly packages: string;
-  /** where the first release kept the packages of all users; only for those who reach it */
+  /** The first release's package directory for all users. Set only if this user can access it. */
   readonly earlierPackages?: string;
 }
 
@@ -28,7 +28,7 @@ export function placeOf(
   account?: Account,
 ): UserPlace {
   if (workspace === '') return { reached: [''], packages: '' };
-  // The top of the workspace may be closed to an account, or open to all the others.
+  // The workspace root may be closed to this account, or open to all other accounts.
   if (folders === undefined && account !== undefined)
     return {
       reached: [workspace],
@@ -38,6 +38,8 @@ export function placeOf(
     const ours = join(workspace, '.nbos');
     return { reached: [workspace], packages: join(ours, userId), earlierPackages: ours };
   }
-  const reached = folders.map((name) => join(workspace, name));
+  // The account's directory may have changed since the kernel was created.
+  const names = account?.folder ? [account.folder, ...folders.slice(1)] : folders;
+  const reached = names.map((name) => join(workspace, name));
   return { reached, packages: join(reached[0] ?? workspace, '.nbos') };
 }

@@ -14,7 +14,7 @@ export interface GatewayLinkOptions {
   log: Logger;
   nearby?: Nearby | undefined;
   faults: LinkFaults;
-  /** most notices, and bytes of their frames, that wait for a link */
+  /** Limits on the notices, and the bytes of their frames, that are buffered without a link. */
   heldNotices: number;
   heldBytes: number;
   outputWindowBytes: number;
@@ -26,7 +26,7 @@ export interface GatewayLinkOptions {
 export interface GatewayPlace {
   endpoint: string;
   key: string;
-  /** where else it may be, with the same key: one of these leads at a time */
+  /** Endpoints of other gateways with the same key. One gateway leads at a time. */
   others?: readonly string[];
 }
 
@@ -37,21 +37,22 @@ interface Held {
 }
 
 /**
- * The agent's link to its gateway. What is told while there is none is kept in order and follows
- * the next hello, but for what is repeated anyway: beats, wishes for grants, and outputs.
+ * The agent's link to its gateway. While the link is down, notices are buffered and then sent in
+ * order after the next hello. Heartbeats, grant requests and outputs are dropped instead, because
+ * they are resent anyway.
  */
 export class GatewayLink {
   readonly #options: GatewayLinkOptions;
   readonly #client: LinkClient;
   readonly window: OutputWindow;
-  /** said in this turn of the loop */
+  /** Notices batched in this event loop turn. */
   #turn: AgentNotice[] = [];
   #held: Held[] = [];
   #heldBytes = 0;
-  /** performance.now() of the gateway's last word */
+  /** performance.now() of the last message from the gateway. */
   heardAt = Number.NEGATIVE_INFINITY;
   readonly #endpoints: readonly string[];
-  /** which of them is tried, and since when */
+  /** Index of the current endpoint, and when it was chosen. */
   #at = 0;
   #since = performance.now();
 
@@ -88,11 +89,11 @@ export class GatewayLink {
     return this.#client.up;
   }
 
-  /** Never waits; see Tell. What has no frames leaves with all else of this turn. */
+  /** Never blocks; see Tell. Notices without frames are batched per event loop turn. */
   tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     if (notice.t === 'agent-beat') this.window.beat();
     if (frames.length === 0) {
-      // A tick that a microtask asks for comes after all microtasks, and so after any answer.
+      // A nextTick from a microtask runs after all microtasks, so an answer can carry the batch.
       if (this.#turn.push(notice) === 1)
         queueMicrotask(() => process.nextTick(() => this.#endTurn()));
       return;
@@ -117,7 +118,7 @@ export class GatewayLink {
     else faults.pass(() => void this.#client.send(notice, frames));
   }
 
-  /** Takes the notices of this turn along. An answer is worth nothing once its link is gone. */
+  /** Sends an answer with this turn's notices. Answers are not buffered while the link is down. */
   answer(answer: Head, request: Head): void {
     const { faults } = this.#options;
     if (request.takesNotices && faults.none && this.#turn.length > 0) {
@@ -130,7 +131,7 @@ export class GatewayLink {
     else faults.pass(() => void this.#client.send(answer));
   }
 
-  /** Turns to the next gateway, if there are several, when this one was silent for so long. */
+  /** Fails over to the next gateway, if any, when the current one was silent for `silentMs`. */
   leaveSilent(silentMs: number): void {
     const now = performance.now();
     if (this.#endpoints.length === 1 || now - Math.max(this.heardAt, this.#since) < silentMs)
@@ -140,6 +141,12 @@ export class GatewayLink {
     const endpoint = this.#endpoints[this.#at]!;
     this.#options.log.warn({ endpoint }, 'the gateway is silent: another one is tried');
     this.#client.reconnect(endpoint);
+  }
+
+  /** Where the other gateway of a pair should be standing by; undefined with one gateway. */
+  get standbyEndpoint(): string | undefined {
+    const { length } = this.#endpoints;
+    return length === 1 ? undefined : this.#endpoints[(this.#at + 1) % length];
   }
 
   close(): void {
@@ -167,7 +174,7 @@ export class GatewayLink {
     this.#heldBytes += bytes;
     const { heldNotices, heldBytes } = this.#options;
     while (this.#held.length > heldNotices || this.#heldBytes > heldBytes) {
-      // Reports after the next hello say what the oldest said; only its answers to clients go.
+      // Drop the oldest. The reports in the next hello cover them, except for replies to clients.
       this.#heldBytes -= this.#held.shift()!.bytes;
     }
   }
@@ -175,7 +182,7 @@ export class GatewayLink {
   #hear(head: Head, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     const take = (): void => {
-      // A gateway that stands by returns marks too, so they do not count as its word.
+      // A standby gateway echoes marks too, so they do not show that a leader is alive.
       if (head.t === 'output-mark') this.window.confirm((head as OutputMark).bytes);
       else {
         this.heardAt = performance.now();

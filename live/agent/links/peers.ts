@@ -9,7 +9,12 @@ import { type Claim, keyProof, refusalOf } from '../../wire/key-proof.ts';
 import type { KeyPair } from '../../wire/keys.ts';
 import { LinkClient } from '../../wire/link-client.ts';
 import { type LinkCounts, LinkServer } from '../../wire/link-server.ts';
-import { type HostAddress, type PeerMessage, WIRE_FORMAT } from '../../wire/messages.ts';
+import {
+  type DescribeRequest,
+  type HostAddress,
+  type PeerMessage,
+  WIRE_FORMAT,
+} from '../../wire/messages.ts';
 import type { Nearby } from '../../wire/nearby.ts';
 import { packGroups, unpackGroups } from '../../wire/raft-frames.ts';
 import { peerWords } from '../../wire/vocabularies.ts';
@@ -28,41 +33,47 @@ export interface PeerOptions {
   log: Logger;
   nearby?: Nearby | undefined;
   faults: LinkFaults;
-  /** ms between beats */
+  /** Heartbeat interval. */
   beatMs: number;
-  /** ms for a forwarded proposal to be answered */
+  /** Timeout of a forwarded proposal. */
   forwardMs: number;
   onRaft(kernel: string, messages: readonly Message[], from: string): void;
   /** Proposes here, if this host leads the group. */
   onForward(kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
+  onDescribe(request: DescribeRequest): Promise<string | undefined> | undefined;
   onBlob(from: string, message: BlobMessage, frames: readonly Uint8Array[]): void;
-  /** The link to a host ended; another is being tried. */
+  /** The link to a host has ended. */
   onDown(host: string): void;
-  /** performance.now() of the gateway's last word; -Infinity for none */
+  /** performance.now() of the last message from the gateway, or -Infinity. */
   gatewayHeardAt(): number;
 }
 
 interface Peer {
   address: HostAddress;
-  /** for what must be quick */
+  /** The link for everything but blob chunks, which would delay it. */
   talk: LinkClient;
-  /** for chunks of blobs */
+  /** The link for blob chunks. */
   bulk: LinkClient;
-  /** messages of this turn of the loop, by group */
+  /** Raft messages batched in this event loop turn, by kernel. */
   raft: Map<string, Message[]>;
   lastContact: number;
-  /** `at` of its last beat, told back to it */
+  /** `at` of the peer's last heartbeat, which is echoed back. */
   lastBeat: number;
-  /** when it heard the gateway last, on this host's clock */
+  /** When the peer last heard from the gateway, on this host's clock. */
   gatewayHeardAt: number;
-  /** it knows `forward-large`, which older agents drop */
+  /** The peer supports `forward-large`, which older agents drop. */
   takesLarge?: boolean;
+  /** The peer supports `describe`. */
+  describes?: boolean;
 }
 
-/** Whoever was heard within so long is there, ms. */
+/** A peer or gateway that was heard within this time counts as alive. */
 const RECENT_MS = 1_000;
 
-/** The links to all other agents: each side connects to the other, and speaks over its own. */
+/**
+ * The links to all other agents. Each agent connects to each peer, and sends only on its own
+ * connections.
+ */
 export class PeerLinks implements Peers {
   readonly host: string;
   readonly #options: PeerOptions;
@@ -70,8 +81,9 @@ export class PeerLinks implements Peers {
   readonly #speakers: Map<string, Claim>;
   readonly #peers = new Map<string, Peer>();
   readonly #forwarding = new OpenQuestions<string, ForwardAnswer>();
+  readonly #describing = new OpenQuestions<string, string | undefined>();
   readonly #beats: NodeJS.Timeout;
-  #forwarded = 0;
+  #lastQuestion = 0;
   #flushing = false;
 
   private constructor(options: PeerOptions, server: LinkServer, speakers: Map<string, Claim>) {
@@ -123,7 +135,7 @@ export class PeerLinks implements Peers {
     return [...this.#peers.keys()];
   }
 
-  /** All hosts there are; connects to new ones, lets go of those that are not named. */
+  /** Sets the full list of hosts: connects to new ones, and disconnects from the unlisted. */
   setHosts(hosts: readonly HostAddress[]): void {
     const named = new Map(hosts.map((each) => [each.host, each]));
     for (const [host, peer] of this.#peers) {
@@ -132,6 +144,7 @@ export class PeerLinks implements Peers {
       this.#peers.delete(host);
       peer.talk.close();
       peer.bulk.close();
+      this.#failQuestions(host, 'it has left');
       this.#options.onDown(host);
     }
     for (const [host, address] of named) {
@@ -149,7 +162,9 @@ export class PeerLinks implements Peers {
     }
   }
 
-  /** Stops listening to the holders of these keys: a key is checked only when a link begins. */
+  /**
+   * Ignores open connections with these revoked keys. Keys are otherwise checked only on connect.
+   */
   shutOut(keys: readonly string[]): void {
     for (const [connection, { key = '' }] of this.#speakers) {
       if (!keys.includes(key)) continue;
@@ -170,7 +185,7 @@ export class PeerLinks implements Peers {
   }
 
   async forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
-    const id = ++this.#forwarded;
+    const id = ++this.#lastQuestion;
     const inFrames = this.#peers.get(to)?.takesLarge && isLarge(entries);
     const payloads = inFrames ? await encodeLargeEntries(entries) : [];
     const frames = payloads.map((payload) => Buffer.from(payload));
@@ -181,7 +196,18 @@ export class PeerLinks implements Peers {
     const { forwardMs } = this.#options;
     const silent = (): Error => unreachable(to, `silent for ${forwardMs} ms`);
     return this.#forwarding.expect(to, id, forwardMs, silent, () => {
-      if (!this.send(to, message, frames)) this.#failForwards(to, 'there is no link');
+      if (!this.send(to, message, frames)) this.#failQuestions(to, 'there is no link');
+    });
+  }
+
+  async describe(to: string, request: DescribeRequest, ms: number): Promise<string | undefined> {
+    const { describes = false, lastContact = 0 } = this.#peers.get(to) ?? {};
+    if (!describes || performance.now() - lastContact > RECENT_MS) return undefined;
+    const id = ++this.#lastQuestion;
+    const late = (): Error => unreachable(to, `no fingerprints within ${Math.round(ms)} ms`);
+    return this.#describing.expect(to, id, ms, late, () => {
+      if (!this.send(to, { t: 'describe', id, ...request }))
+        throw unreachable(to, 'there is no link');
     });
   }
 
@@ -215,7 +241,7 @@ export class PeerLinks implements Peers {
     return true;
   }
 
-  /** A message that came from another host; a wrong field throws, which the link counts. */
+  /** Handles a message from a peer. Throws on a malformed one, which the link counts. */
   hear(from: string, head: Head, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     if (faults.none) this.#take(from, head as unknown as PeerMessage, frames);
@@ -227,7 +253,7 @@ export class PeerLinks implements Peers {
     for (const peer of this.#peers.values()) {
       peer.talk.close();
       peer.bulk.close();
-      this.#failForwards(peer.address.host, 'this agent ends');
+      this.#failQuestions(peer.address.host, 'this agent ends');
     }
     this.#peers.clear();
     this.#speakers.clear();
@@ -247,10 +273,10 @@ export class PeerLinks implements Peers {
       hello: () => ({ t: 'peer-hello', v: WIRE_FORMAT, host, key: keys.publicKey, proof }),
       onUp: () => log.debug({ to: address.host }, 'linked'),
       onDown: () => {
-        this.#failForwards(address.host, 'the link was lost');
+        this.#failQuestions(address.host, 'the link was lost');
         this.#options.onDown(address.host);
       },
-      // Each side speaks over the link that it made: only refusals come back on it.
+      // Peers send on their own connections, so only refusals come back on this one.
       onMessage: () => undefined,
     });
   }
@@ -274,9 +300,13 @@ export class PeerLinks implements Peers {
     const at = performance.now();
     const gatewayMs = at - this.#options.gatewayHeardAt();
     const heard = Number.isFinite(gatewayMs) ? { gatewayMs } : {};
-    const more = { takesLarge: true, ...heard };
-    for (const [host, peer] of this.#peers)
+    const more = { takesLarge: true, describes: true, ...heard };
+    for (const [host, peer] of this.#peers) {
       this.send(host, { t: 'peer-beat', at, echo: peer.lastBeat, resting: [], ...more });
+      // Loading may take minutes, so the time limit of `describe` cannot detect a dead host.
+      if (at - peer.lastContact > this.#options.forwardMs)
+        for (const { resolve } of this.#describing.takeAll(host)) resolve(undefined);
+    }
   }
 
   #take(from: string, message: PeerMessage, frames: readonly Buffer[]): void {
@@ -287,6 +317,7 @@ export class PeerLinks implements Peers {
         if (peer === undefined) return;
         peer.lastBeat = message.at;
         peer.takesLarge = message.takesLarge === true;
+        peer.describes = message.describes === true;
         if (typeof message.gatewayMs === 'number')
           peer.gatewayHeardAt = performance.now() - message.gatewayMs;
         return;
@@ -303,6 +334,12 @@ export class PeerLinks implements Peers {
         this.#forwarding.take(from, id)?.resolve({ ok, code, leader });
         return;
       }
+      case 'describe':
+        void this.#describe(from, message);
+        return;
+      case 'described':
+        this.#describing.take(from, message.id)?.resolve(frames[0]?.toString());
+        return;
       case 'peer-hello':
         return;
       default:
@@ -328,7 +365,17 @@ export class PeerLinks implements Peers {
     this.send(from, { t: 'forwarded', id, ...answer });
   }
 
-  #failForwards(host: string, why: string): void {
+  async #describe(from: string, request: Extract<PeerMessage, { t: 'describe' }>): Promise<void> {
+    const { onDescribe, log } = this.#options;
+    const { id, kernel } = request;
+    const copies = await onDescribe(request)?.catch((error) => {
+      log.warn({ err: error, kernel }, 'a standby could not describe its variables');
+    });
+    this.send(from, { t: 'described', id }, copies ? [Buffer.from(copies)] : []);
+  }
+
+  #failQuestions(host: string, why: string): void {
+    for (const { resolve } of this.#describing.takeAll(host)) resolve(undefined);
     for (const { reject } of this.#forwarding.takeAll(host)) reject(unreachable(host, why));
   }
 }

@@ -26,12 +26,12 @@ export function withinSize(reports: readonly KernelReport[], mostBytes: number):
   return sized.map(({ report }) => report);
 }
 
-function sizeOf({ decided, unreplicated, pinned }: KernelReport): number {
+function sizeOf({ decided, unreplicated, pinned, pinKinds = [] }: KernelReport): number {
   let chars = 0;
   for (const { header, session, msgId, entry } of decided)
     chars += header.length + session.length + msgId.length + replyChars(entry);
   for (const { name, reason } of unreplicated) chars += name.length + reason.length + 24;
-  for (const name of pinned) chars += name.length + 3;
+  for (const name of [...pinned, ...pinKinds]) chars += name.length + 3;
   return chars;
 }
 
@@ -40,7 +40,7 @@ function replyChars(entry: DecidedCell['entry']): number {
 }
 
 function withoutDetails(report: KernelReport): KernelReport {
-  const { decided, unreplicated, pinned } = report;
+  const { decided, unreplicated, pinned, pinKinds } = report;
   const cut = (text: string): string =>
     text.length > NAME_CHARS ? `${text.slice(0, NAME_CHARS)}…` : text;
   const rest = ({ length }: readonly unknown[]): string[] =>
@@ -49,6 +49,7 @@ function withoutDetails(report: KernelReport): KernelReport {
     ...report,
     decided: decided.map(withShortReply),
     pinned: [...pinned.slice(0, NAMES_KEPT).map(cut), ...rest(pinned)],
+    ...(pinKinds && { pinKinds: pinKinds.slice(0, NAMES_KEPT).map(cut) }),
     unreplicated: [
       ...unreplicated
         .slice(0, NAMES_KEPT)

@@ -8,30 +8,30 @@ import type { Beginning, Begun } from '../../wire/messages.ts';
 import type { LogStore } from '../ports.ts';
 import { BEYOND, beginAlone } from './recover.ts';
 
-/** Where a kernel's table is that no host has any more; see KernelStore and its claims. */
+/** The store, as the source of a state table that no host has; see KernelStore and Claims. */
 export interface TableSource {
   readonly name: string;
   readonly claims?: Pick<Claims, 'claim' | 'begin' | 'giveUp'>;
   latestTable(kernel: string): Promise<(SavedTable & { key?: string }) | undefined>;
 }
 
-/** The host on which it is to be. */
+/** The host on which a kernel is restored. */
 export interface Ground {
   readonly host: string;
   readonly logs: LogStore;
-  /** Brings files of the table here. */
+  /** Downloads the table's blobs to this host. */
   fetch(files: readonly Blob[]): Promise<void>;
-  /** What was there of the kernel before gives way. */
+  /** Stops this host's old replica of the kernel, if there is one. */
   clear(): Promise<void>;
 }
 
 const LOST = 'The hosts that had this kernel were lost before this cell ended.';
 
 /**
- * Begins a kernel's log anew, in a group of one member, with the newest table of the store; empty
- * when there is none. Nothing is changed here before all of the table's files are there, and from
- * then on nothing counts in the store that former hosts of the kernel save. Rejects as
- * KernelStore.latestTable and `fetch` do, `format-version`, `log-corrupt`, `change-refused`.
+ * Recreates a kernel's log as a single-member group, from the store's newest table or else empty.
+ * Changes nothing on this host until all blobs are downloaded. From then on, saves by the kernel's
+ * former hosts are ignored. Rejects like KernelStore.latestTable and `fetch`, or with
+ * `format-version`, `log-corrupt`, `change-refused`.
  */
 export async function restoreGroup(
   ground: Ground,
@@ -42,14 +42,14 @@ export async function restoreGroup(
   try {
     return await beginAs(generation, ground, source, beginning);
   } catch (error) {
-    // Else those who had it would wait for us.
+    // Give up the claim, or the kernel's former hosts would wait for it.
     if (generation > 0)
       await source?.claims?.giveUp(beginning.meta.kernel, generation).catch(() => undefined);
     throw error;
   }
 }
 
-/** 0 where nobody else is kept from saving. */
+/** Claims the next generation. Returns 0 without a claim, which fences off no other saver. */
 async function claimed(
   source: TableSource | undefined,
   { meta, empty }: Beginning,
@@ -57,7 +57,7 @@ async function claimed(
   try {
     return (await source?.claims?.claim(meta.kernel)) ?? 0;
   } catch (error) {
-    // An outage does not keep a kernel from being empty.
+    // An empty kernel can start even while the store is down.
     if (empty && error instanceof NbosError && error.code === 'store-unreachable') return 0;
     throw error;
   }
@@ -88,9 +88,9 @@ async function beginAs(
     );
   await clear();
   const index = Math.max(beyond, table?.index ?? 0) + BEYOND;
-  // Of what lived on in its process nothing is left that would tie it to a host.
+  // Clear the pins: the process that they referred to is gone.
   const state = {
-    ...{ ...log.state(), meta, applied: index, pinned: [] },
+    ...{ ...log.state(), meta, applied: index, pinned: [], pinKinds: undefined },
     ...{ saved: table?.index ?? 0, generation },
   };
   await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);

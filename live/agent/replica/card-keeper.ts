@@ -1,6 +1,6 @@
 import { inBackground } from '../../background.ts';
-import { heldBy, lagOf } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
+import { heldBy, lagOf, pinFields } from '../../log/pins.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
 import type { Logger } from '../raft/options.ts';
@@ -8,30 +8,32 @@ import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelProcess } from './process.ts';
 import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { Verifier } from './verifier.ts';
 
 export interface KeeperOf {
   readonly kernel: string;
   readonly process: KernelProcess;
   readonly table: KernelTable;
   readonly changes: Changes;
+  readonly verifier: Verifier;
   readonly devices: KernelDevices;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
 }
 
-/** A tenth of the speed that is reported for parking, so that only a hang runs out of time. */
+/** A tenth of the reported speed of parking, so that only a hang times out. */
 const SLOW_MB_PER_MS = 0.3;
 
 /**
- * Looks after what a kernel's process keeps on its cards between cells: saves it, and parks or
- * restarts the process when another kernel needs the cards.
+ * Manages the GPU state of a kernel's process between cells: saves it, and parks or restarts the
+ * process when another kernel needs the GPUs.
  */
 export class CardKeeper {
   readonly #of: KeeperOf;
-  /** one save or one giving way at a time; a cell waits for its end */
+  /** The save, parking or restart in progress. Only one runs at a time, and cells wait for it. */
   #work: Promise<void> | undefined;
-  /** until then the process counts as unable to give way, after a save has failed */
+  /** After a failed save, the process counts as unable to free its GPUs until this time. */
   #failedUntil = 0;
   #idleSince = 0;
   /** how long the last save of a large state took, and how long cells have run since */
@@ -43,13 +45,14 @@ export class CardKeeper {
     this.#of = of;
   }
 
-  /** What a new process would lack, for people; '' for nothing. Old outputs do not count. */
+  /** Describes what a restart of the process would lose, or ''. `_` and `Out` do not count. */
   get held(): string {
-    const { pinned, unreplicated } = this.#of.table.log;
-    return heldBy({ pinned, unreplicated: unreplicated.filter(({ name }) => !isUnnamed(name)) });
+    const { table, verifier } = this.#of;
+    const unreplicated = table.log.unreplicated.filter(({ name }) => !isUnnamed(name));
+    return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
   }
 
-  /** How long a cell must run to pay for saving a large state. */
+  /** How long a cell must run before saving a large state is worth the time. */
   get saveAfterMs(): number {
     const { gpuSaveFreeMs, saveShare } = this.#of.limits;
     if (this.#saveMs <= gpuSaveFreeMs) return 0;
@@ -82,7 +85,7 @@ export class CardKeeper {
     return this.#notes.splice(0);
   }
 
-  /** `blockedMs`: how long a cell has been running in the process; undefined while none does. */
+  /** `blockedMs`: how long the current cell has been running, or undefined if there is none. */
   tick(blockedMs: number | undefined): void {
     const { devices, process, limits, now } = this.#of;
     if (blockedMs !== undefined) this.#idleSince = now();
@@ -96,7 +99,10 @@ export class CardKeeper {
     else if (unsaved === 'cells' && isDue) this.#begin(this.flush());
   }
 
-  /** A short cell without a lease only delays a neighbour; a long one keeps its cards from it. */
+  /**
+   * Tells HostGpus whether the process can be parked or restarted. A short cell without a lease
+   * only delays that; a long one prevents it.
+   */
   describe(blockedMs = 0): void {
     const { devices, process, limits, now } = this.#of;
     const { usedMb, canPark } = process.cuda;
@@ -120,13 +126,19 @@ export class CardKeeper {
     }
   }
 
-  /** Resolves when the log has all that the process holds, on its cards too; rejects otherwise. */
+  /** Commits all of the process's state to the log, including GPU state. Rejects on failure. */
   flush(): Promise<void> {
     const { process, changes, devices } = this.#of;
     const { unsaved } = process.cuda;
     if (unsaved === 'nothing') return changes.collect();
     const saved = devices.visit(process.pid, () => changes.collect(true));
     return unsaved === 'cells' ? this.#timed(saved, 0) : saved;
+  }
+
+  /** Call before ending the process voluntarily. Afterwards `held` says what would be lost. */
+  async flushAndVerify(): Promise<void> {
+    await this.flush();
+    await this.#of.verifier.verify();
   }
 
   async #timed(saved: Promise<void>, copyMs: number): Promise<void> {
@@ -157,11 +169,12 @@ export class CardKeeper {
   async #giveWay(): Promise<void> {
     const { devices, process } = this.#of;
     const { generation } = process;
-    // Parking need not wait for the hashing of what is in host memory already.
+    // If the state is already copied to host memory, parking need not wait for its hashing.
     const isCopied = process.cuda.unsaved === 'copied';
     const mayPark = isCopied || process.cuda.unsaved === 'nothing';
     const way = devices.wayOut();
-    if (way === 'restart' || !mayPark) await this.flush();
+    if (way === 'restart') await this.flushAndVerify();
+    else if (!mayPark) await this.flush();
     if (generation !== process.generation) return;
     this.describe();
     if (way === 'restart' && devices.wayOut() === way && !this.held) process.restart();
@@ -179,7 +192,7 @@ export class CardKeeper {
     this.describe();
   }
 
-  /** Parks or restores the process. One that fails at it, or hangs, is replaced. */
+  /** Parks or restores the process, and replaces it if that fails or hangs. */
   async checkpoint(
     what: 'parked' | 'restored',
     call: (cuda: KernelCuda, limitMs: number) => Promise<ParkAnswer>,
@@ -200,7 +213,7 @@ export class CardKeeper {
     return answer;
   }
 
-  /** Starts a new process from the saved state, and tells the user what that costs. */
+  /** Starts a new process from the saved state, and tells the user what was lost. */
   replace(why: string): void {
     const lost = this.held === '' ? 'All variables were saved' : `Lost with it: ${this.held}`;
     this.note(`the kernel's process was replaced, because ${why}. ${lost}.`);

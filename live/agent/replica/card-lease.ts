@@ -10,12 +10,12 @@ import type { CellRun } from '../kernel/runtime.ts';
 import type { CardKeeper, KeeperOf } from './card-keeper.ts';
 import type { Ticks } from './ticks.ts';
 
-export interface LeaseOf extends Omit<KeeperOf, 'changes'> {
+export interface LeaseOf extends Omit<KeeperOf, 'changes' | 'verifier'> {
   readonly keeper: CardKeeper;
   readonly ticks: Ticks;
 }
 
-/** Why a cell does not run here now. `gpus`: it needs so many, which is more than it was given. */
+/** Why a cell cannot run here now. `gpus`: how many it needs, if it was given too few. */
 export type NoLease =
   | { readonly type: 'yield'; readonly gpus?: number }
   | { readonly type: 'abort'; readonly reason: 'rejected'; readonly message: string };
@@ -25,14 +25,14 @@ const MB = 2 ** 20;
 const YIELD: NoLease = { type: 'yield' };
 const RETRY_MS = 100;
 
-/** The cards of one cell: takes them, and brings the kernel's process and variables onto them. */
+/** One cell's GPU lease: acquires the GPUs, and moves the process and its variables onto them. */
 export class CardLease {
   readonly #of: LeaseOf;
   readonly #start: StartEntry;
   readonly #submit: SubmitEntry;
   #devices: readonly number[] | undefined;
   #isOver = false;
-  /** it uses the cards of its process without a lease */
+  /** The cell uses variables on the process's GPUs without leasing them. */
   #borrows = false;
   #preparing: Promise<unknown> | undefined;
 
@@ -61,7 +61,7 @@ export class CardLease {
     return preparing;
   }
 
-  /** Cards that variables are being loaded onto stay leased until that has ended. */
+  /** Releases the GPUs, but not before any load of variables onto them has ended. */
   release(): void {
     this.#isOver = true;
     const release = (): void => this.#of.devices.release(this.#start.cell);
@@ -69,13 +69,13 @@ export class CardLease {
     else void this.#preparing.then(release);
   }
 
-  /** A process in which CUDA has started can only have these cards again. */
+  /** Binds the process to these GPUs if CUDA has started in it, since it then cannot use others. */
   bind(): void {
     const { process, devices } = this.#of;
     if (['on', 'broken'].includes(process.cuda.state)) devices.bind(this.#devices ?? []);
   }
 
-  /** What the helper is told with the cell. */
+  /** The GPU parameters that the helper gets with the cell. */
   forCell(): Pick<CellRun, 'devices' | 'cards'> {
     const { devices, keeper, limits, table } = this.#of;
     const { devices: shown, ...spare } = devices.shown(this.#devices ?? []);
@@ -88,7 +88,7 @@ export class CardLease {
     return { devices: shown, cards: { ...spare, ...later, copyBytes, saveAfterMs, notes } };
   }
 
-  /** A cell that reaches variables on more cards than it has must ask for more. */
+  /** Yields a cell that uses variables on more GPUs than it was given, so that it gets more. */
   async #lacksCards(): Promise<NoLease | undefined> {
     const { process, devices } = this.#of;
     const [booked, kept] = [this.#start.devices.length, devices.kept()];
@@ -108,7 +108,7 @@ export class CardLease {
     const { gpuMillis, vramMb } = needOf(this.#submit, booked.length, table.log.meta);
     const asked = { shared: gpuMillis < MILLIS_A_GPU, vramMb: vramMb / Math.max(1, booked.length) };
     const from = now();
-    // Their last cell's end may be on its way to this host still.
+    // Wait a little: the END of the previous cell on these GPUs may not have reached this host.
     let until = from + limits.devicesMs;
     while (!this.#isOver) {
       if (this.#of.keeper.work !== undefined) await this.#of.keeper.work;
@@ -131,10 +131,10 @@ export class CardLease {
     return YIELD;
   }
 
-  /** The process is bound to other cards than the cell can have. */
+  /** Replaces a process that is bound to other GPUs than the cell's, or refuses the cell. */
   async #rebuild(): Promise<NoLease | undefined> {
     const { keeper, process, devices } = this.#of;
-    await keeper.flush();
+    await keeper.flushAndVerify();
     const own = devices.kept()?.cards.length ?? 0;
     if (this.#isOver) return YIELD;
     if (keeper.held !== '' && own >= this.#start.devices.length) {
@@ -174,7 +174,7 @@ export class CardLease {
     }
     const isDoubtful = process.cuda.state === 'doubtful';
     if (isDoubtful && !(await process.use(async ({ cards }) => cards?.finds(shown)))) {
-      await keeper.flush();
+      await keeper.flushAndVerify();
       if (keeper.held === '') process.restart();
       else
         keeper.note(
@@ -199,14 +199,14 @@ export class CardLease {
       }
       if (now() >= until) break;
       await ticks.wait(RETRY_MS);
-      // A process that has ended is being started anew.
+      // If the process has died, wait for its replacement.
       await process.inStep();
     }
     return false;
   }
 }
 
-/** A cell that was given more GPUs than it asked for has its kernel's share, or whole ones. */
+/** A cell that got more GPUs than it asked for uses its kernel's usual share, or whole GPUs. */
 function needOf({ need }: SubmitEntry, booked: number, meta: KernelMeta | undefined) {
   if (Math.ceil(need.gpuMillis / MILLIS_A_GPU) >= booked) return need;
   const usual = meta && usualNeed(meta);

@@ -10,7 +10,7 @@ import { Suspension } from './suspension.ts';
 
 export type CellOf = LeaseOf;
 
-/** What is to become of a cell, as its executor sees it; its log decides. */
+/** The outcome that the executor proposes for a cell. The log has the final say. */
 export type Outcome =
   | {
       readonly type: 'end';
@@ -18,20 +18,20 @@ export type Outcome =
       readonly prepareMs: number;
       readonly cards?: CardWork | undefined;
     }
-  /** it has not begun: it may run elsewhere */
+  /** The cell has not begun, so it may run elsewhere. */
   | { readonly type: 'yield'; readonly gpus?: number }
   | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };
 
-/** Asked for, to see what becomes of it: the cell is yielded, or its process ends. */
+/** An injected fault: yields the cell, or kills its process. */
 export type CellFault = 'yield' | 'fail';
 
-/** Processes that may end while one cell takes its cards. */
+/** Retries if the process dies while a cell acquires its GPUs. */
 const MOST_TRIES = 3;
 const YIELD: Outcome = { type: 'yield' };
 
 /**
- * Runs one cell that was started on this host: takes its devices, waits for the process to be in
- * step, runs it there, and says what is to become of it.
+ * Runs one cell on this host: waits for the process to be up to date, leases the GPUs, executes the
+ * cell, and produces its Outcome.
  */
 export class CellRunner {
   readonly start: StartEntry;
@@ -41,10 +41,10 @@ export class CellRunner {
   readonly #fence: Fence;
   #phase: 'preparing' | 'running' | 'over' = 'preparing';
   readonly #lease: CardLease;
-  /** of the process that the cell has reached, -1 for none */
+  /** Generation of the process that received the cell, or -1. */
   #generation = -1;
   #ranAt = 0;
-  /** its code has ended, and its result waits for the end of a suspension */
+  /** The cell's code has ended. Its result may be waiting for a suspension to end. */
   #hasResult = false;
   #conclude: (outcome: Outcome) => void = () => undefined;
 
@@ -63,18 +63,23 @@ export class CellRunner {
     this.#fence = new Fence({ patience: start.patience ?? PATIENCE, marginMs, contactMs });
   }
 
-  /** Whether the process that there is now has run the cell, or a part of it. */
+  /** Whether the current process has run at least part of the cell. */
   get isInProcess(): boolean {
     return this.#generation === this.#of.process.generation;
   }
 
-  /** How long the cell has had the process for itself; undefined while it waits for its cards. */
+  /** Whether the outcome is known. It may not be in the log yet. */
+  get isOver(): boolean {
+    return this.#phase === 'over';
+  }
+
+  /** How long the cell has occupied the process. Undefined while it waits for its GPUs. */
   get blockedMs(): number | undefined {
     if (!this.#lease.isTaken) return undefined;
     return this.#ranAt === 0 ? 0 : this.#of.now() - this.#ranAt;
   }
 
-  /** Never rejects; never resolves once the cell is let go of. */
+  /** Never rejects, and never resolves after `letGo`. */
   run(fault?: CellFault): Promise<Outcome> {
     const outcome = new Promise<Outcome>((resolve) => {
       this.#conclude = resolve;
@@ -95,7 +100,7 @@ export class CellRunner {
   }
 
   /**
-   * The log has decided the cell, or the replica leaves this host. A process that is paused ends.
+   * Call when the log has decided the cell or the replica stops. Does not resume a paused process.
    */
   letGo(): void {
     this.#phase = 'over';
@@ -112,14 +117,14 @@ export class CellRunner {
     this.#conclude(outcome);
   }
 
-  /** A cell can end while its pause is on the way: its process must not stand still after it. */
+  /** A cell can end just as it is being paused, and its process must not stay paused. */
   #stop(): void {
     this.#phase = 'over';
     if (this.#fence.paused) this.#of.process.resume();
     this.#fence.reset();
   }
 
-  /** Ends a cell that has not reached its process. True when it was one. */
+  /** Aborts the cell if it has not reached the process yet, and returns whether it did. */
   interruptEarly(): boolean {
     if (this.#phase !== 'preparing') return false;
     this.giveUp('interrupted', 'The cell was interrupted before it ran.');
@@ -127,15 +132,15 @@ export class CellRunner {
   }
 
   /**
-   * `silentMs`: how long ago those were last heard of who may decide the cell without this host.
-   * A suspended cell does not wait for a gateway that has been silent for long.
+   * `silentMs`: time without contact to those who can abort the cell; see `silenceOf`. A suspended
+   * cell resumes by itself once the gateway has been silent for `resumeAloneMs`.
    */
   tick(silentMs: number, gatewaySilentMs = (): number => 0): void {
     if (this.#phase !== 'running' || this.suspension.isChanging) return;
     const { process, now, limits } = this.#of;
     if (this.suspension.isSuspended) {
       const isAlone = (): boolean => gatewaySilentMs() > limits.resumeAloneMs;
-      // A host that is cut off from those who decide would only pause the cell again.
+      // On an isolated host, the fence would only pause the cell again.
       if (isAlone() && silentMs < limits.resumeAloneMs)
         this.suspension
           .resume(isAlone)
@@ -153,7 +158,7 @@ export class CellRunner {
     }
   }
 
-  /** A process that ends before the cell has reached it costs the cell nothing but time. */
+  /** Retries with a new process if the process dies before it receives the cell. */
   async #run(fails: boolean): Promise<Outcome> {
     const { process, now } = this.#of;
     const from = now();
@@ -210,16 +215,19 @@ export class CellRunner {
     }
   }
 
-  /** A cell that had not begun runs elsewhere, a few times: what its process says may be a lie. */
+  /** Yields a cell that had not begun, but only `maxYields` times: user code can fake that. */
   #lost(error: unknown): Outcome {
     const { process, table, limits } = this.#of;
     if (this.#phase === 'over') return YIELD;
     this.#warn(error, 'a running cell was lost');
-    const { exit, begun } =
+    const { exit, begun, wasRecording } =
       error instanceof ProcessEnded ? error : process.crash((error as Error).message);
     const yields = table.log.open.get(this.start.cell)?.yields ?? 0;
     if (!begun && yields < limits.maxYields) return YIELD;
-    const message = `The kernel process died (${exit}) while this cell ran. ${table.survivors()}`;
+    const when = wasRecording
+      ? "while NotebookOS recorded its variables, not in the cell's own code. Unless memory ran out, please report this as a fault of NotebookOS"
+      : 'while this cell ran';
+    const message = `The kernel process died (${exit}) ${when}. ${table.survivors()}`;
     return { type: 'abort', reason: 'executor-died', message };
   }
 

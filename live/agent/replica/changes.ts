@@ -21,19 +21,19 @@ export interface ChangesOf {
 interface Change {
   readonly n: number;
   readonly delta: Delta;
-  /** of the process that made it: with its end the change is lost */
+  /** Generation of the process that made the change. The change is lost with that process. */
   readonly generation: number;
 }
 
-/** The pause after a failure doubles so often. */
+/** Most doublings of the backoff after failures. */
 const MOST_DOUBLINGS = 6;
-/** Half of the least `blobKeepMs`. */
+/** Half of the minimum of `blobKeepMs`. */
 const SLOW_COPY_MS = 5_000;
 
 /**
- * Changes that no END brings: what timers and threads do between cells, and saves inside one. The
- * process tells each change once, and a STATE can be lost. So each STATE and END holds
- * all earlier changes that the log has not confirmed.
+ * Commits changes outside a cell's END as STATE entries: those of timers and threads between cells,
+ * and saves within a cell. The process reports each change once, and a STATE can be lost, so each
+ * STATE and END includes all earlier unconfirmed changes.
  */
 export class Changes {
   readonly #of: ChangesOf;
@@ -49,24 +49,24 @@ export class Changes {
     this.#of = of;
   }
 
-  /** In no entry that was applied yet. */
+  /** The current process's changes that no applied entry contains yet. */
   #pending(): readonly Change[] {
     const { generation } = this.#of.process;
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.generation === generation);
     return this.#unconfirmed;
   }
 
-  /** The process has changes that no entry has. */
+  /** Whether the process has reported changes that are not in the log. */
   get isAhead(): boolean {
     return this.#pending().length > 0;
   }
 
-  /** Hashes of the files of those changes. */
+  /** Hashes of the blob files of the unconfirmed changes. */
   files(): string[] {
     return filesOf(this.#pending().flatMap(({ delta }) => delta.units)).map(({ hash }) => hash);
   }
 
-  /** `n` of the latest STATE, for an END that makes up for it. */
+  /** `n` of the latest STATE, for an END that supersedes it. */
   get n(): number {
     return this.#n;
   }
@@ -99,16 +99,16 @@ export class Changes {
       });
   }
 
-  /** A widget's message is on its way to the process, where a callback may change variables. */
+  /** Schedules a collection, because a widget message may run a callback that changes variables. */
   expectChange(): void {
     this.#at ??= this.#of.now() + this.#of.limits.collectAfterMs;
   }
 
-  /** Resolves when the log has all that changed since the last cell, and rejects otherwise. */
+  /** Commits all changes since the last cell to the log. Rejects on failure. */
   async collect(flush = false): Promise<void> {
     const { process } = this.#of;
-    const { generation, state } = process;
-    if (state !== 'ready') return;
+    const { generation, isCurrent } = process;
+    if (!isCurrent) return;
     const delta = await process.use((runtime) => runtime.collect(flush));
     if (generation === process.generation) await (delta ? this.#propose(delta) : this.#send());
   }
@@ -139,21 +139,21 @@ export class Changes {
     const whole = pending.map((each) => each.delta).reduce(mergeDeltas);
     const from = now();
     const delta = await table.keep(whole, group.voterHosts);
-    // Between cells, other hosts keep a file that no entry names for `blobKeepMs` only.
+    // Between cells peers keep unreferenced blobs only for `blobKeepMs`, so renew a slow copy.
     if (!table.log.running && now() - from > SLOW_COPY_MS)
       await table.keep(whole, group.voterHosts);
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
   }
 
-  /** Its STATE was applied. False for one of another life. */
+  /** Confirms the changes up to STATE `n`. False if that STATE is not from the current process. */
   confirmed(n: number | undefined): boolean {
     const at = this.#pending().findIndex((each) => each.n === n);
     this.#unconfirmed = this.#unconfirmed.slice(at + 1);
     return at >= 0;
   }
 
-  /** A change together with the earlier changes that the log has not confirmed. */
+  /** Merges the earlier unconfirmed changes into `delta`. */
   complete(delta: Delta): Delta {
     return this.#pending().reduceRight((later, each) => mergeDeltas(each.delta, later), delta);
   }

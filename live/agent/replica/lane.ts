@@ -1,25 +1,28 @@
 import { NbosError } from '../../../core/errors.ts';
 
-/** The process has ended under the work that it was used for. */
+/** The error for work whose process has ended. */
 export class ProcessEnded extends NbosError {
   readonly exit: string;
-  /** the cell that it had may have run */
+  /** The process's cell may have run. */
   readonly begun: boolean;
+  /** The process died in the helper, not in the user's code. */
+  readonly wasRecording: boolean;
 
-  constructor(kernel: string, exit: string, begun: boolean) {
+  constructor(kernel: string, exit: string, begun: boolean, wasRecording = false) {
     super('kernel-died', `the process of kernel ${kernel} has ended: ${exit}`);
     this.exit = exit;
     this.begun = begun;
+    this.wasRecording = wasRecording;
   }
 }
 
-/** Work that has one process for itself, in the order asked, until the process ends. */
+/** A FIFO queue of work that needs exclusive use of one process. */
 export class Lane {
   readonly #users = new Set<(ended: ProcessEnded) => void>();
   #last: Promise<unknown> = Promise.resolve();
   #ended: ProcessEnded | undefined;
 
-  /** Rejects ProcessEnded as soon as the process ends, whatever the work does. */
+  /** Queues `work`. Rejects ProcessEnded as soon as the process ends, even if `work` is pending. */
   use<Result>(work: () => Promise<Result>): Promise<Result> {
     const result = this.#last.then(() => {
       if (this.#ended !== undefined) throw this.#ended;

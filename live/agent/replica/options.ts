@@ -14,13 +14,23 @@ const KERNEL = {
   ],
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
+  verifyMs: [
+    300_000,
+    'timeout of verifying variables in another process, plus 1 s per 10 MB; 0: no verification',
+    OR_ZERO,
+  ],
+  verifyIdleMs: [
+    60_000,
+    'idle time after which a temporary process verifies a kernel that has no loaded standby',
+  ],
   spareModules: [
     2_000,
     'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
     OR_ZERO,
   ],
-  maxStarts: [5, 'most consecutive failed starts of a process'],
+  maxStarts: [5, 'consecutive failed starts after which a replica counts as failed'],
   restartMs: [250, 'backoff before restarting a process; doubles each time'],
+  mostRestartMs: [300_000, 'longest backoff before restarting a process'],
   healthyMs: [10_000, 'uptime after which a process counts as started successfully'],
   entryBytes: [
     1_048_576,
@@ -50,7 +60,7 @@ const KERNEL = {
     'GPU state that is saved within this time is saved after every cell',
     OR_ZERO,
   ],
-  // A process that ends says itself whether its cell had begun, and user code may lie.
+  // Limited because the process itself reports whether a cell had begun, and user code may lie.
   maxYields: [2, 'yields after which a cell counts as started'],
 } as const;
 
@@ -68,7 +78,7 @@ export interface Numbered {
   readonly message: JupyterMessage;
 }
 
-/** Outputs of one kernel on this host: numbered, and kept until nobody asks for them again. */
+/** Numbers and buffers one kernel's outputs; see KernelOutputs. */
 export interface ReplicaOutputs {
   readonly next: number;
   readonly first: number;
@@ -82,9 +92,7 @@ export interface ReplicaOutputs {
   close(): Promise<void>;
 }
 
-/**
- * What one replica is made with: its agent's parts, and its own of the clock and outputs.
- */
+/** A replica's dependencies: those from its agent, plus its own clock and outputs. */
 export interface ReplicaOptions extends Omit<ReplicaParts, 'log' | 'outputs'> {
   readonly log: Logger;
   readonly outputs: ReplicaOutputs;

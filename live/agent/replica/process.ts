@@ -18,39 +18,39 @@ import { type FailedUnit, ProcessUnits } from './units.ts';
 
 export interface ProcessOf {
   readonly kernel: string;
-  /** the state that the process is to have */
+  /** The state that the process should have. */
   readonly table: KernelTable;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
-  /** A process that is not started; the `first` one may have been started ahead. */
+  /** Creates a runtime without starting it. The `first` one may use a prewarmed process. */
   make(first: boolean, events: KernelEvents): KernelRuntime;
   /** Resolves once the files of these units are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
   tell(event: ProcessEvent): void;
 }
 
-/** What happens to a kernel's process by itself. */
+/** Events that a KernelProcess reports to its replica. */
 export type ProcessEvent =
   | { type: 'message'; channel: ClientChannel | 'iopub'; message: JupyterMessage }
   /** the user asked for a save inside a cell */
   | { type: 'saved'; delta: Delta }
-  /** in step with the table for the first time since its start */
+  /** The process is usable for the first time since its start. */
   | { type: 'ready' }
-  /** another one is started */
+  /** The process has died, and a replacement will be started. */
   | { type: 'died'; exit: string }
-  /** so often that no other one is started */
+  /** Starting has failed `maxStarts` times in a row. Retries continue with backoff. */
   | { type: 'failed'; error: NbosError };
 
 export type ClientChannel = 'shell' | 'control' | 'stdin';
 
-/** The cards of a cell that is about to run. */
+/** The leased GPUs of a cell that is about to run. */
 export interface Lent extends ShownDevices {
-  /** Lets this process use them. */
+  /** Lets the process with this pid open the GPUs. */
   open(pid: number): Promise<void>;
 }
 
-/** How long a standby lets changes gather: each take-over costs the cells beside it time. */
+/** How long a standby batches changes. Each load takes CPU time from cells on the same host. */
 const STANDBY_MS = 200;
 
 /** One process, from its start to its end. */
@@ -72,18 +72,20 @@ interface Loading {
 }
 
 /**
- * The kernel's process on this host: kept running, and kept in step with the table of state, of
- * which it is a cache. Changed units are taken over in the agent's ticks, the newest versions only,
- * or at once when a cell is about to run here.
+ * Keeps a kernel's process on this host running and in sync with the state table, of which it is a
+ * cache. Only the newest version of each changed unit is loaded: on the agent's ticks, or at once
+ * when a cell is about to run here.
  */
 export class KernelProcess {
   readonly #of: ProcessOf;
   #mode: 'running' | 'resting' | 'stopped' = 'resting';
   #life: Life | undefined;
   #lives = 0;
-  /** when the next one is started, undefined while none is to be */
+  /** When to start the next process, if one is scheduled. */
   #restartAt: number | undefined;
-  /** starts in a row that came to nothing */
+  /** Why and when the last process failed. Undefined once a process is up, and while none is wanted. */
+  #failure: { why: string; at: number } | undefined;
+  /** Consecutive failed starts. */
   #failures = 0;
   /** loads in a row that timed out */
   #timeouts = 0;
@@ -93,7 +95,9 @@ export class KernelProcess {
   readonly #spare: Spare;
   #lent: Lent | undefined;
   #oneByOne = false;
-  /** when changes are taken over, 0 for never */
+  /** false until a process was made whose runtime can describe and compare units */
+  canVerify = false;
+  /** When to load pending changes, or 0 if no load is scheduled. */
   #syncAt = 0;
   #waiting: { resolve(): void; reject(error: NbosError): void }[] = [];
   #queued: { channel: ClientChannel; message: JupyterMessage }[] = [];
@@ -103,7 +107,7 @@ export class KernelProcess {
     this.#spare = new Spare(of.table, of.limits);
   }
 
-  /** Another number for each process, 0 while there is none. */
+  /** A number that identifies the current process, or 0 if there is none. */
   get generation(): number {
     return this.#life?.generation ?? 0;
   }
@@ -118,7 +122,14 @@ export class KernelProcess {
     return this.#isBehind ? 'behind' : 'ready';
   }
 
-  /** It is behind on purpose, and can be given a cell all the same. */
+  /** Whether the process has the latest variables, apart from those that need a GPU lease. */
+  get isCurrent(): boolean {
+    const { state } = this;
+    if (state !== 'behind' || this.#life?.isSyncing) return state === 'ready';
+    return this.#units.lacksOnlyWaiting(this.#of.table.log.units);
+  }
+
+  /** Whether the process is a spare that postpones loading. It can still be given a cell. */
   get isSpared(): boolean {
     const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
     return this.state === 'behind' && !isAsked && this.#spare.putsOff(this.#units.imports);
@@ -132,7 +143,15 @@ export class KernelProcess {
     return this.cards?.facts ?? NO_CUDA;
   }
 
-  /** Whether variables are not loaded because they lie on cards. */
+  get rechecks(): readonly string[] {
+    return this.#up?.rechecks ?? [];
+  }
+
+  get hasUntested(): boolean {
+    return this.#up?.hasUntested ?? false;
+  }
+
+  /** Whether some variables are not loaded because they need GPUs. */
   get hasWaiting(): boolean {
     return this.#units.hasWaiting;
   }
@@ -142,16 +161,21 @@ export class KernelProcess {
     return Promise.allSettled([this.#ending, this.#killed]);
   }
 
-  /** What is loaded from now on, in this process or the next, may use these cards. */
+  /** Sets the GPUs that later loads may use, in this process or the next. */
   lend(lent: Lent | undefined): void {
     this.#lent = lent;
     if (lent !== undefined) this.#units.retryWaiting();
   }
 
-  /** What the process is doing while a load takes long, for people; '' otherwise. */
+  /** Text for users on what the process is doing during a slow load, or ''. */
   get slowLoad(): string {
     const watch = this.#life?.loading?.watch;
     return watch?.isSlow ? watch.activity : '';
+  }
+
+  /** Why there is no process, once a second attempt has failed too; '' otherwise. */
+  get startFailure(): string {
+    return this.#failures > 1 ? (this.#failure?.why ?? '') : '';
   }
 
   /** Units that this process could not load. */
@@ -164,7 +188,7 @@ export class KernelProcess {
     return this.#units.isBehind(units, revision);
   }
 
-  /** With a process that was started ahead for it, where there is one. */
+  /** Starts the process, using a prewarmed one if available. */
   start(): void {
     if (this.#life !== undefined) return;
     this.#failures = 0;
@@ -184,6 +208,7 @@ export class KernelProcess {
       saved: (delta) => mine() && tell({ type: 'saved', delta }),
       died: (exit) => mine() && this.crash(exit),
     });
+    this.canVerify = runtime.compare !== undefined;
     this.#life = {
       generation,
       runtime,
@@ -202,25 +227,29 @@ export class KernelProcess {
 
   #started(life: Life): void {
     life.isUp = true;
+    this.#failure = undefined;
     const queued = this.#queued;
     this.#queued = [];
     for (const { channel, message } of queued) life.runtime.send(channel, message);
     this.#sync();
   }
 
-  /** Lets go of a process that is of no use, and starts another one. */
+  /** Kills an unusable process and starts another. */
   #giveUp(error: unknown, why: string): void {
     this.#warn(error, 'a kernel process is given up');
     this.#discard(why);
     this.#again(why);
   }
 
-  /** The process has died, or is ended as if it had. Says what became of the cell that it had. */
+  /**
+   * Handles the process's death, or kills it as if it had died. The result tells if its cell began.
+   */
   crash(exit: string): ProcessEnded {
     const life = this.#life;
     if (life === undefined) return new ProcessEnded(this.#of.kernel, exit, true);
     const { log, kernel, limits, now, tell } = this.#of;
-    log.warn({ kernel, exit }, DEATH_LOGGED);
+    const { diedRecording } = life.runtime;
+    log.warn({ kernel, exit, ...(diedRecording && { diedRecording }) }, DEATH_LOGGED);
     this.#blame(life, exit);
     const ended = this.#discard(exit);
     if (life.isUp) tell({ type: 'died', exit });
@@ -229,11 +258,14 @@ export class KernelProcess {
     return ended;
   }
 
-  /** Starts another one: at once the first time, later ones with growing waits, then no more. */
+  /** Schedules a restart: at once after the first failure, then with exponential backoff. */
   #again(why: string): void {
     if (this.#mode !== 'running' || this.#restartAt !== undefined) return;
     const { kernel, limits, now, tell } = this.#of;
     const failures = this.#failures++;
+    const waitMs = failures === 0 ? 0 : this.#backoffMs(failures);
+    this.#failure = { why, at: now() };
+    this.#restartAt = now() + waitMs;
     if (failures >= limits.maxStarts) {
       const error = new NbosError(
         'kernel-failed',
@@ -241,15 +273,27 @@ export class KernelProcess {
         "Look into the kernel's log with `nbos logs`.",
       );
       this.#settle(error);
-      tell({ type: 'failed', error });
-      return;
+      if (failures === limits.maxStarts) tell({ type: 'failed', error });
     }
-    const waitMs = failures === 0 ? 0 : limits.restartMs * 2 ** (failures - 1);
-    this.#restartAt = now() + waitMs;
     if (waitMs === 0) queueMicrotask(() => this.#restartAt !== undefined && this.#begin(false));
   }
 
-  /** Lets go of the process, and sees that it ends. */
+  #backoffMs(failures: number): number {
+    const { restartMs, mostRestartMs } = this.#of.limits;
+    return Math.min(mostRestartMs, restartMs * 2 ** (failures - 1));
+  }
+
+  /**
+   * For a waiting cell: raises the priority, and caps the backoff at that of `maxStarts` failures.
+   */
+  hurry(): void {
+    this.prioritize();
+    if (this.#restartAt === undefined || this.#failure === undefined) return;
+    const soon = this.#failure.at + this.#backoffMs(this.#of.limits.maxStarts);
+    this.#restartAt = Math.min(this.#restartAt, soon);
+  }
+
+  /** Detaches the process and kills it in the background. */
   #discard(exit: string): ProcessEnded {
     const runtime = this.#life?.runtime;
     const ended = this.#leave(exit);
@@ -262,7 +306,8 @@ export class KernelProcess {
 
   #leave(exit: string): ProcessEnded {
     const life = this.#life;
-    const ended = new ProcessEnded(this.#of.kernel, exit, life?.runtime.begun ?? true);
+    const { begun = true, diedRecording } = life?.runtime ?? {};
+    const ended = new ProcessEnded(this.#of.kernel, exit, begun, diedRecording);
     this.#life = undefined;
     life?.lane.end(ended);
     return ended;
@@ -285,30 +330,40 @@ export class KernelProcess {
     else if (this.#syncAt > 0 && now >= this.#syncAt) this.#sync();
   }
 
-  /** The table changed by another's doing: taken over soon, with what changes until then. */
+  /** Schedules loading changes that this process did not make, batched over `waitMs`. */
   changed(waitMs = STANDBY_MS): void {
     if (waitMs === 0) this.#sync();
     else if (this.#syncAt === 0) this.#syncAt = this.#of.now() + waitMs;
   }
 
-  /** The table changed by what this process did itself. */
+  /** Records a change that this process made itself, and so need not load. */
   took(delta: Delta): void {
     this.#units.took(delta);
   }
 
-  /** Resolves once the process has the table as it is. Rejects `kernel-failed`, `kernel-died`. */
+  /** Resolves once the process matches the table. Rejects `kernel-failed`, `kernel-died`. */
   inStep(): Promise<void> {
     if (this.state === 'ready') return Promise.resolve();
     const done = new Promise<void>((resolve, reject) => {
       this.#waiting.push({ resolve, reject });
     });
     if (this.#mode === 'resting') this.start();
-    else if (this.#life === undefined && this.#restartAt === undefined) this.restart();
+    else if (this.#life === undefined && this.#failures > this.#of.limits.maxStarts) this.restart();
     else this.#sync();
     return done;
   }
 
-  /** Work that needs the process for itself, in the order asked. Rejects ProcessEnded. */
+  /** Loads the table, and returns fingerprints of the first units of `ids`. */
+  async describe(ids: readonly string[]): Promise<string | undefined> {
+    await this.inStep();
+    return this.use(async (runtime) => {
+      const waiting = this.#units.waitingIn(this.#of.table.log.units);
+      const needed = waiting.filter(({ id, kind }) => kind === 'definition' || ids.includes(id));
+      return runtime.describe?.(ids, needed);
+    });
+  }
+
+  /** Queues work that needs exclusive use of the process. Rejects ProcessEnded. */
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     const life = this.#life;
     if (life !== undefined) return life.lane.use(() => work(life.runtime));
@@ -361,13 +416,13 @@ export class KernelProcess {
     });
     if (life !== this.#life) return;
     life.loading = undefined;
-    // Upgraded packages that it has loaded would mix with their new files.
+    // Imported packages were upgraded, and their old modules would mix with the new files.
     if (result.outdated?.length) return this.restart();
     this.#units.took({ units: taken, dropped });
     this.#units.note(result);
   }
 
-  /** State that cannot be had yet is asked for again; else a fresh process is tried. */
+  /** Retries later if blobs were unavailable. If the load itself failed, replaces the process. */
   #takeOverFailed(life: Life, error: unknown): void {
     if (life.loading === undefined) {
       this.#warn(error, 'state cannot be had yet');
@@ -400,7 +455,7 @@ export class KernelProcess {
     this.#giveUp(new NbosError('kernel-timeout', why), why);
   }
 
-  /** What ended a process while it was loaded is found by loading one at a time, and left out. */
+  /** After a crash during a load, loads units one at a time to find and quarantine the cause. */
   #blame({ loading }: Life, message: string): void {
     if (!loading?.units.length) return;
     if (this.#oneByOne) this.#units.shun(loading.units, message);
@@ -468,22 +523,23 @@ export class KernelProcess {
     this.#spare.is = is;
   }
 
-  /** Ends the process and starts no other before it is asked to. Asked twice, it ends once. */
+  /** Ends the process, and starts no other until one is requested. Idempotent. */
   rest(): Promise<void> {
     if (this.#mode === 'running') this.#mode = 'resting';
     this.#restartAt = undefined;
+    this.#failure = undefined;
     this.#syncAt = 0;
     this.#queued = [];
     this.#units.retryPutOff();
-    // Asked, not killed: files that its user has left open are written.
+    // Shut down gracefully, so that files the user left open are flushed.
     if (this.#life !== undefined) this.#ending = this.#end(false);
     return this.#ending;
   }
 
-  /** Ends the process for good; `now` without asking it. */
+  /** Ends the process permanently. `now` kills it without a graceful shutdown. */
   async stop(now: boolean): Promise<void> {
     this.#mode = 'stopped';
-    await Promise.all([this.#ending, this.#end(now)]);
+    await Promise.all([this.#ending, this.#killed, this.#end(now)]);
   }
 
   async #end(now: boolean): Promise<void> {

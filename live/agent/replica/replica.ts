@@ -4,17 +4,20 @@ import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.
 import { inBackground } from '../../background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { filesOf, heldBy, lagOf } from '../../log/delta.ts';
-import type { AbortEntry, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
+import { filesOf } from '../../log/delta.ts';
+import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
+import { heldBy, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type {
   AgentFault,
+  DescribeRequest,
   KernelPosition,
   KernelReport,
   MemberAddress,
   ResumeAnswer,
   SaveAnswer,
+  StateReport,
   SuspendAnswer,
 } from '../../wire/messages.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
@@ -28,22 +31,23 @@ import { Decider } from './decider.ts';
 import { silenceOf } from './fence.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
-import { type ClientChannel, KernelProcess, type ProcessEvent } from './process.ts';
+import { type ClientChannel, KernelProcess, type ProcessEvent, type ProcessOf } from './process.ts';
 import { Reporter } from './report.ts';
 import { ReplicaSaving } from './saving.ts';
 import { KernelTable } from './state-table.ts';
 import { Teller } from './teller.ts';
 import { Ticks } from './ticks.ts';
+import { Verifier } from './verifier.ts';
 
-/** What stops a log is told by these codes, anything else as `replica-stopped`. */
+/** Log failures that are reported under their own code. Others become `replica-stopped`. */
 const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-version'];
 /** Time enough for a replica whose process is ready to begin a cell. */
 const HURRY_AFTER_MS = 1_000;
 
 /**
- * One kernel on this host: joins its Raft group with its table of state, its process, and the cell
- * that runs here. Whatever is applied comes in the order of the log; what the process does comes
- * back as entries.
+ * One kernel on this host: connects its Raft group, its state table, its process and the running
+ * cell. Committed entries are applied in log order, and the process's results are proposed as new
+ * entries.
  */
 export class KernelReplica implements Replica, GroupMachine {
   readonly kernel: string;
@@ -54,6 +58,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #group: Group;
   readonly #outputs: OutputGate;
   readonly #changes: Changes;
+  readonly #verifier: Verifier;
   readonly #keeper: CardKeeper;
   readonly #decider: Decider;
   readonly #saving: ReplicaSaving;
@@ -77,14 +82,16 @@ export class KernelReplica implements Replica, GroupMachine {
     this.kernel = kernel;
     this.#meta = found.identity.meta;
     const table = new KernelTable({ ...limits, kernel, blobs });
+    const ensure: ProcessOf['ensure'] = (units) =>
+      blobs.ensure(kernel, filesOf(units), this.#group.hosts);
+    const loading = { kernel, table, limits, log, now, ensure };
     const process: KernelProcess = new KernelProcess({
-      ...{ kernel, table, limits, log, now },
+      ...loading,
       make: (first, events) => {
         devices.unbind(process.ended);
         const niced = options.niced && !this.#isExecutor;
         return options.makeRuntime(table.log.meta ?? this.#meta, niced, first, events);
       },
-      ensure: (units) => blobs.ensure(kernel, filesOf(units), this.#group.hosts),
       tell: (event) => this.#hear(event),
     });
     const group = new Group({ ...options, limits: limits.group }, this, found);
@@ -97,15 +104,29 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#ticks = ticks;
     this.#outputs = new OutputGate({ ...options, member: group.member });
     this.#changes = new Changes(of);
-    this.#keeper = new CardKeeper({ ...of, devices, changes: this.#changes });
+    const verifier = new Verifier({
+      ...of,
+      peers,
+      changes: this.#changes,
+      cellPhase: () => (!this.#cell ? 'none' : this.#cell.isInProcess ? 'running' : 'preparing'),
+      makeTemporary: (niced) =>
+        new KernelProcess({
+          ...loading,
+          make: (_, events) => options.makeRuntime(table.log.meta!, niced, false, events, true),
+          tell: () => undefined,
+        }),
+      onChange: () => this.#dead || this.#reporter.tellState(),
+    });
+    this.#verifier = verifier;
+    this.#keeper = new CardKeeper({ ...of, devices, verifier, changes: this.#changes });
     this.#cellOf = { ...of, devices, keeper: this.#keeper };
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
     this.#saving = saving;
-    this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, outputs, tell });
+    this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, verifier, outputs, tell });
   }
 
-  /** The process is not waited for. What is found on a host may rest. */
+  /** Does not wait for the process. A reopened replica starts none if hibernated or visiting. */
   start({ snapshot }: FoundGroup, isNew: boolean): void {
     this.#group.start(snapshot);
     if (isNew || !(this.#meta.visits || this.#options.rests)) this.#process.start();
@@ -148,7 +169,7 @@ export class KernelReplica implements Replica, GroupMachine {
     }
   }
 
-  /** A standby's output goes nowhere, unless it answers clients in the place of the executor. */
+  /** A standby's output is dropped, unless it is answering clients in place of the executor. */
   #fromKernel(channel: ClientChannel | 'iopub', message: JupyterMessage): void {
     const { kernel, member } = this;
     if (channel !== 'iopub')
@@ -184,7 +205,8 @@ export class KernelReplica implements Replica, GroupMachine {
         this.#onDecided(entry);
         break;
       case 'state':
-        if (this.#isExecutor && this.#changes.confirmed(entry.n)) this.#process.took(entry.delta);
+        if (this.#isExecutor && this.#changes.confirmed(entry.n))
+          this.#recorded(entry.delta, this.#cell?.isInProcess === true);
         else this.#process.changed(0);
         this.#reporter.tellState();
         break;
@@ -195,12 +217,20 @@ export class KernelReplica implements Replica, GroupMachine {
     }
   }
 
+  #recorded(delta: Delta, hasRun: boolean, rechecks: readonly string[] = []): void {
+    this.#process.took(delta);
+    // Without a cell or a client's message, the process has only re-pickled what it loaded.
+    if (hasRun || this.#addressed || this.#verifier.hasOriginals)
+      this.#verifier.recorded(delta, rechecks);
+  }
+
   #onStart(index: number, former: number): void {
     const { start, submit } = this.#log.running!;
     const { executor, firstOutput = 0 } = start!;
     this.#addressed = false;
     if (executor !== this.member) {
-      // What lives on in a former executor's process is of no kernel any more.
+      this.#verifier.forget();
+      // A former executor's threads, unsaved changes and GPU state are obsolete, so restart it.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
       const hasCards = this.#options.devices.kept() !== undefined;
       if (hasCards || (former === this.member && lives)) this.#process.restart();
@@ -211,8 +241,10 @@ export class KernelReplica implements Replica, GroupMachine {
       return;
     }
     if (former !== this.member) this.#reporter.tellAnew();
+    // The gateway must know that this agent verifies before it hears of the cell's end.
+    if (this.#verifier.status !== undefined) this.#reporter.tellState();
     this.#options.outputs.advanceTo(firstOutput);
-    // A START from before this host opened the log may have run in its former life.
+    // A START from before the log was reopened may already have run, and must not run twice.
     if (index <= this.#group.lastAtOpen) return;
     this.#outputs.begin(start!, submit);
     const cell = new CellRunner(this.#cellOf, start!, submit);
@@ -238,7 +270,7 @@ export class KernelReplica implements Replica, GroupMachine {
       else this.#process.changed();
       return;
     }
-    if (cell?.isInProcess) this.#process.took(entry.delta);
+    if (cell?.isInProcess) this.#recorded(entry.delta, true, this.#process.rechecks);
     else this.#process.changed();
     if (cell !== undefined) this.#changes.afterCell(entry.n ?? 0);
     if (cell?.isInProcess) this.#keeper.afterCell(entry.timings);
@@ -247,6 +279,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   #startOver(): void {
     this.#letGo();
+    this.#verifier.forget();
     this.#process.restart();
     this.#reporter.tellState(0);
   }
@@ -263,12 +296,13 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#process.changed();
   }
 
-  /** The others went on without this member: what its process did alone is not the kernel's. */
+  /** After a snapshot from the leader, discards what the process did that is not in the log. */
   #leaveBehind({ executor, pinned, resets }: KernelLog): void {
     const cell = this.#cell;
     const lost = cell !== undefined && !this.#table.isInForce(cell.start);
     if (lost) this.#letGo();
     const demoted = executor === this.member && !this.#isExecutor;
+    if (demoted) this.#verifier.forget();
     const differs = this.#changes.isAhead || (demoted && pinned.length > 0);
     if (this.#log.resets !== resets) this.#startOver();
     else if ((lost && cell.isInProcess) || (differs && this.#cell === undefined))
@@ -292,6 +326,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const code = LOG_FAILURES.includes(own) ? own : 'replica-stopped';
     const { kernel, member } = this;
     this.#options.tell({ t: 'replica-failed', kernel, member, code, message });
+    this.#inBackground('a temporary process did not end', this.#verifier.stop());
     this.#cell?.giveUp('executor-died', `The log on this host failed: ${message}.`);
     this.#inBackground('a kernel process did not end', this.#process.stop(true));
   }
@@ -316,19 +351,20 @@ export class KernelReplica implements Replica, GroupMachine {
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
     this.#changes.tick(isIdle && this.#isExecutor);
+    this.#verifier.tick();
     this.#saving.tick();
   }
 
-  /** A cell that no replica begins may be waiting for this process: it must not start last. */
+  /** A cell that no replica has started may be waiting for this process, so speed up its start. */
   #hurryForCells(): void {
     const { open, running } = this.#log;
     const now = this.#options.now();
     if (open.size === 0 || running !== undefined) this.#noneWaitedAt = now;
     else if (now - this.#noneWaitedAt > HURRY_AFTER_MS && this.#process.state !== 'ready')
-      this.#process.prioritize();
+      this.#process.hurry();
   }
 
-  /** The process may use devices that are none of its own. */
+  /** Restarts or kills the process if it uses GPUs without a lease. */
   #watchDevices(): void {
     const claim = this.#options.devices.watch(this.#process.pid, this.#options.now());
     if (claim === undefined) return;
@@ -404,7 +440,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const keeps = this.#isExecutor && !this.#meta.visits;
     if (keeps && this.#cell === undefined) {
       const { nextAttempt } = this.#log;
-      await this.#collectLast().catch((error: unknown) => {
+      await (force ? this.#flush(false) : this.#collectLast()).catch((error: unknown) => {
         if (!force) throw error;
         this.#options.log.warn({ kernel: this.kernel, err: error }, 'a process ends regardless');
       });
@@ -419,15 +455,27 @@ export class KernelReplica implements Replica, GroupMachine {
   /** Rejects when the process holds something that the log does not have. */
   async #collectLast(): Promise<void> {
     const before = heldBy(this.#log);
-    await this.flush();
-    const held = heldBy(this.#log);
-    if (before === '' && held !== '')
+    await this.#flush(true);
+    const held = heldBy(this.#log) || this.#verifier.problem;
+    if ((before === '' && held !== '') || this.#verifier.status === 'failed')
       throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${held}`);
   }
 
-  async flush(): Promise<void> {
+  async flush(): Promise<StateReport> {
+    // Another replica may have told the gateway of the cell's end first.
+    while (this.#cell?.isOver) await this.#ticks.wait(0);
+    await this.#flush(true);
+    return this.#reporter.state();
+  }
+
+  async #flush(verifies: boolean): Promise<void> {
     await this.#keeper.work;
-    if (this.#isExecutor && this.#cell === undefined) await this.#keeper.flush();
+    if (!this.#isExecutor || this.#cell !== undefined) return;
+    await (verifies ? this.#keeper.flushAndVerify() : this.#keeper.flush());
+  }
+
+  describe(request: DescribeRequest): Promise<string | undefined> {
+    return this.#verifier.describe(request);
   }
 
   save(): Promise<SaveAnswer> {
@@ -449,11 +497,12 @@ export class KernelReplica implements Replica, GroupMachine {
     return { ...this.#reporter.report(), ...this.#kept() };
   }
 
-  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended'> {
+  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended' | 'suspendedMs'> {
     const kept = this.#options.devices.kept();
     return {
       ...(kept && { kept }),
       ...(this.#cell?.suspension.isSuspended && { isSuspended: true }),
+      ...(this.#cell && { suspendedMs: this.#cell.suspension.totalMs }),
     };
   }
 
@@ -474,18 +523,18 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#letGo();
     const stopped = this.#group.stop().then(() => this.#process.stop(how === 'leave' || isPaused));
     devices.forget(stopped);
-    await stopped;
+    await Promise.all([stopped, this.#verifier.stop()]);
     await outputs.close();
     if (how === 'leave') return;
     await store.remove(this.kernel);
     await blobs.remove(this.kernel);
   }
 
-  /** The other hosts may be ending too, so the wait for them is limited. */
+  /** The other hosts may be shutting down too, so the flush has a timeout. */
   async #flushLast(): Promise<void> {
     const { log, limits } = this.#options;
     const late = sleep(limits.gpuParkMs, undefined, { ref: false });
-    await Promise.race([this.flush(), late]).catch((error: unknown) =>
+    await Promise.race([this.#flush(false), late]).catch((error: unknown) =>
       log.warn({ kernel: this.kernel, err: error }, 'the last cells were not saved'),
     );
   }

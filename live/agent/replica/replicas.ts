@@ -34,34 +34,34 @@ export interface ReplicasOf {
   room: Room;
 }
 
-/** A replica that is to come to this host, or to go. */
+/** A queued request to start (`comes`) or stop a replica. */
 interface Asked {
   readonly member: number;
   readonly comes: boolean;
 }
 
-/** What is wrong with a log that no second try mends. */
+/** Log errors that a retry cannot fix. */
 const LASTING = ['log-corrupt', 'format-version'];
-/** A beat in so many says all positions, the others those that changed. */
+/** Every Nth heartbeat carries all positions. The others carry only those that changed. */
 const WHOLE_EVERY_BEATS = 20;
 
-/** The replicas on this host, by kernel; comings and goings of one kernel one after the other. */
+/** The replicas on this host, by kernel. Starts and stops of one kernel run one at a time. */
 export class Replicas {
   readonly #of: ReplicasOf;
   readonly #replicas = new Map<string, Replica>();
   /** kernels whose log is here and cannot be used, with the reason */
   readonly #unusable = new Map<string, NbosError>();
-  /** that stopped by themselves: what they had is in the store */
+  /** Kernels whose replica stopped after a failure, and is to be reopened from its log. */
   readonly #stopped = new Set<string>();
   /** kernels whose removal has failed: deleting a log is a write, which a full disk refuses */
   readonly #unremoved = new Set<string>();
   readonly #work = new TurnsByKey<string>();
-  /** comings and goings that wait for their turn, by kernel, in order */
+  /** Queued starts and stops, by kernel. */
   readonly #asked = new Map<string, Asked[]>();
-  /** process started ahead that a kernel's next first one is taken from */
+  /** The prewarmed process to use for each kernel's next start. */
   readonly #pooled = new Map<string, string>();
   readonly #told = new Map<string, string>();
-  /** last cell of a kernel whose reply has left the gateway */
+  /** By kernel, the log index up to which the gateway has sent the cells' replies. */
   readonly #replied = new Map<string, number>();
   readonly #resting: Resting;
   #beats = 0;
@@ -71,7 +71,7 @@ export class Replicas {
     this.#resting = new Resting(of.options.folder);
   }
 
-  /** Takes up all kernels that the store has; one that fails does not keep the others. */
+  /** Reopens all kernels with a log on this host. One failure does not affect the others. */
   async recover(): Promise<void> {
     const { store, options } = this.#of;
     const kernels = await store.kernels();
@@ -87,7 +87,7 @@ export class Replicas {
     return this.#replicas.size;
   }
 
-  /** What one replica throws does not keep it from the others. */
+  /** Runs `work` on every replica, and logs errors instead of throwing. */
   each(work: (replica: Replica) => void): void {
     for (const replica of this.#replicas.values())
       try {
@@ -102,7 +102,7 @@ export class Replicas {
     return this.#replicas.get(kernel);
   }
 
-  /** Throws `kernel-unknown`; with `member` also when another one is here. */
+  /** Throws `kernel-unknown` if the kernel, or the given `member` of it, is not here. */
   get(kernel: string, member?: number): Replica {
     const replica = this.#replicas.get(kernel);
     if (replica !== undefined && (member === undefined || replica.member === member))
@@ -110,12 +110,12 @@ export class Replicas {
     throw this.#unusable.get(kernel) ?? this.#unknown(kernel);
   }
 
-  /** Reasons for which logs on this host are not used. */
+  /** The kernels whose log on this host is unusable, with the reason. */
   unusable(): IterableIterator<[string, NbosError]> {
     return this.#unusable.entries();
   }
 
-  /** Resolves once its Raft member exists. Asked twice, it is made once. */
+  /** Starts a replica, and resolves once its Raft member exists. Idempotent. */
   start(request: Extract<GatewayRequest, { t: 'start-replica' }>): Promise<void> {
     const { meta, member, members, joins, wakes, niced, pooled } = request;
     return this.#asTold(meta.kernel, { member, comes: true }, async () => {
@@ -132,7 +132,7 @@ export class Replicas {
     });
   }
 
-  /** Ends its process, the log stays. Nothing happens when another member is here by now. */
+  /** Ends the replica's process and keeps its log. Does nothing if another member is here now. */
   rest(kernel: string, member: number, force = false): Promise<void> {
     return this.#work.run(kernel, async () => {
       const replica = this.#replicas.get(kernel);
@@ -150,7 +150,7 @@ export class Replicas {
   #wake(replica: Replica, pooled: string): void {
     this.#pooled.set(replica.kernel, pooled);
     replica.wake();
-    // The gateway waits to hear of it, also where it runs already.
+    // The gateway is waiting for the position, so resend it even if it is unchanged.
     this.#told.delete(replica.kernel);
   }
 
@@ -167,8 +167,7 @@ export class Replicas {
   }
 
   /**
-   * The kernel goes on from this replica alone, as member `as`; its process starts anew. Asked
-   * again after it was done, nothing happens.
+   * Rebuilds the kernel from this replica alone, as member `as`, with a new process. Idempotent.
    */
   recoverFrom(kernel: string, member: number, as: number): Promise<void> {
     return this.#work.run(kernel, async () => {
@@ -187,8 +186,8 @@ export class Replicas {
   }
 
   /**
-   * The kernel goes on here with what the store has of it. Resolves once its member exists; when
-   * that was not to be, all is as it was.
+   * Restores the kernel on this host from the store, and resolves once its member exists. On
+   * failure, the previous replica is kept.
    */
   restore(request: Extract<GatewayRequest, { t: 'restore-replica' }>): Promise<RestoreAnswer> {
     const { t: _t, pooled, ...beginning } = request;
@@ -221,7 +220,7 @@ export class Replicas {
     });
   }
 
-  /** What the store knows of a kernel that no host has; undefined for nothing. */
+  /** Reads a kernel's metadata from the store. Undefined if the store does not have it. */
   async stored(kernel: string): Promise<StoredKernel | undefined> {
     const saved = await this.#of.options.store?.latestTable(kernel);
     if (saved === undefined || saved.state.meta === null) return undefined;
@@ -229,17 +228,17 @@ export class Replicas {
     return { meta, applied: saved.index, epoch, executor, nextCell, nextAttempt, count };
   }
 
-  /** A replica said that it has stopped. */
+  /** Marks a replica as stopped, for `restartStopped`. */
   failed(kernel: string): void {
     this.#stopped.add(kernel);
   }
 
-  /** How many have stopped that may go on one day. */
+  /** Number of stopped replicas that may be reopened. */
   get stopped(): number {
     return this.#stopped.size;
   }
 
-  /** Makes replicas anew that stopped, and finishes removals, when what stopped them is over. */
+  /** Reopens stopped replicas and retries failed removals. Call once the cause is gone. */
   async restartStopped(): Promise<void> {
     const kernels = [...this.#stopped];
     this.#stopped.clear();
@@ -256,7 +255,7 @@ export class Replicas {
     );
   }
 
-  /** What a gateway without memory needs to go on. */
+  /** Reports from which a restarted gateway rebuilds its state. */
   reports(): KernelReport[] {
     const reports: KernelReport[] = [];
     this.each((replica) => {
@@ -273,14 +272,14 @@ export class Replicas {
     if (replied !== undefined && this.#replicas.has(kernel)) this.#replied.set(kernel, replied);
   }
 
-  /** For a beat: what changed since the last one, from time to time all. */
+  /** The positions for a heartbeat: those that changed, and periodically all. */
   positions(): KernelPosition[] {
     const whole = this.#beats++ % WHOLE_EVERY_BEATS === 0;
     const found: KernelPosition[] = [];
     this.each((replica) => {
       const position = replica.position();
-      const { member, role, applied, process, pid, store } = position;
-      const said = `${member} ${role} ${applied} ${process} ${pid} ${store?.since}`;
+      const { member, role, applied, process, pid, store, startFailure } = position;
+      const said = `${member} ${role} ${applied} ${process} ${pid} ${store?.since} ${startFailure}`;
       if (!whole && this.#told.get(replica.kernel) === said) return;
       this.#told.set(replica.kernel, said);
       found.push(position);
@@ -288,7 +287,7 @@ export class Replicas {
     return found;
   }
 
-  /** Lets go of all; logs and files stay. */
+  /** Stops all replicas, keeping their logs and files. */
   async close(): Promise<void> {
     await this.#work.settled();
     const { log } = this.#of.options;
@@ -336,9 +335,10 @@ export class Replicas {
         },
         log: options.log,
         outputs: join(options.folder, 'outputs', kernel),
-        makeRuntime: (meta, nicedNow, first, events) => {
+        makeRuntime: (meta, nicedNow, first, events, isTemporary) => {
           const taken = first ? (this.#pooled.get(kernel) ?? '') : '';
-          return processes.make({ meta, blobs: directory, niced: nicedNow, events }, taken);
+          const runtime = { meta, blobs: directory, niced: nicedNow, events };
+          return processes.make(runtime, taken, isTemporary);
         },
       },
       fresh,
@@ -378,7 +378,9 @@ export class Replicas {
     }
   }
 
-  /** A start in its turn, unless the same member is to go again, or another to come, by now. */
+  /**
+   * Queues a start or stop. A start rejects if a later request stops it or starts another member.
+   */
   #asTold(kernel: string, asked: Asked, work: () => Promise<void>): Promise<void> {
     const all = this.#asked.get(kernel) ?? [];
     this.#asked.set(kernel, all);
@@ -402,7 +404,7 @@ export class Replicas {
   }
 }
 
-/** Member numbers only grow, so a lower one is asked for by a gateway that is out of date. */
+/** Member ids only increase, so a request for a lower one comes from an outdated gateway. */
 function refuseOlder(here: Replica | undefined, member: number): void {
   if (here === undefined || here.member <= member) return;
   throw new NbosError(

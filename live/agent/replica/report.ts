@@ -1,28 +1,33 @@
 import { unreplicatedWith } from '../../log/delta.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import type { KernelPosition, KernelReport } from '../../wire/messages.ts';
+import { pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import type { KernelPosition, KernelReport, StateReport } from '../../wire/messages.ts';
 import type { Tell } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { ReplicaOutputs } from './options.ts';
 import type { KernelProcess } from './process.ts';
 import type { ReplicaSaving } from './saving.ts';
-import type { KernelTable } from './state-table.ts';
+import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { Verifier } from './verifier.ts';
 
 export interface ReporterOf {
-  /** for a kernel whose log has not come yet */
+  /** Used until the log has its CREATE entry. */
   readonly meta: KernelMeta;
   readonly group: Group;
   readonly table: KernelTable;
   readonly process: KernelProcess;
   readonly saving: ReplicaSaving;
+  readonly verifier: Verifier;
   readonly outputs: ReplicaOutputs;
   readonly tell: Tell;
 }
 
 /** A smaller change in the time of saving is not worth a message after each cell. */
 const SAVED_STEP_MS = 10;
+const MESSAGE_CHARS = 200;
+const FAILURE_CHARS = 600;
 
-/** What the gateway is told of a replica and its kernel. */
+/** Builds a replica's positions and reports for the gateway. */
 export class Reporter {
   readonly #of: ReporterOf;
   #told = '';
@@ -32,16 +37,19 @@ export class Reporter {
     this.#of = of;
   }
 
-  /** Where the replica stands, for the beats of its agent. */
+  /** The replica's status for heartbeats. */
   position(): KernelPosition {
     const { group, process, saving } = this.#of;
     const { kernel, member, node, applied } = group;
     const learner = node.config.learners.includes(member);
     const role = learner ? 'learner' : node.role === 'pre-candidate' ? 'candidate' : node.role;
-    const { pid, slowLoad } = process;
+    const { pid, slowLoad, startFailure } = process;
     const state = process.isSpared ? 'ready' : process.state;
-    const loading = slowLoad === '' ? {} : { loading: slowLoad };
-    return { kernel, member, role, applied, process: state, pid, ...loading, ...saving.standing() };
+    const delay = {
+      ...(slowLoad !== '' && { loading: slowLoad }),
+      ...(startFailure !== '' && { startFailure: startFailure.slice(0, FAILURE_CHARS) }),
+    };
+    return { kernel, member, role, applied, process: state, pid, ...delay, ...saving.standing() };
   }
 
   /** All that the replica knows of its kernel. */
@@ -60,20 +68,20 @@ export class Reporter {
       open: table.log.openCells(),
       decided: [...decided],
       outputs: { first, next, seen },
-      ...this.#state(),
+      ...this.state(),
     };
   }
 
-  /** Another replica has spoken for the kernel: the gateway no longer has what this one told. */
+  /** Forces the next `tellState` to send, because another replica has reported in between. */
   tellAnew(): void {
     this.#told = '';
   }
 
-  /** Tells what became of the kernel's state, when this replica speaks for it and that is new. */
+  /** Sends `kernel-state` if this replica is the executor and the report has changed. */
   tellState(savedMs = this.#toldSavedMs): void {
     const { group, table, tell } = this.#of;
     if (table.log.executor !== group.member) return;
-    const state = this.#state();
+    const state = this.state();
     const now = JSON.stringify(state);
     if (now === this.#told && Math.abs(savedMs - this.#toldSavedMs) < SAVED_STEP_MS) return;
     this.#told = now;
@@ -81,9 +89,23 @@ export class Reporter {
     tell({ t: 'kernel-state', kernel: group.kernel, ...state, savedMs });
   }
 
-  #state(): Pick<KernelReport, 'unreplicated' | 'pinned' | 'stateBytes'> {
-    const { unreplicated, pinned, stateBytes } = this.#of.table.log;
-    const { failed } = this.#of.process;
-    return { unreplicated: unreplicatedWith(unreplicated, failed), pinned, stateBytes };
+  state(): StateReport {
+    const { table, process, verifier } = this.#of;
+    const { unreplicated, stateBytes } = table.log;
+    const { status: verification, problem } = verifier;
+    const pins =
+      problem === ''
+        ? pinFields(table.log)
+        : pinFieldsOf([...pinsOf(table.log), { kind: 'unverified', reason: problem }]);
+    const lost = [...process.failed].find(({ names }) => !names.every(isUnnamed));
+    const name = lost?.names.find((each) => !isUnnamed(each));
+    return {
+      unreplicated: unreplicatedWith(unreplicated, process.failed),
+      ...pins,
+      stateBytes,
+      ...(lost && { unloaded: `${name}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
+      ...(verification && { verification }),
+      ...(process.hasUntested && { hasUntested: true }),
+    };
   }
 }

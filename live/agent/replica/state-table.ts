@@ -1,19 +1,20 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf, inlineBytes, lagOf, withFewerInline } from '../../log/delta.ts';
+import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
 import type { Delta, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
+import { lagOf } from '../../log/pins.ts';
 import { writeWhole } from '../../write-whole.ts';
 import type { Blobs } from '../ports.ts';
 
 export interface TableOf {
   readonly kernel: string;
   readonly blobs: Blobs;
-  /** a change above that has its larger parts moved into files */
+  /** A larger delta has its largest blobs moved to files. */
   readonly entryBytes: number;
-  /** the same of all that the log holds: it is written and read whole */
+  /** The same limit for the whole table, which snapshots write and read in one piece. */
   readonly tableBytes: number;
-  /** a change is refused when the log would hold more even then */
+  /** A delta is refused if the table would still exceed this size. */
   readonly mostTableBytes: number;
 }
 
@@ -36,7 +37,7 @@ export class KernelTable {
     return this.#log;
   }
 
-  /** Goes on from a snapshot, undefined for the beginning; returns the log of before. */
+  /** Restores a snapshot, or the initial state if undefined. Returns the previous log. */
   restore(state: unknown): KernelLog {
     const before = this.#log;
     this.#log = state === undefined ? new KernelLog() : KernelLog.from(state);
@@ -44,13 +45,13 @@ export class KernelTable {
     return before;
   }
 
-  /** Whether the log leaves this attempt at a cell to its executor still. */
+  /** Whether this START is still that of the running cell. */
   isInForce({ cell, attempt, epoch }: StartEntry): boolean {
     const start = this.#log.running?.start;
     return start?.cell === cell && start.attempt === attempt && start.epoch === epoch;
   }
 
-  /** The change as it fits into an entry; its files are on a majority of `voters` by then. */
+  /** Shrinks a delta to fit an entry, and replicates its files to a majority of `voters`. */
   async keep(delta: Delta, voters: readonly string[]): Promise<Delta> {
     const { kernel, blobs, entryBytes, tableBytes } = this.#of;
     const folder = blobs.directory(kernel);
@@ -80,7 +81,7 @@ export class KernelTable {
     );
   }
 
-  /** Counted anew only after a change. */
+  /** Cached per revision of the table. */
   #inlineBytes(): number {
     const { revision, units } = this.#log;
     if (this.#counted.revision !== revision)
@@ -88,7 +89,9 @@ export class KernelTable {
     return this.#counted.bytes;
   }
 
-  /** For a cell whose changes could not be read: only its process has them. */
+  /**
+   * The delta for a cell whose changes could not be recorded. It pins the kernel to its process.
+   */
   unchanged(problem: string): Delta {
     const { unreplicated, stateBytes } = this.#log;
     const reason = `what the last cell changed could not be read: ${problem}`;
@@ -98,6 +101,7 @@ export class KernelTable {
       dropped: [],
       unreplicated: [...others, { name: '*', reason }],
       pinned: [reason],
+      pinKinds: ['unrecorded'],
       stateBytes,
     };
   }
@@ -121,7 +125,7 @@ export class KernelTable {
     return said.trim() || 'There were no variables before it.';
   }
 
-  /** Removes files that no version needs, but for those in `also`. */
+  /** Deletes the blob files that neither the table nor `also` refers to. */
   removeOldFiles(also: Iterable<string>): Promise<void> {
     const keep = new Set(filesOf([...this.#log.units.values()]).map(({ hash }) => hash));
     for (const hash of also) keep.add(hash);
@@ -133,18 +137,18 @@ export class KernelTable {
 
 const unitBytes = new WeakMap<Unit, number>();
 
-/** What a unit takes in a snapshot of the log. */
+/** A unit's size in a snapshot. */
 function bytesOf(unit: Unit): number {
   if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
   return unitBytes.get(unit)!;
 }
 
-/** What IPython names by itself: `_`, `__`, `___` and `Out[3]`. */
+/** Whether IPython assigned the name itself: `_`, `__`, `___` or `Out[3]`. */
 export function isUnnamed(name: string): boolean {
   return /^(_{1,3}|Out\[.*)$/.test(name);
 }
 
-/** A sentence with the first of the names, those that begin with `_` last; '' for none. */
+/** A sentence that lists the first few names, with private ones last; '' if there are none. */
 function listed(what: string, all: readonly string[]): string {
   const isPrivate = (name: string): number => Number(name.startsWith('_'));
   const names = all.filter((name) => !isUnnamed(name));

@@ -11,7 +11,7 @@ export interface SuspensionOf extends LeaseOf {
 
 interface Suspended {
   readonly answer: SuspendAnswer;
-  /** undefined where GPUs are only numbers */
+  /** Undefined if the GPUs are only simulated. */
   readonly held: Held | undefined;
 }
 
@@ -19,18 +19,21 @@ const BUSY: SuspendAnswer = { refused: 'busy' };
 const RETRY_MS = 100;
 
 /**
- * Suspends one running cell and resumes it: parks its GPU state, pauses its processes and ends its
- * lease, and the same backwards. Both can be asked again, and then give the same answer.
+ * Suspends and resumes one running cell. Suspending parks its GPU state, pauses its processes and
+ * ends its lease; resuming reverses that. Both are idempotent.
  */
 export class Suspension {
   readonly #of: SuspensionOf;
   #suspended: Suspended | undefined;
-  /** one change at a time */
+  /** Serializes suspends and resumes. */
   #work: Promise<unknown> = Promise.resolve();
   #changes = 0;
-  /** counts requests to suspend, each of which ends a wait for the cards */
+  /** Counts suspend requests. Each one cancels a resume that is waiting for GPUs. */
   #asked = 0;
   #waiting: (() => void)[] = [];
+  /** when the current suspension began, and the total length of the earlier ones */
+  #activeSince = 0;
+  #earlierMs = 0;
 
   constructor(of: SuspensionOf) {
     this.#of = of;
@@ -41,13 +44,19 @@ export class Suspension {
     return this.#suspended !== undefined;
   }
 
-  /** Also while it is being suspended or resumed. */
+  /** Like `isSuspended`, but also true while suspending or resuming. */
   get isActive(): boolean {
     return this.isSuspended || this.#changes > 0;
   }
 
   get isChanging(): boolean {
     return this.#changes > 0;
+  }
+
+  /** Time for which the cell has been suspended, including parking and restoring. */
+  get totalMs(): number {
+    const currentMs = this.isActive ? this.#of.ticks.now() - this.#activeSince : 0;
+    return Math.round(this.#earlierMs + currentMs);
   }
 
   /** Resolves when the cell runs, or is over. */
@@ -60,17 +69,20 @@ export class Suspension {
     return this.#inTurn(() => this.#suspend(mostMb));
   }
 
-  /** Waits for the cell's own cards, as long as `isWanted`. */
+  /** Resumes the cell, waiting for its own GPUs for as long as `isWanted` returns true. */
   resume(isWanted: () => boolean = () => true): Promise<ResumeAnswer> {
     const asked = this.#asked;
     return this.#inTurn(() => this.#resume(() => asked === this.#asked && isWanted()));
   }
 
   #inTurn<Answer>(change: () => Promise<Answer>): Promise<Answer> {
+    if (!this.isActive) this.#activeSince = this.#of.ticks.now();
     this.#changes++;
     const changed = this.#work.then(change).finally(() => {
       this.#changes--;
-      if (!this.isActive) for (const done of this.#waiting.splice(0)) done();
+      if (this.isActive) return;
+      this.#earlierMs += this.#of.ticks.now() - this.#activeSince;
+      for (const done of this.#waiting.splice(0)) done();
     });
     this.#work = changed.catch(() => undefined);
     return changed;
@@ -137,7 +149,7 @@ export class Suspension {
     return { isResumed: true, cards: devices.work() };
   }
 
-  /** Undefined while a neighbour or another program is still on them. */
+  /** Undefined while another kernel or program still occupies the GPUs. */
   async #takeCards({ held }: Suspended): Promise<readonly number[] | undefined> {
     const { devices, process, cell, log, kernel } = this.#of;
     const ids = devices.reclaim(cell);

@@ -1,10 +1,14 @@
-/** Waits that end in the agent's ticks: where nobody ticks any more, nothing goes on. */
+/** Timers driven by the agent's ticks. They never fire once the replica is no longer ticked. */
 export class Ticks {
   readonly #now: () => number;
   #waiting: { readonly at: number; resume(): void }[] = [];
 
   constructor(now: () => number) {
     this.#now = now;
+  }
+
+  now(): number {
+    return this.#now();
   }
 
   /** Resolves in the first tick after so many ms. */

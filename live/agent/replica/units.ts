@@ -10,13 +10,13 @@ export interface FailedUnit {
 }
 
 interface Wanted extends Difference {
-  /** what is in quarantine: the process is told, so that its names say so when they are used */
+  /** Quarantined units. The process is told, so that using their names explains the loss. */
   readonly lost: LostUnit[];
 }
 
 const IMPORT_TRIES = 2;
 
-/** What one process holds of the table of state, and what it must never be given. */
+/** Tracks which units one process has loaded, and which must not be loaded. */
 export class ProcessUnits {
   readonly #have = new Map<string, number>();
   readonly #failed = new Map<string, FailedUnit>();
@@ -30,10 +30,10 @@ export class ProcessUnits {
   /** units that the process loads only under a lease of enough cards */
   readonly #waiting = new Set<string>();
   #behind = false;
-  /** revision of the table that `#behind` is about; -1 when what the process has changed since */
+  /** Table revision for which `#behind` is valid, or -1 if the process's units have changed. */
   #comparedAt = -1;
 
-  /** A fresh process has nothing. */
+  /** Resets the tracking for a fresh process. */
   clear(): void {
     this.#have.clear();
     this.#imports = undefined;
@@ -55,7 +55,17 @@ export class ProcessUnits {
     return this.#waiting.size > 0;
   }
 
-  /** The process has a lease: it lacks the units that waited for one. */
+  waitingIn(table: ReadonlyMap<string, Unit>): Unit[] {
+    return inLoadingOrder([...this.#waiting].flatMap((id) => table.get(id) ?? []));
+  }
+
+  /** Whether the process lacks nothing but units that it loads only under a lease. */
+  lacksOnlyWaiting(table: ReadonlyMap<string, Unit>): boolean {
+    const { units, dropped } = differenceOf(table, this.#have);
+    return dropped.length === 0 && units.every(({ id }) => this.#waiting.has(id));
+  }
+
+  /** Marks the units that waited for a GPU lease as missing, so that they are loaded now. */
   retryWaiting(): void {
     for (const id of this.#waiting) this.#have.set(id, -1);
     if (this.hasWaiting) this.#comparedAt = -1;
@@ -71,7 +81,7 @@ export class ProcessUnits {
     return this.#behind;
   }
 
-  /** What to load next; what is in quarantine counts as loaded and failed. */
+  /** The units to load next. Quarantined units are marked as loaded and failed instead. */
   wanted(table: ReadonlyMap<string, Unit>): Wanted {
     const { units, dropped } = differenceOf(table, this.#have);
     const lost: LostUnit[] = [];
@@ -87,7 +97,7 @@ export class ProcessUnits {
     return { units: inLoadingOrder(wanted), dropped, lost };
   }
 
-  /** The process has these versions now, or did the change itself. */
+  /** Records that the process has these versions, whether it loaded or produced them. */
   took({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
     this.#comparedAt = -1;
     this.#imports = units.find(({ id }) => id === IMPORTS) ?? this.#imports;
@@ -103,7 +113,7 @@ export class ProcessUnits {
     }
   }
 
-  /** What the process said of units that it was to load. */
+  /** Records the result of a load. */
   note({ failed, recovered = [], waiting = [] }: ApplyResult): void {
     for (const unit of waiting) if (this.#have.has(unit)) this.#waiting.add(unit);
     for (const unit of recovered) this.#failed.delete(unit);
@@ -118,7 +128,7 @@ export class ProcessUnits {
     for (const unit of units) this.#putOff.set(keyOf(unit), message);
   }
 
-  /** True when the module is given up now. */
+  /** Counts an import timeout. True if the module has just reached the limit and is given up. */
   importTimedOut(module: string): boolean {
     const times = (this.#importTimeouts.get(module) ?? 0) + 1;
     this.#importTimeouts.set(module, times);

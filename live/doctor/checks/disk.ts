@@ -11,7 +11,7 @@ const FULL_INODES = 1000;
 const LITTLE_INODES = 50_000;
 const LITTLE_SHM_MB = 64;
 
-/** What statfs tells, in bytes and in files. */
+/** Free space according to statfs. */
 export interface Room {
   freeBytes: number;
   /** files and folders that can still be made; undefined where there is no such limit */
@@ -52,13 +52,13 @@ async function placesOf(subject: Subject): Promise<[string, string][]> {
   if (engine?.place.startsWith('unix:') !== true) return places;
   const info = await engine.ask('its state', (docker) => docker.info()).catch(() => undefined);
   const root = (info as { DockerRootDir?: string } | undefined)?.DockerRootDir;
-  // The engine's own check tells why there is none; and an engine may be in another namespace.
+  // Skip it if the engine is down (its own check reports that) or in another mount namespace.
   const isHere = root !== undefined && (await succeeds(access(root)));
   return isHere ? [...places, ['images of the engine', root]] : places;
 }
 
 /** The path itself, or the nearest folder above it that exists. */
-async function nearest(path: string): Promise<string> {
+export async function nearest(path: string): Promise<string> {
   for (let at = path; ; at = dirname(at)) {
     const exists = await succeeds(access(at));
     if (exists || at === dirname(at)) return at;
@@ -70,7 +70,7 @@ async function roomOf(path: string): Promise<Room> {
   return { freeBytes: bavail * bsize, freeInodes: files === 0 ? undefined : ffree };
 }
 
-/** What the room that is left in a place means. */
+/** Rates the free space of one location. */
 export function roomTold(place: string, { freeBytes, freeInodes }: Room): Told {
   const megabytes = Math.round(freeBytes / MB);
   const inodes = freeInodes === undefined ? '' : ` and ${freeInodes} inodes`;

@@ -1,6 +1,8 @@
 import { stat } from 'node:fs/promises';
+import { datasetMountsOf } from '../../agent/container/dataset-mounts.ts';
 import { findSetpriv } from '../../agent/grants/account-place.ts';
 import { findPython } from '../../agent/kernel/python.ts';
+import type { Dataset } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { runProbe } from '../container-probe.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
@@ -65,17 +67,23 @@ async function environmentTold(subject: Subject, wanted: EnvironmentSettings): P
 export const DATASETS: Check = {
   name: 'data sets',
   applies: ({ grants }) => Object.keys(grants?.datasets ?? {}).length > 0,
-  look: ({ grants }) =>
+  look: (subject) =>
     Promise.all(
-      Object.entries(grants?.datasets ?? {}).map(([name, { path }]) =>
-        stat(path).then(
-          () => ok(`${name}: ${path}`),
-          ({ code }) =>
-            problem(
-              `${name}: ${path}: ${code}`,
-              'Mount it: containers of its users need it to start.',
-            ),
-        ),
+      Object.entries(subject.grants?.datasets ?? {}).map(([name, { path, writable }]) =>
+        datasetTold(subject, { name, path, writable })
+          .catch(problemOf)
+          .then((told) => ({ ...told, found: `${name}: ${told.found}` })),
       ),
     ),
 };
+
+async function datasetTold({ engine, workspace }: Subject, dataset: Dataset): Promise<Told> {
+  const { path } = dataset;
+  if (engine !== undefined)
+    await datasetMountsOf([dataset], { workspace }, engine.limits.mountCheckMs);
+  return stat(path).then(
+    () => ok(path),
+    ({ code }) =>
+      problem(`${path}: ${code}`, 'Mount it: containers of its users need it to start.'),
+  );
+}

@@ -4,18 +4,20 @@ import { succeeds } from '../../succeeds.ts';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';
 
-/** What statfs calls file systems that several hosts can share. */
+/** File systems that several hosts can share, by their statfs type. */
 const SHARED: Readonly<Record<number, string>> = {
   26985: 'NFS',
   4283649346: 'CIFS',
   4266872130: 'SMB 2',
-  1799439955: 'BeeGFS or Lustre',
+  1799439955: 'AFS',
+  428016422: 'BeeGFS',
+  1196443219: 'GPFS',
   198183888: 'Lustre',
   12805120: 'Ceph',
   1702057286: 'FUSE',
 };
 
-/** The folder that kernels work in. */
+/** Checks that the workspace exists, is writable and, for a joining host, is shared. */
 export const WORKSPACE: Check = {
   name: 'workspace',
   applies: isFolderHere,
@@ -25,7 +27,7 @@ export const WORKSPACE: Check = {
       return [problem(`${workspace} does not exist`, 'Create or mount it, or name another.')];
     if (!folder.isDirectory()) return [problem(`${workspace} is no folder`, 'Name a folder.')];
     const mayWrite = await succeeds(access(workspace, constants.W_OK));
-    // In containers it is another user who works there: the image's check tells.
+    // With containers or accounts another user writes there, so this user's access is irrelevant.
     if (!mayWrite && engine === undefined && grants?.accounts === undefined)
       return [problem(`${workspace} cannot be written by this user`, 'Change its owner or mode.')];
     const { type } = await statfs(workspace);

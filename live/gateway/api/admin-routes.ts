@@ -1,10 +1,8 @@
 import { z } from 'zod';
+import type { EffectiveSettings } from '../../admin-types.ts';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import { within } from '../../within.ts';
 import type { AdminService } from '../admin.ts';
-import type { UserFiles } from '../contents/user-files.ts';
-import type { Accounts } from '../grants/accounts.ts';
-import type { Secrets } from '../grants/secrets.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
@@ -43,32 +41,30 @@ export const MIGRATE = z.strictObject({ replica: NAME.exactOptional(), to: NAME.
 export const SLEEP = z.strictObject({ force: z.boolean().exactOptional() });
 export const RECOVER = z.strictObject({ from: NAME });
 export const MARK = z.strictObject({ mark: z.string().regex(WORKSPACE_MARK) });
-const TOKEN = z.strictObject({
-  name: z.string(),
-  label: z.string().max(64).default(''),
-  admin: z.boolean().default(false),
-});
 const JOURNAL_CHUNK = 65_536;
 
 export interface AdminParts {
   admin: AdminService;
   service: KernelService;
   users: Users;
-  files: UserFiles;
-  accounts?: Accounts | undefined;
-  secrets?: Secrets | undefined;
   limits: HttpLimits;
   enableFaults: boolean;
-  /** ends the connections of a user whose token is no more */
-  dropUser: (user: string) => void;
-  /** Resolves when hosts have reported their kernels. @throws Refusal 503 */
-  whenReady: () => Promise<void>;
+  settings?: (() => EffectiveSettings) | undefined;
 }
 
 /** /nbos: the admin API, which the commands use. */
 export function adminRoutes(parts: AdminParts): Route[] {
   const { admin, limits } = parts;
   return [
+    {
+      method: 'GET',
+      path: '/nbos/settings',
+      admin: true,
+      handle: (context) => {
+        if (parts.settings !== undefined) return context.json(parts.settings());
+        throw new Refusal(404, 'This gateway was not started by nbos, and has no settings to show');
+      },
+    },
     {
       method: 'GET',
       path: '/nbos/status',
@@ -123,7 +119,6 @@ export function adminRoutes(parts: AdminParts): Route[] {
         return context.body(lines, 200, { 'content-type': 'application/x-ndjson' });
       },
     },
-    ...tokenRoutes(parts),
     ...usageRoutes(parts),
   ];
 }
@@ -196,7 +191,7 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
     admin: true,
     handle: async (context) => {
       const wanted = await readJson(context, RECOVER, limits.bodyBytes);
-      // Of one that is to come back from the store nobody may know yet.
+      // A kernel that is recovered from the store may be unknown to this gateway.
       const named = context.req.param('id') ?? '';
       const kernel = wanted.from === 'store' ? named : ownKernel(service, context).id;
       const { createMs } = limits;
@@ -206,68 +201,7 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
   };
 }
 
-/** The body of a request for a new token. */
-export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
-  return TOKEN.extend({
-    days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
-  });
-}
-
-function tokenRoutes(parts: AdminParts): Route[] {
-  const { users, limits, files, accounts } = parts;
-  const wish = tokenRequest(limits);
-  return [
-    {
-      method: 'GET',
-      path: '/nbos/tokens',
-      admin: true,
-      handle: (context) => context.json(users.list()),
-    },
-    {
-      method: 'POST',
-      path: '/nbos/tokens',
-      admin: true,
-      handle: async (context) => {
-        const { name, admin, days, label } = await readJson(context, wish, limits.bodyBytes);
-        await accounts?.of(name);
-        const record = await users.add(name, admin, days, label);
-        return context.json({ ...record, ...(await files.welcome({ id: name, admin })) }, 201);
-      },
-    },
-    {
-      method: 'DELETE',
-      path: '/nbos/tokens/:name',
-      admin: true,
-      handle: async (context) => {
-        const { label, keepKernels } = context.req.query();
-        const endsKernels = label === undefined && keepKernels === undefined;
-        await revokeTokens(parts, context.req.param('name') ?? '', label, endsKernels);
-        return context.body(null, 204);
-      },
-    },
-  ];
-}
-
-/** Kernels end as by a shutdown: their variables are retained for as long as others' are. */
-async function revokeTokens(
-  { admin, service, users, accounts, secrets, dropUser, whenReady }: AdminParts,
-  name: string,
-  label: string | undefined,
-  endsKernels: boolean,
-): Promise<void> {
-  // A user whose tokens are gone may have kernels still.
-  const hasOnlyKernels = endsKernels && !users.has(name) && admin.kernelsOf(name).length > 0;
-  if (!hasOnlyKernels) await users.remove(name, label);
-  dropUser(name);
-  if (!endsKernels) return;
-  // The name may be given to somebody else.
-  accounts?.forget(name);
-  await secrets?.remove(name);
-  await whenReady();
-  await Promise.all(admin.kernelsOf(name).map((kernel) => service.remove(kernel)));
-}
-
-/** One write a line would cost more than the lines. */
+/** Batches lines into chunks, because one write per line is too slow. */
 async function* inChunks(lines: AsyncIterable<unknown>): AsyncGenerator<Uint8Array> {
   let text = '';
   for await (const line of lines) {

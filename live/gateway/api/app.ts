@@ -1,6 +1,7 @@
 import { Hono } from 'hono';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
+import type { EffectiveSettings } from '../../admin-types.ts';
 import type { AdminService } from '../admin.ts';
 import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
 import type { Accounts } from '../grants/accounts.ts';
@@ -38,6 +39,7 @@ import { secretRoutes } from './secret-routes.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
 import type { Streams } from './stream.ts';
+import { tokenRoutes } from './token-routes.ts';
 
 type App = Hono<ApiEnvironment>;
 
@@ -60,24 +62,28 @@ export interface AppParts extends ContentsParts {
   log: Logger;
   workspace: WorkspaceSettings;
   enableFaults: boolean;
-  /** where there are two gateways */
+  /** set if there are two gateways */
   leadership?: Pick<Leadership, 'check' | 'keep'> | undefined;
   workloads?: Workloads;
-  /** where hosts may join by invitation */
+  /** set if hosts may join by invitation */
   enrolment?: Enrolment | undefined;
+  settings?: (() => EffectiveSettings) | undefined;
   version: string;
   streams: Streams;
-  /** ends the connections of a user whose token is no more */
+  /** closes the connections of a user whose token was revoked */
   dropUser: (user: string) => void;
-  /** the path below which users find the gateway; '' or left out for none */
+  /** URL prefix of the gateway; '' or omitted for none */
   basePath?: string;
-  /** answer names of the loopback only */
+  /** accept only loopback names in the Host header */
   checkHost: boolean;
-  /** @throws Refusal 503 */
+  /**
+   * Resolves once hosts have reported their kernels.
+   * @throws Refusal 503
+   */
   whenReady: () => Promise<void>;
 }
 
-/** Every route but the WebSockets. */
+/** The HTTP application, with all routes except the WebSockets. */
 export function httpApp(parts: AppParts): App {
   const app: App = new Hono({ getPath: (request) => routingPath(pathnameOf(request.url)) });
   app.onError((error, context) => refuse(context as ApiContext, refusalOf(error, parts.log)));
@@ -100,20 +106,23 @@ export function guardedRoutes(parts: AppParts): Route[] {
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...contentsRoutes(parts),
     ...adminRoutes(parts),
+    ...tokenRoutes(parts),
     ...secretRoutes(parts.secrets, parts.limits),
     ...parts.streams.routes(),
     ...workloadRoutes(parts.workloads, parts.limits),
   ];
 }
 
-/** The path as it was sent: routes decode their parameters themselves, once. */
+/** The undecoded path. Routes decode their own parameters, exactly once. */
 function pathnameOf(url: string): string {
   const start = url.indexOf('/', url.indexOf('//') + 2);
   const end = url.search(/[?#]/);
   return url.slice(start, end === -1 ? undefined : end);
 }
 
-/** Who may pass, in this order: anyone to OPTIONS and /healthz, the rest with a token. */
+/**
+ * Installs the middleware. OPTIONS, /healthz, sign-in and join are open; the rest needs a token.
+ */
 function guard(app: App, parts: AppParts): void {
   const {
     admin,
@@ -132,7 +141,7 @@ function guard(app: App, parts: AppParts): void {
     if (location?.startsWith('/')) context.header('location', basePath + location);
     context.header('referrer-policy', 'same-origin');
     context.header('x-content-type-options', 'nosniff');
-    // As Jupyter's server has it: no answer of the API may load anything, or be framed elsewhere.
+    // As in Jupyter Server: API responses may not load resources or be framed by other sites.
     if (context.req.path.startsWith('/api'))
       context.header('content-security-policy', apiPolicy(basePath));
     observe(context, parts);
@@ -146,7 +155,7 @@ function guard(app: App, parts: AppParts): void {
     app.use(async (context, next) => {
       leadership.check();
       await next();
-      // Who is told that a token was made can use it at the other gateway too.
+      // Replicate changes before responding, so that a new token also works after a failover.
       if (context.req.method !== 'GET') await leadership.keep();
     });
   app.options('*', (context) =>
@@ -176,11 +185,11 @@ function guard(app: App, parts: AppParts): void {
     context.set('share', share);
     if (!admitted.isInAddress || !isPageOpened(incoming))
       return next().finally(() => share.release());
-    // Browsers keep addresses, show them, and send them to others.
+    // Swap the token in the URL for a cookie: browsers store, show and forward URLs.
     context.header('set-cookie', admission.cookie(incoming, admitted));
     return context.redirect(cleanAddress(url), 303);
   });
-  // A kernel that has not been reported yet must not seem gone.
+  // Wait for recovery, so that a kernel that is not reported yet does not get a 404.
   for (const path of ['/api/kernels/*', '/api/sessions/*', '/nbos/kernels/*'])
     app.use(path, async (_, next) => {
       await whenReady();
@@ -214,7 +223,7 @@ function observe(context: ApiContext, { metrics, log }: AppParts): void {
   const route = context.get('route') ?? 'none';
   metrics.requests.inc({ method, route, status });
   if (status === 400 || status === 413) metrics.refused.inc({ why: 'body' });
-  // While the system starts, probes are answered 503 every few seconds.
+  // /healthz stays at debug: during startup, probes get a 503 every few seconds.
   const level = status >= 500 && route !== '/healthz' ? 'info' : 'debug';
   log[level]({ method, url: redacted(context.req.url), status }, 'request');
 }

@@ -1,13 +1,14 @@
+import { TLSSocket } from 'node:tls';
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
-import { JOIN_REQUEST } from '../../wire/invitation.ts';
+import { JOIN_REQUEST, pinOf } from '../../wire/invitation.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type ApiEnvironment, Refusal } from '../http/responses.ts';
 
 const PATH = '/nbos/join';
 const BODY_BYTES = 1024;
 
-/** The route of invited hosts. They have no token: the secret is in the body. */
+/** The route by which invited hosts join. It needs no token: the invitation is in the body. */
 export function openJoinRoute(app: Hono<ApiEnvironment>, enrolment: Enrolment | undefined): void {
   const tooLarge = (): never => {
     throw new Refusal(413, `A request to join has at most ${BODY_BYTES} bytes`);
@@ -22,6 +23,11 @@ export function openJoinRoute(app: Hono<ApiEnvironment>, enrolment: Enrolment | 
     const request = JOIN_REQUEST.safeParse(await context.req.json().catch(() => undefined));
     if (!request.success) throw new Refusal(400, 'A request to join has host, key and secret');
     context.header('cache-control', 'no-store');
-    return context.json(await enrolment.answer(request.data));
+    if (request.data.challenge === undefined)
+      return context.json(await enrolment.answer(request.data));
+    const { socket } = context.env.incoming;
+    const certificate = socket instanceof TLSSocket ? socket.getX509Certificate() : undefined;
+    if (certificate === undefined) throw new Refusal(400, 'This gateway has no certificate itself');
+    return context.json({ proof: enrolment.proofOf(pinOf(certificate), request.data) });
   });
 }

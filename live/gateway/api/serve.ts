@@ -44,28 +44,29 @@ export interface HttpOptions
   leadership?: AppParts['leadership'];
   workloads?: Workloads;
   enrolment?: AppParts['enrolment'];
+  settings?: AppParts['settings'];
   version: string;
   /** PEM */
   tls?: { cert: string; key: string };
-  /** where users find the gateway, without a slash at the end; it may have a path */
+  /** the gateway's public URL, without a trailing slash; it may have a path */
   publicUrl?: string;
   behindProxy?: boolean;
-  /** a JupyterHub whose users may come in with its tokens */
+  /** a JupyterHub whose tokens are accepted */
   jupyterhub?: HubSettings;
-  /** a provider with which people sign in */
+  /** an OpenID provider for logins */
   openid?: OpenIdSettings;
   limits?: Partial<HttpLimits>;
 }
 
 export interface HttpServer {
   readonly port: number;
-  /** where programs of this machine find it, without a slash at the end */
+  /** the URL for programs on this machine, without a trailing slash */
   readonly url: string;
-  /** For connections from now on. Throws when the two do not fit. */
+  /** Applies to new connections. Throws if the key does not match the certificate. */
   useCertificate(tls: { cert: string; key: string }): void;
   /**
-   * No new connections; WebSockets are closed with 1012, requests that run may finish within
-   * `closeMs`. Without `graceful` everything ends at once.
+   * Stops accepting connections, closes WebSockets with 1012, and gives running requests `closeMs`
+   * to finish. Without `graceful`, everything is closed at once.
    */
   close(graceful: boolean): Promise<void>;
 }
@@ -83,7 +84,16 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const behindProxy = options.behindProxy === true;
   const { openid: settings, publicUrl } = options;
   const basePath = basePathOf(publicUrl);
-  const admission = new Admission({ users, limits, behindProxy, publicUrl, metrics, hub });
+  const { accounts } = options;
+  const admission = new Admission({
+    users,
+    limits,
+    behindProxy,
+    publicUrl,
+    metrics,
+    hub,
+    accounts,
+  });
   const shared = {
     service,
     admission,
@@ -99,11 +109,11 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   };
   const channels = new Channels({ ...shared, publicUrl });
   const streams = new Streams(() => admin.parts, limits);
+  const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
-    files: options.files ?? new UserFiles(options.workspace, (name) => users.has(name)),
-    signIn:
-      settings && new SignIn({ settings, users, accounts: options.accounts, admission, limits }),
+    files,
+    signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),
     dropUser: (user) => {
       channels.connections.dropUser(user);
       streams.drop(user);
@@ -127,23 +137,31 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     await channels.close(0);
     throw error;
   }
+  const trashTimer = setInterval(() => {
+    const all = new Map(users.list().map(({ name, admin }) => [name, { id: name, admin }]));
+    void files.expireTrash([...all.values()], limits.folderEntries);
+  }, limits.trashCheckMs).unref();
   const { port } = server.address() as AddressInfo;
   const direct = `${options.tls === undefined ? 'http' : 'https'}://${bracketed(host)}:${port}${basePath}`;
   return {
     port,
-    // A certificate names the public host, not the address that is listened on.
+    // The certificate is valid for the public host name, not for the bind address.
     url: options.tls !== undefined && !behindProxy ? (publicUrl ?? direct) : direct,
     useCertificate: (tls) => {
       if (server instanceof TlsServer) server.setSecureContext(tls);
     },
     close: (graceful) => {
+      clearInterval(trashTimer);
       streams.drop();
       return close(server, channels, graceful ? limits.closeMs : 0);
     },
   };
 }
 
-/** @throws NbosError bind-insecure */
+/**
+ * Refuses to serve plain HTTP beyond loopback without a proxy.
+ * @throws NbosError bind-insecure
+ */
 export function refuseInsecure({
   host,
   tls,
@@ -178,7 +196,7 @@ function newServer(
   return server;
 }
 
-/** What is no HTTP gets 400 and is counted; nobody else notices. */
+/** Rejects and counts malformed HTTP, CONNECT requests and connections over the limit. */
 function countGarbage(server: Server, metrics: HttpMetrics): void {
   const refuse = (error: NodeJS.ErrnoException, socket: Duplex): void => {
     metrics.refused.inc({ why: 'garbage' });
@@ -196,7 +214,7 @@ function countGarbage(server: Server, metrics: HttpMetrics): void {
   });
 }
 
-/** @throws Refusal 503 when it takes longer */
+/** @throws Refusal 503 if the gateway is not ready within `waitMs` */
 async function whenReady(admin: AdminService, waitMs: number): Promise<void> {
   if (!admin.health().ready) await admin.whenReady(waitMs);
   const { ready, reason } = admin.health();

@@ -18,7 +18,7 @@ export const CHANGE = z.strictObject({
 
 const DATE = /^\d{4}(-\d\d){0,2}$/;
 
-/** @throws NbosError request-invalid unless it is a year, a month or a day of the calendar */
+/** @throws NbosError request-invalid unless `text` is a valid year, month or day */
 function checkedDate(name: string, text: string): string {
   if (DATE.test(text) && new Date(text).toJSON()?.startsWith(text)) return text;
   throw new NbosError(
@@ -27,7 +27,7 @@ function checkedDate(name: string, text: string): string {
   );
 }
 
-/** /nbos/users and /nbos/usage: what users have, may have, and have used. */
+/** /nbos/users and /nbos/usage: quotas, current usage and usage history. */
 export function usageRoutes(parts: {
   admin: AdminService;
   users: Users;
@@ -63,7 +63,7 @@ export function usageRoutes(parts: {
       admin: true,
       handle: async (context) => {
         const change = await readJson(context, CHANGE, limits.bodyBytes);
-        const name = context.req.param('name') ?? '';
+        const name = users.nameFor(context.req.param('name') ?? '');
         if (users.has(name)) return context.json(admin.setQuota(name, change));
         throw new NbosError('user-unknown', `${name} has no token`, 'nbos users lists all users.');
       },

@@ -13,7 +13,7 @@ export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
   quotas: Quotas;
 }
 
-/** How many GPUs a cell can have, by the hosts that exist and the quota of its user. */
+/** Limits a cell's GPUs to what the hosts have and the user's quota allows. */
 export class Allowance {
   readonly #options: AllowanceOptions;
 
@@ -36,7 +36,7 @@ export class Allowance {
     return Math.min(this.#ofHosts(kernel), gpus.most || Number.POSITIVE_INFINITY);
   }
 
-  /** Why a cell that takes so many GPUs is not run; '' when it is. */
+  /** Why a cell with this GPU need is refused; '' if it is allowed. */
   whyNot(kernel: LiveKernel, gpuMillis: number): string {
     if (gpuMillis === 0) return '';
     const ofQuota = this.#options.quotas.whyNot(kernel.meta.userId, gpuMillis);
@@ -50,21 +50,22 @@ export class Allowance {
     return `${gpusText(gpuMillis)} cannot be had: no connected host has ${has}. ${advice}`;
   }
 
-  /** What its user can do about a cell that waits for GPUs; '' for nothing. */
+  /** Advice for the user of a cell that waits for GPUs, or ''. */
   advice(kernel: LiveKernel, { submit }: Cell): string {
     if (!this.isPerCell) return '';
-    const { hosts } = this.#options.loop.core.state;
+    const { hosts, sessions, executions } = this.#options.loop.core.state;
     const { gpuMillis } = submit.need;
     const chosen = hintsOf(submit).gpus ?? usualNeed(kernel.meta).gpuMillis / 1000;
     if (chosen * 1000 < gpuMillis - 1) return 'This cell uses variables that are on a GPU.';
     const idle = hosts.map((host) => (host.state === 'up' ? host.idle.gpuMillis : 0));
     const free = Math.floor(Math.max(0, ...idle) / 1000);
-    if (free > 0 && free * 1000 < gpuMillis)
+    const isOverQuota = executions.slots[sessions[kernel.session]?.active ?? -1]?.isOverQuota;
+    if (!isOverQuota && free > 0 && free * 1000 < gpuMillis)
       return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
     return 'If this cell needs no GPU, interrupt it and begin it with %%gpus 0.';
   }
 
-  /** A host that is down or drained counts, because it may come back. */
+  /** The most GPUs on one host. Hosts that are down or drained count: they may come back. */
   #ofHosts({ meta: { gpuType }, members }: LiveKernel): number {
     const { loop, hosts, provisioning, expected } = this.#options;
     const types = loop.core.state.hostTypes.filter((type) => [type.gpuType, ''].includes(gpuType));

@@ -7,7 +7,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import type { Cells } from './cells.ts';
-import { executionOf } from './core-terms.ts';
+import { executionOf, isSuspended } from './core-terms.ts';
 
 export interface CellLimitsOptions extends Uses<'loop' | 'table' | 'limits'> {
   cells: Cells;
@@ -19,7 +19,7 @@ const BYTES_PER_MB = 1e6;
 
 interface Watched {
   outputBytes: number;
-  /** limits of which its user was warned */
+  /** limits that the user was already warned about */
   readonly warned: Set<string>;
   /** performance.now() of the last interrupt */
   interruptedAt: number;
@@ -28,14 +28,13 @@ interface Watched {
 interface Limit {
   readonly name: 'maxCellMs' | 'idleGpuMs' | 'maxOutputMb';
   readonly used: number;
-  /** what cells may not do here, with the limit */
+  /** describes the limit, to complete "cells may not ..." */
   readonly rule: (most: number) => string;
 }
 
 /**
- * Ends cells that run too long, that hold GPUs without using them, or that put out too much: their
- * users are warned, then the cell is interrupted as if by hand. Variables stay as the cell left
- * them.
+ * Interrupts cells that run too long, hold idle GPUs or produce too much output. The user is warned
+ * first. The interrupt is an ordinary one, so variables stay as the cell left them.
  */
 export class CellLimits {
   readonly #options: CellLimitsOptions;
@@ -51,7 +50,7 @@ export class CellLimits {
     clearInterval(this.#timer);
   }
 
-  /** A kernel has put something out. */
+  /** Counts output against the running cell's limit. */
   output({ running }: LiveKernel, bytes: number): void {
     if (running !== undefined) this.#of(running).outputBytes += bytes;
   }
@@ -72,15 +71,14 @@ export class CellLimits {
   }
 
   #check(kernel: LiveKernel, cell: Cell): void {
-    const { loop, limits } = this.#options;
+    const { limits } = this.#options;
     const watched = this.#of(cell);
     const { outputBytes } = watched;
-    const execution = executionOf(loop, cell);
     const idleMs = kernel.members.get(cell.executor)?.position?.gpuIdleMs ?? 0;
     const all: Limit[] = [
       {
         name: 'maxCellMs',
-        used: loop.now() - cell.startedAt - (execution ? stoodStillMs(execution, loop.now()) : 0),
+        used: this.#ranMs(kernel, cell),
         rule: (ms) => `run for more than ${formatDuration(ms)}`,
       },
       {
@@ -102,6 +100,23 @@ export class CellLimits {
         this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(most)} here`);
       watched.warned.add(limit.name);
     }
+  }
+
+  /**
+   * Run time without suspensions; 0 while the cell is suspended or its host has not reported. Core
+   * knows only the suspensions since this gateway started, and the host knows all of them.
+   */
+  #ranMs({ members }: LiveKernel, cell: Cell): number {
+    const { loop } = this.#options;
+    const position = members.get(cell.executor)?.position;
+    if (position === undefined || position.isSuspended || isSuspended(loop, cell)) return 0;
+    const now = loop.now();
+    const execution = executionOf(loop, cell);
+    const seenMs = execution === undefined ? 0 : stoodStillMs(execution, now);
+    // Agents of 0.2.0 do not report suspended time, so count from this gateway's start (time 0).
+    const isUnknown = position.suspendedMs === undefined && loop.core.state.takesTurns;
+    const since = isUnknown ? Math.max(0, cell.startedAt) : cell.startedAt;
+    return now - since - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
   #interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {

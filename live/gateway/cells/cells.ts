@@ -25,29 +25,31 @@ export interface CellsOptions
   notices: WaitNotices;
   savedFirst: SavedFirst;
   quotas: Quotas;
-  /** each cell runs elsewhere than the one before */
+  /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
 }
 
 type Of<T extends AppliedEntry['type']> = Extract<AppliedEntry, { type: T }>;
 
 const CLOSED = { reason: 'kernel-closed', message: 'the kernel was shut down' } as const;
-/** How long the last outputs of a process that died may still be on their way. */
+/** How long to wait for the last outputs of a process that died. */
 const LAST_OUTPUTS_MS = 100;
 
 /**
- * Tells `step` what core, the logs and users say of cells, and carries out what it decides. Nothing
- * is decided here.
+ * The I/O around the cell state machine: turns input from core, Raft logs and users into events for
+ * `step`, and performs the effects that it returns.
  */
 export class Cells {
   readonly #options: CellsOptions;
+  /** cells that were given back to core because their kernel must keep its executor */
+  readonly #keptBack = new WeakSet<Cell>();
 
   constructor(options: CellsOptions) {
     this.#options = options;
   }
 
   step(kernel: LiveKernel, cell: Cell, event: CellEvent): void {
-    // A gateway that ends leaves its cells to the next one.
+    // A gateway that is shutting down leaves its cells to the next gateway.
     if (kernel.isOver) return;
     for (const effect of step(kernel, cell, event, this.#options.loop.now()))
       this.#perform(kernel, cell, effect);
@@ -55,8 +57,8 @@ export class Cells {
   }
 
   /**
-   * The same happens to several cells. Core hears of the last one first: it starts none because the
-   * one before it has ended.
+   * Steps several cells together. Core is told about the last cell first, so that it does not start
+   * a cell just because its predecessor has ended.
    */
   #stepAll(kernel: LiveKernel, cells: readonly Cell[], eventOf: (cell: Cell) => CellEvent): void {
     const now = this.#options.loop.now();
@@ -83,8 +85,8 @@ export class Cells {
         loop.post(effect.event);
         break;
       case 'tell-started':
-        // Outputs of the new executor follow those of other replicas, unless a cell still waits for
-        // some that it numbered earlier.
+        // Start the new executor's output stream, unless a cell is still waiting for earlier
+        // outputs of that replica.
         if (effect.hasNewExecutor && !kernel.waitsFor(cell.executor))
           kernel.streams.begin(cell.executor, cell.firstOutput);
         this.#options.notices.started(kernel, cell);
@@ -142,7 +144,7 @@ export class Cells {
     notices.watch(kernel);
   }
 
-  /** What does not arrive there is not tried again. */
+  /** Best effort: a failed interrupt request is not retried. */
   #interrupt(kernel: LiveKernel, cell: Cell): void {
     const member = cell.executor;
     const { links, log, loop } = this.#options;
@@ -163,7 +165,7 @@ export class Cells {
     delivery.replied(kernel, kernel.executor);
   }
 
-  /** A report will tell what became of the same request, and that is the answer. */
+  /** Drops a duplicate request. It is answered when a report shows the original's outcome. */
   #drop(kernel: LiveKernel, cell: Cell): void {
     const key = cellKey(cell.submit.session, cell.submit.msgId);
     kernel.cells.delete(cell.cell);
@@ -171,12 +173,12 @@ export class Cells {
     kernel.dropped.push(cell);
   }
 
-  /** Whether there is a log that can decide a cell now. */
+  /** Whether the kernel has a Raft log that can decide a cell now. */
   #hasLog(kernel: LiveKernel): boolean {
     return kernel.visits ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
   }
 
-  /** Core has bound GPUs for a cell. */
+  /** Handles core's allocation of GPUs to a cell. */
   bind({ session, cell: number, execution, ticket }: Execute): void {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
@@ -186,7 +188,7 @@ export class Cells {
     else this.step(kernel, cell, { kind: 'bound', execution, ticket });
   }
 
-  /** The kernel of such a cell is there to run it. */
+  /** Starts a bound cell on its replica. If the executor changes, the old one is flushed first. */
   place({ session, cell: number, container, devices: bits, ticket }: Execute): void {
     const kernel = this.#options.table.bySession(session);
     const cell = kernel?.cells.get(number);
@@ -199,13 +201,34 @@ export class Cells {
     const leaving = memberOf() === kernel.executor ? undefined : kernel.executor;
     const flushed = this.#options.savedFirst.flush(kernel, leaving);
     if (flushed === undefined) placed();
-    else void flushed.then(() => cell.ticket === ticket && placed());
+    else
+      void flushed.then(() => {
+        if (cell.ticket !== ticket) return;
+        if (kernel.isUnverified && kernel.running === undefined) this.#keepExecutor(kernel, cell);
+        else placed();
+      });
   }
 
   /**
-   * The replica that runs a cell is gone. Core ends the runs that it knows of. It does not know a
-   * run that an earlier gateway began, when the log accepted its START after this gateway had asked
-   * the hosts what they run.
+   * Yields the cell, because running it on another replica would lose the only working copy of a
+   * variable. If core picks another replica again, the executor can never run the cell, which is
+   * then rejected.
+   */
+  #keepExecutor(kernel: LiveKernel, cell: Cell): void {
+    const refusal = whyKept(kernel);
+    const isAgain = this.#keptBack.has(cell);
+    this.#keptBack.add(cell);
+    this.step(kernel, cell, {
+      kind: 'yielded',
+      attempt: cell.attempt,
+      ...(isAgain && { refusal }),
+    });
+  }
+
+  /**
+   * Ends the running cell of a lost replica, if core does not know the run (core aborts the
+   * others). That happens when an earlier gateway proposed the START, and the log accepted it only
+   * after this gateway had collected the hosts' reports.
    */
   lost(kernel: LiveKernel, member: number, isAlone = kernel.visits && !this.#hasLog(kernel)): void {
     const cell = kernel.running;
@@ -214,7 +237,7 @@ export class Cells {
     this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
   }
 
-  /** Core gives a run up because its host is lost, or what `loss` says. */
+  /** Handles core's abort of a run. `loss` names the lost GPU, or is '' if the host was lost. */
   aborted({ ticket }: Abort, loss: string): void {
     for (const kernel of this.#options.table)
       for (const cell of kernel.cells.values()) {
@@ -230,7 +253,7 @@ export class Cells {
       }
   }
 
-  /** Core has done with a cell. */
+  /** Handles core's reply effect: core has finished or rejected the cell. */
   replied({ session, cell: number, status, execution }: Reply): void {
     const kernel = this.#options.table.bySession(session);
     const cell = kernel?.cells.get(number);
@@ -238,13 +261,15 @@ export class Cells {
     const { reason, slot } = execution;
     const { restoring, visits, lastFailure } = kernel;
     const isBegun = visits && reason === 'rejected-attempts' && lastFailure !== '';
-    const why = restoring || isBegun ? lastFailure : `${reason}: ${REASONS[reason]}`;
+    const isKept = reason === 'rejected-attempts' && kernel.isUnverified;
+    const usual = isKept ? whyKept(kernel) : `${reason}: ${REASONS[reason]}`;
+    const why = restoring || isBegun ? lastFailure : usual;
     const refusal = status === 'rejected' ? `${why}; nothing of it ran` : '';
     const hasLog = this.#hasLog(kernel);
     this.step(kernel, cell, { kind: 'dismissed', execution: slot, refusal, hasLog });
   }
 
-  /** A member has applied an entry. False when the gateway knew the entry already. */
+  /** Handles a log entry that a replica has applied. Returns false if it was already seen. */
   applied(
     kernel: LiveKernel,
     { index, entry, member }: Extract<AgentNotice, { t: 'applied' }>,
@@ -263,7 +288,7 @@ export class Cells {
       kernel.epoch = Math.max(kernel.epoch, entry.epoch);
       Object.assign(kernel, { count: 0, stateBytes: 0 });
       this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
-      // A cell that was sent after the restart may have its number already.
+      // A cell sent after the restart may already have its execution count.
       kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
     return true;
@@ -291,7 +316,7 @@ export class Cells {
     else this.step(kernel, cell, { kind: 'not-started', attempt, running });
   }
 
-  /** The agent could not take it; nothing of it ran. `gpus`: its variables lie on so many. */
+  /** The agent returned a cell without running it. `gpus`: how many its variables occupy. */
   yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0): void {
     const cell = kernel.cells.get(number);
     if (cell === undefined) return;
@@ -309,13 +334,13 @@ export class Cells {
     return running ? isSuspended(this.#options.loop, running) : kernel.waiting().length > 0;
   }
 
-  /** The user's interrupt, of the cell that runs or is the next to run. */
+  /** Interrupts the running cell, or else the first waiting cell. */
   interrupt(kernel: LiveKernel): void {
     const cell = kernel.running ?? kernel.waiting()[0];
     if (cell !== undefined) this.step(kernel, cell, { kind: 'interrupted' });
   }
 
-  /** Takes back all cells that have not started. */
+  /** Withdraws all cells that have not started. */
   withdraw(kernel: LiveKernel, { first, behind, message }: QueueEnding): void {
     const hasLog = this.#hasLog(kernel);
     const waiting = kernel.waiting();
@@ -325,20 +350,20 @@ export class Cells {
     });
   }
 
-  /** No log is left that could end the cells which were taken back, so they end here. */
+  /** Ends withdrawn cells locally, because no log is left to commit their ABORT. */
   logGone(kernel: LiveKernel): void {
     for (const cell of kernel.waiting())
       if (cell.ending !== undefined)
         this.step(kernel, cell, { kind: 'withdrawn', ...cell.ending, hasLog: false });
   }
 
-  /** The log that had accepted what waits is no more, and another begins. */
+  /** Proposes the waiting cells again, because a new log has replaced the one that had them. */
   logBegun(kernel: LiveKernel): void {
     this.#options.proposals.dropRequests(kernel);
     for (const cell of kernel.waiting()) this.step(kernel, cell, { kind: 'log-begun' });
   }
 
-  /** The kernel is shut down: its open cells end here, and in the log where that `goesOn`. */
+  /** Ends the open cells of a shut-down kernel. If its log `goesOn`, also aborts them there. */
   close(kernel: LiveKernel, goesOn = false): void {
     const open = [...kernel.cells.values()];
     this.#stepAll(kernel, open, () => ({ kind: 'given-up', ...CLOSED }));
@@ -348,4 +373,11 @@ export class Cells {
       this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, cell.attempt, epoch));
     }
   }
+}
+
+function whyKept({ original, saving }: LiveKernel): string {
+  return (
+    `${original!.host} cannot run this cell, and the kernel cannot leave that host ` +
+    `(${saving.reason}). Ask for fewer GPUs, or give the variable up with \`nbos sleep --force\``
+  );
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { streamNote } from '../../jupyter/headers.ts';
-import { lagOf } from '../../log/delta.ts';
+import { lagOf } from '../../log/pins.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
@@ -10,18 +10,19 @@ import type { Member } from '../kernels/life.ts';
 import { startRequest } from '../kernels/wake-request.ts';
 import type { Uses } from '../shared.ts';
 
-export interface SavedFirstOptions extends Uses<'links' | 'log' | 'limits' | 'waiters'> {
+export interface SavedFirstOptions
+  extends Uses<'links' | 'log' | 'limits' | 'waiters' | 'tellLife'> {
   delivery: Delivery;
   isLost: (host: string) => boolean;
 }
 
 const AGAIN_MS = 250;
 /**
- * A host that began the kernel for a gateway before this one, and was not waited for, has the
- * store: the kernel's own host takes it back.
+ * Another host has claimed the kernel in the store: it finished a start that an earlier gateway had
+ * requested. Restarting the kernel's own replica takes the claim back.
  */
 const OUTDONE = 'replica-stopped';
-/** What may be over in a moment. */
+/** Transient errors, which are retried. */
 const PASSING: ReadonlySet<string> = new Set([
   'store-unreachable',
   'store-denied',
@@ -32,8 +33,8 @@ const PASSING: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * A kernel without a process of its own goes on elsewhere with what the store has: what a cell did
- * is brought there before its GPUs are free and its reply leaves.
+ * Saves a kernel's state before it leaves a host. A visiting kernel continues from the store, so a
+ * cell's changes are saved there before its GPUs are freed and its reply is sent.
  */
 export class SavedFirst {
   readonly #options: SavedFirstOptions;
@@ -42,10 +43,10 @@ export class SavedFirst {
     this.#options = options;
   }
 
-  /** Calls back once what the cell did is in the store, or its user was told that it is not. */
+  /** Calls `done` once the cell's changes are in the store, or the user was told of the failure. */
   hold(kernel: LiveKernel, cell: Cell, done: () => void): void {
     const member = kernel.members.get(cell.executor);
-    // It has gone on from the store since.
+    // The replica is gone: the kernel has since been restored from the store.
     if (member === undefined) done();
     else
       this.save(kernel, member)
@@ -55,8 +56,8 @@ export class SavedFirst {
   }
 
   /**
-   * Resolves once all that the member's log holds now is in the store. Rejects as the store or the
-   * host says, when that does not change for a while.
+   * Resolves once the member's log, as of now, is in the store. Retries transient errors for
+   * `saveMs`, then rejects with the store's or the host's error.
    */
   save(kernel: LiveKernel, member: Member): Promise<SaveAnswer | undefined> {
     const { waiters, isLost } = this.#options;
@@ -71,17 +72,37 @@ export class SavedFirst {
   }
 
   /**
-   * An executor that keeps cards may have changes that its log lacks. Resolves when it has saved
-   * them, or has failed to; undefined when `leaving` is no such member.
+   * Asks the executor to log and verify its pending changes. Resolves when it has done so, has
+   * failed or is lost. Returns undefined if `leaving` is not the executor, or there is nothing to
+   * wait for.
    */
   flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
-    const { links, limits, log, isLost } = this.#options;
-    const { host, position, member } = kernel.members.get(kernel.executor) ?? {};
+    const { log, waiters, isLost, tellLife } = this.#options;
+    const { host, position, member = 0 } = kernel.members.get(kernel.executor) ?? {};
     if (host === undefined || member !== leaving || isLost(host)) return undefined;
-    if (position?.kept === undefined && lagOf(kernel) === '') return undefined;
-    return links
-      .request(host, { t: 'flush-replica', kernel: kernel.id, member: member! }, limits.restoreMs)
-      .catch((error) => log.warn({ err: error, kernel: kernel.id }, 'a kernel moves unsaved'));
+    const isLogged = position?.kept === undefined && lagOf(kernel) === '';
+    if (isLogged && kernel.original === undefined) return undefined;
+    const over = new AbortController();
+    const flushed = this.#askToFlush(kernel.id, host, member, over.signal)
+      .then((answer) => tellLife(kernel, { kind: 'verified', member, answer }))
+      .catch((err) => {
+        if (!over.signal.aborted) log.warn({ err, kernel: kernel.id }, 'a kernel was not flushed');
+      });
+    const isGone = (): boolean => isLost(host) || (isLogged && kernel.original === undefined);
+    const gone = waiters.until(isGone, undefined, over.signal);
+    return Promise.race([flushed, gone]).finally(() => over.abort());
+  }
+
+  /** Retries on `link-lost`: within seconds the host is either back or declared lost. */
+  async #askToFlush(kernel: string, host: string, member: number, over: AbortSignal) {
+    const { links, limits } = this.#options;
+    const until = performance.now() + limits.restoreMs;
+    for (; ; await sleep(AGAIN_MS, undefined, { signal: over }))
+      try {
+        return await links.request(host, { t: 'flush-replica', kernel, member }, limits.restoreMs);
+      } catch (error) {
+        if ((error as NbosError).code !== 'link-lost' || performance.now() > until) throw error;
+      }
   }
 
   async #ask(kernel: LiveKernel, member: Member, over: AbortSignal) {

@@ -19,20 +19,20 @@ export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'l
   delivery: Delivery;
 }
 
-/** What the user has been told under the cell, and when on core's clock. */
+/** The notice last shown under the cell, and when on core's clock. */
 interface Told {
   readonly text: string;
   readonly at: number;
 }
 
 /**
- * Keeps the executor's agent in line with core's books: a cell is suspended there exactly when the
- * books say so. Each heartbeat compares the two, so lost requests and a new gateway need no rules
- * of their own. To the kernel's log a suspended cell is a running one.
+ * Suspends and resumes cells on their agents to match core's state. Every heartbeat reconciles the
+ * two, so lost requests and gateway restarts need no special handling. In the kernel's log, a
+ * suspended cell counts as running.
  */
 export class Suspensions {
   readonly #options: SuspensionsOptions;
-  /** cells about which a request is on its way */
+  /** cells with a request in flight */
   readonly #asked = new WeakSet<Cell>();
   readonly #mostMb = new WeakMap<Cell, number>();
   readonly #told = new WeakMap<Cell, Told>();
@@ -59,7 +59,7 @@ export class Suspensions {
     if (runs) this.align(kernel!);
   }
 
-  /** `isSuspended`: what the executor's heartbeat has just said; left out after anything else. */
+  /** Reconciles the running cell. `isSuspended` is given only when a heartbeat reports it. */
   align(kernel: LiveKernel, isSuspended?: boolean): void {
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
@@ -96,7 +96,7 @@ export class Suspensions {
     });
   }
 
-  /** `take` says whether the answer has settled anything; else the next heartbeat asks again. */
+  /** `take` returns true to reconcile again at once. Otherwise the next heartbeat retries. */
   #ask<Answer>(
     kernel: LiveKernel,
     cell: Cell,
@@ -116,7 +116,7 @@ export class Suspensions {
       .catch((err) => log.warn({ err, kernel: kernel.id }, `${what.t} failed, and is asked again`));
   }
 
-  /** One line under the cell, replaced less often the longer the cell has stood still. */
+  /** Updates the notice under the cell, less often the longer the cell has been suspended. */
   #tell(kernel: LiveKernel, cell: Cell, execution: Execution): void {
     const { suspensions, turn, state } = execution;
     if (suspensions === 0 || turn === undefined || state === 'suspending') return;
@@ -139,12 +139,13 @@ export class Suspensions {
 
 const SUSPENDED = 'NotebookOS: suspended ';
 
-/** Why a suspended cell waits, for people; '' for any other cell. */
+/** Tells the user why a suspended cell waits; '' for any other cell. */
 export function suspendedText(loop: CoreLoop, cell: Cell): string {
-  const turn = executionOf(loop, cell)?.turn;
+  const { turn, isOverQuota } = executionOf(loop, cell) ?? {};
   if (turn === undefined || turn.stoppedAt === -1) return '';
   const since = `${SUSPENDED}for ${secondsIn(loop.now() - turn.stoppedAt)} so far`;
   if (turn.interrupt.startsWith('waits')) return `${since}. It stops once it has its GPUs back.`;
+  if (isOverQuota) return `${since}. Your other cells have all the GPUs that you may hold at once.`;
   const when = turn.isBackground ? 'when they are idle again' : 'when it is its turn';
   return `${since}, while another notebook has its GPUs. Nothing is lost: it goes on ${when}.`;
 }

@@ -12,19 +12,27 @@ const LOOK_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
 
 /**
- * Tells people whose cell waits why, in one message under the cell that is replaced while it waits.
- * Cells behind another one of their own kernel are silent, as in any notebook.
+ * Tells users why a cell is waiting, in one message under the cell that is updated in place. As in
+ * any notebook, cells queued behind another cell of the same kernel get no message.
  */
 export class WaitNotices {
   readonly #core: Core;
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
+  readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   readonly #said = new WeakMap<Cell, string>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(core: Core, delivery: Delivery, afterMs: number, allowance: Allowance) {
+  constructor(
+    core: Core,
+    delivery: Delivery,
+    afterMs: number,
+    allowance: Allowance,
+    secretsNote = (_: LiveKernel): string => '',
+  ) {
+    this.#secretsNote = secretsNote;
     this.#allowance = allowance;
     this.#core = core;
     this.#delivery = delivery;
@@ -35,7 +43,7 @@ export class WaitNotices {
     clearInterval(this.#timer);
   }
 
-  /** A cell of this kernel waits. */
+  /** Starts polling a kernel that has a waiting cell. */
   watch(kernel: LiveKernel): void {
     this.#kernels.add(kernel);
     this.#timer ??= setInterval(() => this.#look(), LOOK_MS);
@@ -58,8 +66,8 @@ export class WaitNotices {
     if (performance.now() - cell.arrivedAt < this.#afterMs || !isInteractive(cell.submit)) return;
     const reason = this.reasonOf(kernel);
     const { sessions, executions } = this.#core.state;
-    const lacksGpus =
-      executions.slots[sessions[kernel.session]?.active ?? -1]?.state === 'gpu-wait';
+    const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
+    const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
     const text = `${reason}\n${lacksGpus ? this.#allowance.advice(kernel, cell) : ''}`.trimEnd();
     if (this.#said.get(cell) === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
@@ -74,8 +82,9 @@ export class WaitNotices {
     this.#delivery.broadcast(kernel, message, cell.cell);
   }
 
-  /** It runs: the message says for how long it waited; and what is to be said of its kernel. */
+  /** Shows how long a cell that has started had to wait, and any pending notice of its kernel. */
   started(kernel: LiveKernel, cell: Cell): void {
+    if (isCounted(cell.submit)) kernel.notice += this.#secretsNote(kernel);
     if (kernel.notice !== '' && isCounted(cell.submit)) {
       const note = streamNote(kernel.notice, headerOf(cell), kernel.id);
       kernel.notice = '';
@@ -84,7 +93,8 @@ export class WaitNotices {
     if (kernel.hasSlept && isInteractive(cell.submit)) {
       const lost =
         kernel.holds === '' ? '' : ` Sleep ended what cannot be saved (${kernel.holds}).`;
-      const text = `NotebookOS: the kernel had slept. It was back after ${secondsOf(cell)} s, with its variables.${lost}`;
+      const except = kernel.unloaded === undefined ? '' : ` except for ${kernel.unloaded}`;
+      const text = `NotebookOS: the kernel had slept. It was back after ${secondsOf(cell)} s, with its variables${except}.${lost}`;
       this.#send(kernel, cell, text);
       kernel.hasSlept = false;
       return;
@@ -97,16 +107,21 @@ export class WaitNotices {
     this.#send(kernel, cell, `NotebookOS: started after ${secondsOf(cell)} s.`);
   }
 
-  /** Why the kernel's first waiting cell waits, for people. */
+  /** Why the kernel's first waiting cell waits, as text for the user. */
   reasonOf(kernel: LiveKernel): string {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
     if (kernel.lostQuorum) return 'NotebookOS: waiting: too few replicas of this kernel answer.';
     if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
+    if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (kernel.restoring) {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
+    }
+    if (execution?.state === 'quota-wait') {
+      const most = gpusText(session!.quota!.gpuMillis);
+      return `${WAITING}your cells may hold ${most} at once, and those of your other notebooks came first.`;
     }
     const loading = loadingOf(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return `${WAITING}${loading}.`;
@@ -129,7 +144,7 @@ export class WaitNotices {
   }
 }
 
-/** What the process that a cell waits for is doing while it is slow to load variables, else ''. */
+/** The progress text of a process that is slow to load the variables for a cell, or ''. */
 export function loadingOf({ running, members }: LiveKernel): string {
   const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
   const loading = awaited.map((member) => member?.position?.loading);

@@ -1,3 +1,4 @@
+import { type StdioOptions, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import {
@@ -19,12 +20,13 @@ import { succeeds } from '../../succeeds.ts';
 import { syncFolder } from '../../write-whole.ts';
 import { Refusal } from '../http/responses.ts';
 
-/** Work on files in folders that are held open. A kernel may change them meanwhile. */
+/** File operations relative to open folder handles. A kernel may change the files at any time. */
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK, W_OK } = constants;
 const READ_BYTES = 1024 * 1024;
-/** Each level holds a folder open. */
+/** Limits recursion, because each level holds a folder open. */
 const MOST_DEPTH = 64;
+const COPY_MODE_MS = 30_000;
 
 export interface Named {
   folder: OpenFolder;
@@ -33,7 +35,10 @@ export interface Named {
 
 export type Content = Uint8Array | AsyncIterable<Uint8Array>;
 
-/** Has `use` done with a plain file. Rejects ENOENT for links and pipes too. */
+/**
+ * Opens a regular file for `use`. Rejects with ELOOP for a symbolic link, and with ENOENT for any
+ * other kind of file, such as a pipe.
+ */
 export async function withFile<T>(
   { folder, name }: Named,
   use: (file: FileHandle, stats: Stats) => Promise<T>,
@@ -49,7 +54,7 @@ export async function withFile<T>(
   }
 }
 
-/** Its first `bytes` bytes: a kernel may write on without end. */
+/** Yields at most `bytes` bytes, because a kernel may keep appending to the file. */
 export async function* piecesOf(file: FileHandle, bytes: number): AsyncGenerator<Buffer> {
   for (let at = 0; at < bytes; ) {
     const piece = Buffer.allocUnsafe(Math.min(READ_BYTES, bytes - at));
@@ -69,40 +74,78 @@ export function isWritable({ folder, name }: Named): Promise<boolean> {
   return succeeds(access(name === '' ? folder.here : folder.at(name), W_OK));
 }
 
-/** A hidden name that nobody can have made a link of. */
+/** A random hidden name, so that nobody can plant a symbolic link there in advance. */
 export function partName(): string {
   return `.nbos-${randomBytes(6).toString('hex')}.part`;
 }
 
-/** `like`: the file whose mode and group it gets; without one, the umask decides. */
+/** Sets the permissions of a new file, which has mode 600 until then. */
+export type GiveRights = (file: FileHandle) => Promise<void>;
+
+export const KEEP_PRIVATE: GiveRights = async () => {};
+
+/** Creates a new file. Without `giveRights`, the umask and the folder's default ACL apply. */
 export async function create(
   { folder, name }: Named,
   content: Content,
-  like: Stats | undefined,
+  giveRights?: GiveRights,
 ): Promise<void> {
   const flags = O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW;
-  const file = await open(folder.at(name), flags, like === undefined ? 0o666 : 0o600);
+  const file = await open(folder.at(name), flags, giveRights === undefined ? 0o666 : 0o600);
   try {
     await fill(file, content);
-    if (like !== undefined) await takeRights(file, like);
+    await giveRights?.(file);
     await file.sync();
   } finally {
     await file.close();
   }
 }
 
-/** Another group must not get what was meant for the file's own. */
-async function takeRights(file: FileHandle, { mode, gid }: Stats): Promise<void> {
-  const hasGroup = (await file.stat()).gid === gid || (await succeeds(file.chown(-1, gid)));
-  await file.chmod(hasGroup ? mode & 0o777 : (mode & 0o707) | ((mode & 0o007) << 3));
+async function takeGroup(file: FileHandle, gid: number): Promise<boolean> {
+  return (await file.stat()).gid === gid || succeeds(file.chown(-1, gid));
 }
 
-/** Puts a file in place whole or not at all. */
-export async function replace(place: Named, content: Content, like?: Stats): Promise<void> {
+/** A mode that gives the group what it gives everybody else. */
+function withoutGroup(mode: number): number {
+  return (mode & 0o707) | ((mode & 0o007) << 3);
+}
+
+/** Gives a copy the original's mode and group, plus owner write: people copy a file to edit it. */
+export function rightsOfCopy({ mode, gid }: Stats): GiveRights {
+  const writable = (mode & 0o777) | 0o200;
+  return async (file) =>
+    file.chmod((await takeGroup(file, gid)) ? writable : withoutGroup(writable));
+}
+
+/**
+ * The mode, group and ACL of an open file. With an ACL, the mode's group bits are its mask, and
+ * copying them alone would let the whole group in. Node cannot read ACLs, so GNU cp copies them.
+ * Where that fails, the group gets no rights of its own.
+ */
+export function sameRightsAs(original: FileHandle, { mode, gid }: Stats): GiveRights {
+  return async (file) => {
+    const hasGroup = await takeGroup(file, gid);
+    const isCopied = hasGroup && (await copyMode(original, file));
+    if (!isCopied) await file.chmod(withoutGroup(mode));
+  };
+}
+
+function copyMode(from: FileHandle, to: FileHandle): Promise<boolean> {
+  const words = ['--attributes-only', '--preserve=mode', '/proc/self/fd/3', '/proc/self/fd/4'];
+  const stdio = ['ignore', 'ignore', 'ignore', from.fd, to.fd] satisfies StdioOptions;
+  return new Promise((resolve) => {
+    spawn('/bin/cp', words, { stdio, env: {}, timeout: COPY_MODE_MS })
+      .on('error', () => resolve(false))
+      .on('exit', (code) => resolve(code === 0));
+  });
+}
+
+/** Replaces a file atomically. */
+export async function replace(place: Named, content: Content, rights?: GiveRights): Promise<void> {
   const { folder, name } = place;
   const part = partName();
   try {
-    await create({ folder, name: part }, content, like);
+    await create({ folder, name: part }, content, rights);
     await rename(folder.at(part), folder.at(name));
   } catch (error) {
     await rm(folder.at(part), { force: true }).catch(() => undefined);
@@ -110,21 +153,6 @@ export async function replace(place: Named, content: Content, like?: Stats): Pro
   }
   // A folder may be writable and not readable.
   await syncFolder(folder.here).catch(() => undefined);
-}
-
-/** Whether a new file in the place of `found` would change its owner, or cannot be made. */
-export async function mustStay({ folder }: Named, found: Stats): Promise<boolean> {
-  const uid = process.getuid?.() ?? 0;
-  return uid !== 0 && (found.uid !== uid || !(await isWritable({ folder, name: '' })));
-}
-
-export function overwrite(place: Named, content: Content): Promise<void> {
-  const write = async (file: FileHandle): Promise<void> => {
-    await file.truncate(0);
-    await fill(file, content);
-    await file.sync();
-  };
-  return withFile(place, write, O_WRONLY);
 }
 
 export async function inFolder<T>(
@@ -139,7 +167,10 @@ export async function inFolder<T>(
   }
 }
 
-/** A kernel can make more of them than the gateway has memory for. @throws Refusal 413 */
+/**
+ * Lists up to `most` names: a kernel can create more than fit in memory.
+ * @throws Refusal 413
+ */
 export async function namesIn(folder: OpenFolder, path: string, most: number): Promise<string[]> {
   const names: string[] = [];
   for await (const { name } of await opendir(folder.here, { bufferSize: 1_000 }))
@@ -154,7 +185,7 @@ function tooMany(path: string, most: number): Refusal {
   );
 }
 
-/** What a folder held when it was looked at. Copying and deleting keep to it, so both end. */
+/** A snapshot of a directory tree. Copy and delete work from it, so they always terminate. */
 export interface Tree {
   name: string;
   stats: Stats;
@@ -168,7 +199,10 @@ export interface TreeLimits {
   check(stats: Stats): Promise<void>;
 }
 
-/** `path` names it in refusals. @throws Refusal 400, 413 */
+/**
+ * Scans a tree within `limits`. `path` is for error messages.
+ * @throws Refusal 400, 413
+ */
 export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tree> {
   let [entries, bytes] = [-1, 0];
   const look = async (place: Named, depth: number): Promise<Tree> => {
@@ -199,7 +233,9 @@ export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise
   const source = { folder: from, name };
   if (stats.isSymbolicLink()) await symlink(await readlink(from.at(name)), to.folder.at(to.name));
   else if (stats.isFile())
-    await withFile(source, (file, now) => create(to, piecesOf(file, stats.size), ownCopy(now)));
+    await withFile(source, (file, now) =>
+      create(to, piecesOf(file, stats.size), rightsOfCopy(now)),
+    );
   else if (stats.isDirectory()) {
     await mkdir(to.folder.at(to.name), (stats.mode & 0o777) | 0o700);
     await inFolder(source, (inner) =>
@@ -208,11 +244,6 @@ export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise
       }),
     );
   }
-}
-
-/** People copy a file that is read-only in order to change it. */
-export function ownCopy(stats: Stats): Stats {
-  return Object.assign(stats, { mode: stats.mode | 0o200 });
 }
 
 export async function deleteTree(folder: OpenFolder, { name, stats, below }: Tree): Promise<void> {

@@ -5,7 +5,8 @@ import { readBody, readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
-import { ContentsThread } from './json-thread.ts';
+import { download } from './download.ts';
+import { ContentsThread, type ShownContent } from './json-thread.ts';
 import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { FileTurns } from './turns.ts';
@@ -42,17 +43,17 @@ const QUERY = z.object({
 const EMPTY_NOTEBOOK = Buffer.from(
   `${JSON.stringify({ cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 }, null, 1)}\n`,
 );
-/** What follows the path of a file. */
+/** Matches the /trust and /checkpoints suffixes of a file's path. */
 const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 
 export interface ContentsParts {
   files: UserFiles;
   limits: HttpLimits;
-  /** where it is kept which notebooks users trust */
+  /** the file that stores which notebooks users trust */
   trustFile?: string | undefined;
 }
 
-/** One request, with what its route works with. */
+/** One request, together with the dependencies of its handler. */
 interface Asked {
   context: ApiContext;
   user: string;
@@ -64,7 +65,7 @@ interface Asked {
   uploads: Uploads;
 }
 
-/** /api/contents on the workspace folder, for clients that connect directly. */
+/** /api/contents and /files on the workspace folder, for clients that connect directly. */
 export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Route[] {
   const thread = new ContentsThread();
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
@@ -78,15 +79,22 @@ export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Rou
     const asked = { ...shared, context, path, user: user.id, files: await files.of(user) };
     return (await answerOfFile(asked)) ?? handlers[method](asked);
   };
-  return ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
+  const routes = ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
     methods.map((method) => ({
       ...{ method, path },
       handle: (context: ApiContext) => turns.take(context, () => answer(method, context)),
     })),
   );
+  // Downloads have their own queue, so that long ones do not keep a user from saving.
+  const downloads = new FileTurns(limits);
+  const handle = (context: ApiContext) =>
+    downloads.take(context, async () =>
+      download(context, await files.of(context.get('user')), context.req.param('path') ?? ''),
+    );
+  return [...routes, { method: 'GET', path: '/files/:path{.+}', handle }];
 }
 
-/** Checkpoints and trust. Behind a folder the same words name what is in the folder. */
+/** Handles /checkpoints and /trust of a file. After a folder's path, these are ordinary names. */
 async function answerOfFile(asked: Asked): Promise<Response | undefined> {
   const { context, files, trust, user } = asked;
   const [, path, trusts, id] = OF_FILE.exec(asked.path) ?? [];
@@ -134,15 +142,25 @@ async function get(asked: Asked): Promise<Response> {
   const bytes = await files.read(path, limits.contentsBytes);
   const hash = wantsHash || as === 'notebook' ? await sha256(bytes) : '';
   const trusted = as === 'notebook' && (await trust.has(asked.user, hash));
-  const shown = await thread.show(bytes, { as, format, trusted }).catch((error: Error) => {
+  const shown = await thread.show(bytes, { as, format, trusted }).catch(async (error: Error) => {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
+    const backup = as === 'notebook' ? await shownBackup(asked) : undefined;
+    if (backup !== undefined) return backup;
     const what = as === 'notebook' ? 'Unreadable Notebook' : 'Unreadable file';
     throw new Refusal(400, `${what}: ${path} ${error.message}`);
   });
   return withContent(context, modelOf(entry, as, wantsHash ? hash : null), shown);
 }
 
-/** Off the gateway's loop. */
+/** The backup left by a save that crashed, if any. The next save repairs the file. */
+function shownBackup({ files, path, limits, thread }: Asked): Promise<ShownContent | undefined> {
+  return files
+    .readBackup(path, limits.contentsBytes)
+    .then((bytes) => thread.show(bytes, { as: 'notebook', format: undefined, trusted: false }))
+    .catch(() => undefined);
+}
+
+/** Hashes without blocking the event loop. */
 async function sha256(bytes: Uint8Array): Promise<string> {
   return Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex');
 }
@@ -198,7 +216,7 @@ async function make({ context, path, files, limits }: Asked): Promise<Response> 
   let made: string;
   if (from) {
     const name = posix.basename(from).replace(/-Copy\d*\./, '.');
-    // As in Jupyter, a path that does not exist is the copy of a file, or the parent of a folder's.
+    // As in Jupyter, a missing path becomes the copied file, or the parent of the copied folder.
     const isCopyPath = there === undefined && !(await files.entry(from)).directory;
     if (there === undefined && !isCopyPath) await files.makeFolder(folder);
     made = isCopyPath ? folder : await files.unusedName(folder, name, '-Copy', entries);

@@ -1,33 +1,53 @@
+import { basename } from 'node:path';
 import type { Account } from '../../grants/grant.ts';
 import { holdsFolders } from '../../open-folder.ts';
+import { succeeds } from '../../succeeds.ts';
+import { TurnsByKey } from '../../turns-by-key.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Locate, locateIn } from '../kernels/notebook.ts';
 import type { User } from '../kernels/service.ts';
 import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../user-folders.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
+import { partsOf } from './walk.ts';
 import { Workspace } from './workspace.ts';
 
 type Operations = { [Name in keyof Workspace]: Workspace[Name] };
 
-/** The workspace as one user sees it. `home`: where new files go for which no folder is named. */
+/** The workspace as one user sees it. `home` is the default folder for new files. */
 export type Files = Operations & { home: string };
 
 const OPERATIONS = Object.getOwnPropertyNames(Workspace.prototype).filter(
   (name) => name !== 'constructor',
 );
 
-/** Where users have Unix accounts. */
+/**
+ * Operations on the content of the file that their first argument names. They are serialized per
+ * path, because a save changes the file in place.
+ */
+const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
+  'read',
+  'readPiece',
+  'hash',
+  'write',
+  'upload',
+  'copy',
+  'makeCheckpoint',
+  'restoreCheckpoint',
+]);
+
+/** What file access needs if users have Unix accounts. */
 export interface FileAccounts {
   /** @throws NbosError account-refused */
   accountOf(user: string): Promise<Account>;
   processes: Pick<AccountProcesses, 'call'>;
 }
 
-/** All that the gateway does in the workspace for a user: as itself, or as the user's account. */
+/** The gateway's only access to users' files. Acts as the user's Unix account if there is one. */
 export class UserFiles {
   readonly #settings: WorkspaceSettings;
   readonly #isUser: (name: string) => boolean;
   readonly #accounts: FileAccounts | undefined;
+  readonly #turns = new TurnsByKey<string>();
 
   constructor(
     settings: WorkspaceSettings,
@@ -49,16 +69,33 @@ export class UserFiles {
       const isOfOthers = (top: string): boolean =>
         !isShared && top !== user.id && (top === SHARED_FOLDER || this.#isUser(top));
       const workspace = new Workspace(reached, { folders, hidden, isOfOthers });
-      return Object.assign(workspace, { home: folders?.[0] ?? '' });
+      return this.#filesOver(folders?.[0] ?? '', (name, args) =>
+        Reflect.apply(workspace[name as keyof Workspace], workspace, args),
+      );
     }
     const { accountOf, processes } = this.#accounts;
     const account = await accountOf(user.id);
     const seesAll = folders === undefined;
-    const remote = OPERATIONS.map((name) => [
+    return this.#filesOver(seesAll ? '' : basename(account.folder), (name, args) =>
+      processes.call(account, { name, args, seesAll }),
+    );
+  }
+
+  #filesOver(home: string, call: (name: string, args: unknown[]) => Promise<unknown>): Files {
+    const operations = OPERATIONS.map((name) => [
       name,
-      (...args: unknown[]) => processes.call(account, { name, args, seesAll }),
+      async (...args: unknown[]) =>
+        ON_CONTENT.has(name)
+          ? this.#turns.run(partsOf(String(args[0])).join('/'), () => call(name, args))
+          : call(name, args),
     ]);
-    return { ...(Object.fromEntries(remote) as Operations), home: seesAll ? '' : account.folder };
+    return { ...(Object.fromEntries(operations) as Operations), home };
+  }
+
+  /** Handles one user at a time, since each may need a process. Skips users whose access fails. */
+  async expireTrash(users: readonly User[], most: number): Promise<void> {
+    for (const user of users)
+      await succeeds(this.of(user).then((files) => files.expireTrash(most)));
   }
 
   readonly locate: Locate = async (request) => {
@@ -71,15 +108,25 @@ export class UserFiles {
   };
 
   /**
-   * Makes the folders of a new user. undefined for one who has the whole workspace.
+   * Whether a user's own directory has files, which the next owner of the name would get.
+   * undefined if the gateway cannot look into it.
+   */
+  async hasOwnFiles(id: string): Promise<boolean | undefined> {
+    if (this.#settings.isShared) return false;
+    const filled = this.of({ id, admin: false }).then((files) => files.isFilled(files.home));
+    return filled.catch(() => undefined);
+  }
+
+  /**
+   * Creates a new user's folders. Returns undefined for a user who sees the whole workspace.
    * @throws NbosError account-refused
    */
   async welcome(user: User): Promise<{ folders: string[]; isFolderFound: boolean } | undefined> {
     const account = await this.#accounts?.accountOf(user.id);
     if (foldersOf(user, this.#settings.isShared) === undefined) return undefined;
-    // If they cannot be made, the user is told with the first request.
+    // Not fatal: the user gets the error on the first request.
     const files = await this.of(user).catch(() => undefined);
-    const home = account?.folder ?? user.id;
+    const home = basename(account?.folder ?? user.id);
     const isFolderFound = (await files?.isFilled(home).catch(() => false)) === true;
     const hasShared = !account || (await files?.entry(SHARED_FOLDER).catch(() => false));
     return { folders: hasShared ? [home, SHARED_FOLDER] : [home], isFolderFound };
@@ -87,8 +134,8 @@ export class UserFiles {
 }
 
 /**
- * Where folders cannot be held open, a kernel in a container could lead the gateway to files that
- * the kernel does not reach itself. One that is a plain process gains nothing.
+ * Refuses to serve files where folders cannot be held open: a containerized kernel could use links
+ * to lead the gateway outside the workspace. A plain process has that access anyway.
  * @throws Refusal 501
  */
 export function refuseUnheld({ isContained }: WorkspaceSettings, holds = holdsFolders): void {

@@ -1,45 +1,55 @@
 import type { Stats } from 'node:fs';
 import { lstat, readlink, stat } from 'node:fs/promises';
-import { relative, resolve, sep } from 'node:path';
+import { basename, relative, resolve, sep } from 'node:path';
 import { OpenFolder } from '../../open-folder.ts';
 import { Refusal } from '../http/responses.ts';
+import { isIn } from '../user-folders.ts';
 
 const PATH_CHARS = 4096;
-/** Links on the way to one file; as many as Linux follows. */
+/** Most symbolic links followed in one path, as in Linux. */
 const MOST_LINKS = 40;
 
 /** What one user sees of the workspace. */
 export interface View {
-  /** folders at the top that the user may reach, their own first; undefined for all */
+  /** the top-level folders that the user may access, their own first; undefined for all */
   folders?: readonly string[] | undefined;
+  /**
+   * Path in the workspace of a home that is nested, or is a link. It appears at the top under its
+   * last name. Only for a process with the user's own account, because links to it are followed.
+   */
+  home?: string | undefined;
   /** folders that nobody sees, by whatever path they are reached */
   hidden: readonly string[];
-  /** others write in this folder at the top: links there lead to nothing outside of it */
+  /** whether others can write in this top-level folder; if so, its links may not lead out of it */
   isOfOthers: (top: string) => boolean;
+  /** this process has the user's own Unix account, so file permissions protect other users */
+  hasAccount?: boolean;
 }
 
-/** Something in an open folder. The name is '' for the workspace itself. */
+/** A name in an open folder. The name is '' for the workspace itself. */
 export interface Place {
   folder: OpenFolder;
   name: string;
-  /** it lies at the top of the workspace, or is the workspace */
+  /** true for the workspace itself and its direct entries */
   isTop: boolean;
   /** undefined when there is nothing of that name */
   found: Stats | undefined;
 }
 
 /**
- * The way to a file of the workspace. Nothing outside is reached: a path is walked folder by
- * folder, each held open until the next one is, and never through a link. A link that leads to a
- * place inside is replaced by the path of that place.
+ * Resolves paths without ever leaving the workspace. A path is walked folder by folder, holding
+ * each open until the next one is, and the OS never follows a link. A link to a place inside the
+ * workspace is replaced by that place's path.
  */
 export class Walk {
   readonly #root: string;
   readonly #folders: readonly string[] | undefined;
+  readonly #home: string | undefined;
   readonly #hidden: Promise<ReadonlySet<string>>;
   readonly #isOfOthers: (top: string) => boolean;
 
-  constructor(root: string, { folders, hidden, isOfOthers }: View) {
+  constructor(root: string, { folders, home, hidden, isOfOthers }: View) {
+    this.#home = home;
     this.#root = root;
     this.#folders = folders;
     this.#hidden = identitiesOf(hidden);
@@ -55,8 +65,8 @@ export class Walk {
   }
 
   /**
-   * Walks to the folder that holds the last part and has `use` done there. Links on the way are
-   * replaced by what they lead to, the last part only where `follow` says so.
+   * Walks to the parent folder of the last component, and calls `use` there. Resolves links on the
+   * way, and a link in the last component only if `follow`.
    */
   async to<T>(
     wanted: readonly string[],
@@ -66,7 +76,7 @@ export class Walk {
     let parts = wanted;
     for (let links = 0; links <= MOST_LINKS; links++) {
       if (!this.#mayReach(parts)) throw missing(wanted);
-      const root = await OpenFolder.open(this.#root).catch(() => {
+      const { root, names } = await this.#startOf(parts).catch(() => {
         throw missing(wanted);
       });
       let folder = root;
@@ -76,18 +86,20 @@ export class Walk {
         let found: Stats | undefined = await root.stat();
         for (; at < parts.length; at++) {
           if (at > 0) {
-            const next = await this.enter(folder, parts[at - 1]!, wanted);
+            const next = await this.enter(folder, names[at - 1]!, wanted);
             await folder.close();
             folder = next;
           }
-          found = await this.look(folder, parts[at]!, wanted);
+          found = await this.look(folder, names[at]!, wanted);
           if (found?.isSymbolicLink() && (follow || at < parts.length - 1)) break;
         }
         if (at === parts.length)
-          return await use({ folder, name: parts.at(-1) ?? '', isTop: parts.length < 2, found });
-        const target = await readlink(folder.at(parts[at]!)).catch(() => '');
-        const led = inside(realRoot, parts.slice(0, at), target, wanted);
-        // Else others could have this user write in files that only this user may change.
+          return await use({ folder, name: names.at(-1) ?? '', isTop: parts.length < 2, found });
+        const target = await readlink(folder.at(names[at]!)).catch(() => '');
+        const led =
+          target && (await this.#partsAt(resolve(realRoot, ...names.slice(0, at), target)));
+        if (!led) throw missing(wanted);
+        // Otherwise a planted link could trick this user into overwriting their own files.
         if (at > 0 && led[0] !== parts[0] && this.#isOfOthers(parts[0]!)) throw missing(wanted);
         parts = [...led, ...parts.slice(at + 1)];
       } finally {
@@ -97,7 +109,32 @@ export class Walk {
     throw missing(wanted);
   }
 
-  /** @throws Refusal 404 for what is hidden, and for pipes, sockets and devices */
+  /** The directory in which a walk begins, and the names that lead from there to `parts`. */
+  async #startOf(
+    parts: readonly string[],
+  ): Promise<{ root: OpenFolder; names: readonly string[] }> {
+    if (this.#home === undefined || parts[0] !== basename(this.#home))
+      return { root: await OpenFolder.open(this.#root), names: parts };
+    const home = `${this.#root}/${this.#home}`;
+    const names = [basename(await realPathOf(home)), ...parts.slice(1)];
+    return { root: await OpenFolder.open(`${home}/..`), names };
+  }
+
+  /** Converts an absolute path to the components that the user sees; undefined if it is outside. */
+  async #partsAt(path: string): Promise<string[] | undefined> {
+    const below = (top: string): string[] => relative(top, path).split(sep).filter(Boolean);
+    if (this.#home !== undefined) {
+      const home = await realPathOf(`${this.#root}/${this.#home}`);
+      if (isIn(path, home)) return [basename(this.#home), ...below(home)];
+    }
+    const root = await realPathOf(this.#root);
+    return isIn(path, root) ? below(root) : undefined;
+  }
+
+  /**
+   * Stats a name.
+   * @throws Refusal 404 for hidden folders, pipes, sockets and devices
+   */
   async look(
     folder: OpenFolder,
     name: string,
@@ -113,7 +150,7 @@ export class Walk {
     throw missing(wanted);
   }
 
-  /** @throws Refusal 404 for what is no folder, was exchanged for a link, or is hidden */
+  /** @throws Refusal 404 if the name is not a folder, was swapped for a link, or is hidden */
   async enter(folder: OpenFolder, name: string, wanted: readonly string[]): Promise<OpenFolder> {
     const next = await folder.enter(name).catch(() => {
       throw missing(wanted);
@@ -124,7 +161,7 @@ export class Walk {
   }
 }
 
-/** By which a folder is known again, whatever path leads to it. */
+/** Identifies a file or folder regardless of the path to it. */
 export function identityOf({ dev, ino }: Stats): string {
   return `${dev}:${ino}`;
 }
@@ -134,19 +171,10 @@ async function identitiesOf(paths: readonly string[]): Promise<ReadonlySet<strin
   return new Set(found.flatMap((each) => (each === undefined ? [] : [identityOf(each)])));
 }
 
-/**
- * The path in the workspace that a link in the folder `before` leads to.
- * @throws Refusal 404 when that lies outside
- */
-function inside(
-  realRoot: string,
-  before: readonly string[],
-  target: string,
-  wanted: readonly string[],
-): string[] {
-  const parts = relative(realRoot, resolve(realRoot, ...before, target)).split(sep);
-  if (target === '' || parts[0] === '..') throw missing(wanted);
-  return parts.filter((part) => part !== '');
+/** Unlike `realpath`, this needs no rights to the directories above a held one. */
+async function realPathOf(path: string): Promise<string> {
+  const folder = await OpenFolder.open(path);
+  return folder.realPath().finally(() => folder.close());
 }
 
 /** Whether a path names a hidden file or leads through a hidden folder. */
@@ -154,7 +182,10 @@ export function isHidden(path: string): boolean {
   return !/[\0\\]/.test(path) && path.split('/').some((part) => /^\.(?!\.?$)/.test(part));
 }
 
-/** @throws Refusal 404 for a path that leaves the folder, is hidden, or is no path */
+/**
+ * Splits a path.
+ * @throws Refusal 404 if it leaves the folder, is hidden or is malformed
+ */
 export function partsOf(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');
   const wrong = (part: string): boolean => part.startsWith('.') || /[\0\\]/.test(part);

@@ -12,30 +12,29 @@ import {
   deleteTree,
   fill,
   isWritable,
-  mustStay,
+  KEEP_PRIVATE,
   type Named,
   namesIn,
-  overwrite,
-  ownCopy,
   partName,
   piecesOf,
   replace,
+  rightsOfCopy,
+  sameRightsAs,
   treeOf,
   withFile,
 } from './held-files.ts';
+import { backupOf, saveInPlace } from './in-place.ts';
+import { forExpired, hideInPlace, moveToTrash } from './trash.ts';
 import { denied, identityOf, missing, type Place, partsOf, type View, Walk } from './walk.ts';
 
 const UPLOAD = '.nbos-upload-';
-/** An upload that got no chunk for so long is removed when the next one begins in its folder. */
+/** An upload that is idle this long is removed when another begins in its folder. */
 const ABANDONED_MS = 86_400_000;
-const TRASH = '.nbos-deleted-';
-/** A folder that was deleted so long ago is removed with the next deletion beside it. */
-const TRASH_MS = 7 * 86_400_000;
 
 export interface Entry {
   /** last part of the path, '' for the folder itself */
   name: string;
-  /** from the workspace folder, parts joined by "/" */
+  /** relative to the workspace, with "/" as separator */
   path: string;
   directory: boolean;
   size: number;
@@ -46,24 +45,26 @@ export interface Entry {
 
 /** A piece of an upload. */
 export interface Chunk {
-  /** bytes that the chunks before it have brought */
+  /** total bytes of the earlier chunks */
   offset: number;
   isLast: boolean;
-  /** no chunk before this last one is known: it may be a whole small file, or a lost upload's end */
+  /** a last chunk with no known predecessor: a whole small file, or the end of a lost upload */
   isAlone: boolean;
 }
 
 /**
- * The files of the workspace folder, as far as one user may reach them: see Walk. Hidden files are
- * as if they were not there. Arguments and results are plain data, because for a user with an
- * account this runs in another process.
+ * File operations on the part of the workspace that one user may access; see Walk. Hidden files are
+ * treated as missing. Arguments and results are plain data, because for a user with a Unix account
+ * this runs in another process.
  */
 export class Workspace {
   readonly #folders: readonly string[] | undefined;
+  readonly #view: View;
   readonly #walk: Walk;
 
   constructor(root: string, view: View) {
     this.#folders = view.folders;
+    this.#view = view;
     this.#walk = new Walk(root, view);
   }
 
@@ -74,7 +75,7 @@ export class Workspace {
   }
 
   /**
-   * Entries by name; what is neither file nor folder, or lies outside, is left out.
+   * Lists a folder, sorted by name. Omits special files, and links that lead outside.
    * @throws Refusal 403, 404, and 413 for more than `most` entries
    */
   async list(path: string, most: number): Promise<Entry[]> {
@@ -96,6 +97,7 @@ export class Workspace {
   }
 
   async #entryIn(folder: OpenFolder, parts: readonly string[]): Promise<Entry> {
+    if (parts.length === 1 && this.#view.home !== undefined) return this.entry(parts[0]!);
     const name = parts.at(-1)!;
     const found = await this.#walk.look(folder, name, parts);
     if (found?.isSymbolicLink()) return this.entry(parts.join('/'));
@@ -104,12 +106,32 @@ export class Workspace {
 
   /** @throws Refusal 403, 404, 413 */
   async read(path: string, limit: number): Promise<Buffer> {
-    return this.#withFile(path, async (file, { size }) => {
-      if (size > limit) throw new Refusal(413, `${path} has ${size} bytes, ${limit} are the limit`);
-      const pieces: Buffer[] = [];
-      for await (const piece of piecesOf(file, size)) pieces.push(piece);
-      return Buffer.concat(pieces);
+    return this.#withFile(path, (file, { size }) => readWhole(path, file, size, limit));
+  }
+
+  /**
+   * Reads up to `most` bytes at `offset`.
+   * @throws Refusal 403, 404, and 409 if the file has changed since `version`
+   */
+  async readPiece(path: string, version: Entry, offset: number, most: number): Promise<Buffer> {
+    return this.#withFile(path, async (file) => {
+      const piece = Buffer.alloc(Math.min(most, version.size - offset));
+      const { bytesRead } = await file.read(piece, 0, piece.length, offset);
+      const { size, mtime } = await file.stat();
+      const isUnchanged = size === version.size && mtime.getTime() === version.modifiedAt.getTime();
+      if (isUnchanged && bytesRead === piece.length) return piece;
+      throw new Refusal(409, `${path} changed while it was read: download it again`);
     });
+  }
+
+  /**
+   * Reads the backup left by a save that crashed.
+   * @throws Refusal 403, 404, 413
+   */
+  async readBackup(path: string, limit: number): Promise<Buffer> {
+    return this.#at(path, true, (place) =>
+      withFile(backupOf(place), (file, { size }) => readWhole(path, file, size, limit)),
+    );
   }
 
   /** SHA-256 of a file of any size, hex. */
@@ -125,14 +147,14 @@ export class Workspace {
   async write(path: string, bytes: Uint8Array): Promise<boolean> {
     return this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
-      await save(place, bytes);
+      await this.#save(path, place, bytes);
       return place.found === undefined;
     });
   }
 
   /**
-   * Chunks gather in a hidden file, and the file itself changes with the last one.
-   * @throws Refusal 400 when the hidden file does not have `offset` bytes
+   * Appends a chunk to a hidden file. The target file changes only with the last chunk.
+   * @throws Refusal 400 if the hidden file does not have `offset` bytes
    */
   async upload(
     path: string,
@@ -154,16 +176,34 @@ export class Workspace {
         throw brokenUpload(path);
       if (offset === 0) {
         await removeAbandoned(part, most);
-        await create(part, bytes, found);
+        await create(part, bytes, found && KEEP_PRIVATE);
       } else
         await withFile(part, append, constants.O_WRONLY | constants.O_APPEND).catch((error) => {
           throw error.code === 'ENOENT' ? brokenUpload(path) : error;
         });
-      if (isLast) await putInPlace(part, place);
+      if (isLast) await this.#putInPlace(path, part, place);
       const now = isLast ? place : part;
       const entry = await entryOf(partsOf(path), now, await lstat(folder.at(now.name)));
       return { entry, isNew: found === undefined && offset === 0 };
     });
+  }
+
+  async #putInPlace(path: string, part: Named, place: Place): Promise<void> {
+    const { folder, name, found } = place;
+    if (found === undefined) return rename(folder.at(part.name), folder.at(name));
+    try {
+      await withFile(part, (file, { size }) => this.#save(path, place, piecesOf(file, size)));
+    } finally {
+      await unlink(folder.at(part.name));
+    }
+  }
+
+  /** Where users share one Unix user, a hard link in their folders may name another user's file. */
+  #save(path: string, place: Place, content: Content): Promise<void> {
+    if (place.found === undefined) return replace(place, content);
+    const { hasAccount, folders, isOfOthers } = this.#view;
+    const keepsLinks = hasAccount || (folders === undefined && !isOfOthers(partsOf(path)[0]!));
+    return saveInPlace(place, content, keepsLinks);
   }
 
   /** True when the folder is new. */
@@ -176,24 +216,30 @@ export class Workspace {
     });
   }
 
-  /** A link is renamed itself. @throws Refusal 409 when the new path exists */
+  /**
+   * Renames a link itself, not its target.
+   * @throws Refusal 409 if the new path exists
+   */
   async move(from: string, to: string): Promise<void> {
     await this.entry(from);
     await this.#changed(from, false, async (source) => {
       const old = source.found;
       await this.#changed(to, false, async (target) => {
         const { folder, name, found } = target;
-        // On some systems a name in other letters is the same file.
+        // On case-insensitive file systems, the target may be the source itself.
         if (found !== undefined && (old === undefined || !isSame(old, found)))
           throw new Refusal(409, `File already exists: ${to}`);
         await rename(source.folder.at(source.name), folder.at(name));
-        // The file has moved, whatever becomes of its checkpoint.
+        // The move has succeeded even if the checkpoint cannot follow.
         await succeeds(moveCheckpoint(source, target));
       });
     });
   }
 
-  /** A file, or a folder within `limits`: whole or not at all. @throws Refusal 400, 409, 413 */
+  /**
+   * Atomically copies a file, or a folder within `limits`.
+   * @throws Refusal 400, 409, 413
+   */
   async copy(from: string, to: string, limits: { entries: number; bytes: number }): Promise<void> {
     const { directory } = await this.entry(from);
     const toNew = (put: (target: Place) => Promise<void>): Promise<void> =>
@@ -203,7 +249,7 @@ export class Workspace {
       });
     if (!directory)
       return this.#withFile(from, (file, stats) =>
-        toNew((target) => replace(target, piecesOf(file, stats.size), ownCopy(stats))),
+        toNew((target) => replace(target, piecesOf(file, stats.size), rightsOfCopy(stats))),
       );
     await this.#at(from, true, async (source) => {
       if (source.name === '') throw new Refusal(400, 'The workspace itself cannot be copied');
@@ -222,32 +268,51 @@ export class Workspace {
   }
 
   /**
-   * A link goes, and not what it leads to. A folder with up to `most` entries in it gets a hidden
-   * name beside its old one, as Jupyter Server moves it to the trash.
+   * Deletes a link itself, not its target. A non-empty folder with up to `most` entries moves to
+   * the trash, as in Jupyter Server.
    */
   async remove(path: string, most: number): Promise<void> {
     if (partsOf(path).length === 0)
       throw new Refusal(400, 'The workspace itself cannot be deleted');
-    // What is not shown is not there: hidden things, and links that lead outside.
+    // Gives 404 for hidden files, and for links that lead outside.
     await this.entry(path);
     await this.#changed(path, false, async (place) => {
-      // Else a folder would be emptied and then stay.
+      // Check the parent first, so that a folder is not emptied and then left behind.
       if (!(await isWritable({ ...place, name: '' }))) throw denied(path);
       const limits = { entries: most, bytes: Number.POSITIVE_INFINITY };
-      const { folder, name } = place;
+      const { folder } = place;
       const tree = await this.#treeOf(place, path, limits);
       if (tree.below.length === 0) await deleteTree(folder, tree);
-      else await rename(folder.at(name), folder.at(`${TRASH}${Date.now()}-${name.slice(0, 50)}`));
-      for (const old of await namesIn(folder, path, most).catch(() => [])) {
-        const deletedAt = old.startsWith(TRASH)
-          ? Number.parseInt(old.slice(TRASH.length), 10)
-          : NaN;
-        if (!(deletedAt < Date.now() - TRASH_MS)) continue;
-        const expired = this.#treeOf({ folder, name: old }, path, limits);
-        await succeeds(expired.then((each) => deleteTree(folder, each)));
-      }
+      else await this.#discard(place, partsOf(path), most);
+      await this.#expireIn(folder, most);
       await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
     });
+  }
+
+  /** Tries the user's own trash, and then one at the top of the path, such as in `shared/`. */
+  async #discard(place: Named, parts: readonly string[], most: number): Promise<void> {
+    for (const top of [this.#folders?.[0] ?? '', ...parts.slice(0, -1).slice(0, 1)]) {
+      const moved = this.#inFolder(top, async (folder) => {
+        await moveToTrash(place, folder);
+        await this.#expireIn(folder, most);
+      });
+      if (await succeeds(moved)) return;
+    }
+    await hideInPlace(place);
+  }
+
+  /** Removes what has expired from every trash of this user. */
+  async expireTrash(most: number): Promise<void> {
+    const tops = this.#folders ?? ['', ...(await this.list('', most)).map(({ name }) => name)];
+    for (const top of tops)
+      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, most)));
+  }
+
+  #expireIn(folder: OpenFolder, most: number): Promise<void> {
+    const limits = { entries: most, bytes: Number.POSITIVE_INFINITY };
+    return forExpired(folder, most, async (expired) =>
+      deleteTree(expired.folder, await this.#treeOf(expired, expired.name, limits)),
+    );
   }
 
   #treeOf(place: Named, path: string, limits: { entries: number; bytes: number }) {
@@ -266,7 +331,9 @@ export class Workspace {
     return this.#changed(path, true, async (place) => {
       await makeCheckpointFolder(place);
       await withFile(place, (file, stats) =>
-        atCheckpoint(place, (kept) => replace(kept, piecesOf(file, stats.size), stats)),
+        atCheckpoint(place, (kept) =>
+          replace(kept, piecesOf(file, stats.size), sameRightsAs(file, stats)),
+        ),
       );
       return checkpointTime(place);
     });
@@ -276,7 +343,7 @@ export class Workspace {
     await this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
       await atCheckpoint(place, (kept) =>
-        withFile(kept, (file, { size }) => save(place, piecesOf(file, size))),
+        withFile(kept, (file, { size }) => this.#save(path, place, piecesOf(file, size))),
       );
     });
   }
@@ -287,7 +354,7 @@ export class Workspace {
     );
   }
 
-  /** A path in `folder` that does not exist: a.txt, then a, `insert`, a number and .txt. */
+  /** An unused path in `folder`: `name`, or else its stem + `insert` + a number + its extension. */
   async unusedName(folder: string, name: string, insert: string, most: number): Promise<string> {
     const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, most)));
     const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^([^.]*)(.*)$/s.exec(name)!;
@@ -297,7 +364,7 @@ export class Workspace {
     }
   }
 
-  /** Has `use` done in the folder of a path. What the system refuses is said in HTTP's words. */
+  /** Calls `use` in the path's parent folder, and converts OS errors to HTTP refusals. */
   async #at<T>(path: string, follow: boolean, use: (place: Place) => Promise<T>): Promise<T> {
     try {
       return await this.#walk.to(partsOf(path), follow, use);
@@ -335,22 +402,17 @@ export class Workspace {
   }
 }
 
-/** Whole or not at all, unless the file must stay the one that it is. */
-async function save(place: Place, content: Content): Promise<void> {
-  if (place.found !== undefined && (await mustStay(place, place.found)))
-    await overwrite(place, content);
-  else await replace(place, content, place.found);
+async function readWhole(path: string, file: FileHandle, size: number, limit: number) {
+  if (size > limit)
+    throw new Refusal(
+      413,
+      `${path} has ${size} bytes, ${limit} are the limit: download it from /files/${path}`,
+    );
+  const pieces: Buffer[] = [];
+  for await (const piece of piecesOf(file, size)) pieces.push(piece);
+  return Buffer.concat(pieces);
 }
 
-async function putInPlace(part: Named, place: Place): Promise<void> {
-  const { folder, name, found } = place;
-  if (found === undefined || !(await mustStay(place, found)))
-    return rename(folder.at(part.name), folder.at(name));
-  await withFile(part, (file, { size }) => overwrite(place, piecesOf(file, size)));
-  await unlink(folder.at(part.name));
-}
-
-/** Renaming a new file over it would get past the mode of a file. */
 async function refuseUnwritable(path: string, place: Place): Promise<void> {
   if (place.found?.isDirectory()) throw new Refusal(400, `${path} is a directory`);
   if (place.found !== undefined && !(await isWritable(place))) throw denied(path);
@@ -377,7 +439,7 @@ export function brokenUpload(path: string): Refusal {
   return new Refusal(400, `A chunk of ${path} is missing or came twice: upload the file again`);
 }
 
-/** Two names of one file, and not two links to it. */
+/** Whether two names are the same directory entry, as opposed to two hard links. */
 function isSame(a: Stats, b: Stats): boolean {
   return identityOf(a) === identityOf(b) && (a.isDirectory() || a.nlink === 1);
 }

@@ -33,7 +33,7 @@ export interface LifecycleRunnerOptions
 const TICK_MS = 1_000;
 const RESTARTED = 'kernel-restarted';
 
-/** Gives the state machine in `lifecycle/` its events, and carries out its effects. */
+/** Feeds events to the state machine in `lifecycle/`, and performs its effects. */
 export class LifecycleRunner {
   readonly #options: LifecycleRunnerOptions;
   readonly #view: View;
@@ -41,7 +41,7 @@ export class LifecycleRunner {
   readonly #ending = new Set<Member>();
   /** ids of deleted kernels that the store may still have */
   readonly #unpurged = new Set<string>();
-  /** requests to remove a replica that are not answered yet */
+  /** pending requests to remove a replica */
   readonly #discards = new Set<{ host: string }>();
   readonly #timer = setInterval(() => this.tick(), TICK_MS).unref();
 
@@ -84,31 +84,52 @@ export class LifecycleRunner {
       else this.#follow(kernel, effect, effect.outcome);
   }
 
-  /** Resolves once `holds` or the kernel is over, and at the latest after `ms`. */
+  /** Resolves once `holds()` is true or the kernel is over, and at the latest after `ms`. */
   until(kernel: LiveKernel, holds: () => boolean, ms?: number, signal?: AbortSignal) {
     return this.#options.waiters.until(() => kernel.isOver || holds(), ms, signal);
   }
 
   /**
-   * The user wants a kernel to hibernate now. `force`: even if it holds what cannot be brought
-   * back. Resolves once the executor's process has ended, and rejects with its host's refusal.
+   * Hibernates a kernel at the user's request; with `force`, even if that loses values. Resolves
+   * once the executor's process has ended, and rejects if its host refuses.
    * @throws NbosError change-refused
    */
   hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
+    const isDue = !force && kernel.isUnverified && !kernel.isNeeded;
+    const verified = isDue ? this.#options.savedFirst.flush(kernel, kernel.executor) : undefined;
+    return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
+  }
+
+  #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    if (kernel.holds !== '' && !force)
+    if ((kernel.holds !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
-        `the kernel holds what sleep would end: ${kernel.holds}`,
+        `the kernel holds what sleep would end: ${kernel.holds || kernel.saving.reason}`,
         'Ask for it with force (nbos sleep --force) if that may be lost.',
       );
     this.step(kernel, { kind: 'sleep-asked', force });
     const rest = kernel.members.get(kernel.executor)?.rest;
-    if (rest?.endingSince === undefined) return Promise.resolve();
+    if (rest?.endingSince === undefined) return this.#afterMoves(kernel, force);
     return this.until(kernel, () => rest.endingSince === undefined).then(() => {
       if (rest.refusal !== undefined) throw rest.refusal;
     });
+  }
+
+  /** Waits for migrations to finish, because no process is stopped during one. */
+  async #afterMoves(kernel: LiveKernel, force: boolean): Promise<void> {
+    const { core, limits } = this.#view;
+    const isStill = (): boolean => !core.sessions[kernel.session]?.migrations.length;
+    if (isStill()) return;
+    await this.until(kernel, isStill, limits.moveMs);
+    if (!isStill())
+      throw new NbosError(
+        'change-refused',
+        'a replica of the kernel is still moving to another host',
+        'The kernel hibernates after the move, unless a cell runs first.',
+      );
+    if (!kernel.isAsleep && !kernel.isOver) await this.hibernate(kernel, force);
   }
 
   /** Performs an effect, and gives its outcome back to the state machine. */
@@ -120,7 +141,7 @@ export class LifecycleRunner {
     };
     const failed = (error: NbosError): void => {
       const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;
-      // A change of members is asked for until some host makes it.
+      // Only debug: a membership change is retried until some host makes it.
       const level = outcome.kind === 'changed' || kernel.isOver ? 'debug' : 'warn';
       log[level]({ err: error, kernel: kernel.id }, `${what} failed`);
       ended({ error });
@@ -133,7 +154,7 @@ export class LifecycleRunner {
       failed(error as NbosError);
       return;
     }
-    // No other event may come between a change of the list of archived kernels and its outcome.
+    // Synchronous, so that no event comes between a change of the archive list and its outcome.
     if (work === undefined) ended({});
     else
       work
@@ -221,7 +242,7 @@ export class LifecycleRunner {
     return answer;
   }
 
-  /** Removes a replica that nobody needs. `closed`: also the kernel's copy in the store. */
+  /** Removes a replica from its host. With `closed`, also the kernel's copy in the store. */
   discard(host: string, kernel: string, member: number, closed = false): void {
     const { links, log, limits, waiters } = this.#options;
     const pending = { host };
@@ -229,7 +250,7 @@ export class LifecycleRunner {
     const request = { t: 'stop-replica' as const, kernel, member, ...(closed ? { closed } : {}) };
     const ask = () => links.request(host, request, limits.startMs);
     ask()
-      // Ask again: after a short gap in the link, no report of the host would show the leftover.
+      // Retry: after a brief link outage, the host sends no report that would show the leftover.
       .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
       .catch((error) => {
         log.warn({ err: error, kernel, host }, 'not removed');
@@ -245,7 +266,7 @@ export class LifecycleRunner {
     return [...this.#discards].some((each) => each.host === host);
   }
 
-  /** The host is heard, so it can remove from the store what no other host could. */
+  /** Has a live host purge the deleted kernels that the store may still have. */
   purgeThrough(host: string): void {
     for (const kernel of this.#unpurged) this.discard(host, kernel, 0, true);
     this.#unpurged.clear();

@@ -3,7 +3,7 @@ import type { KernelMeta } from '../../log/entries.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
-/** Why a kernel could not be started, as its user is told. */
+/** Errors that tell the user why a kernel could not be started. */
 
 export function tooLarge({ core }: CoreLoop, { need, gpuType }: KernelMeta): NbosError {
   const types = core.state.hostTypes.filter((type) => gpuType === '' || type.gpuType === gpuType);
@@ -16,7 +16,7 @@ export function tooLarge({ core }: CoreLoop, { need, gpuType }: KernelMeta): Nbo
   );
 }
 
-/** Its clients have left, or were told that it takes too long. */
+/** The client has disconnected, or its request has timed out. */
 export function unwanted({ id }: LiveKernel): NbosError {
   return new NbosError('request-refused', `nobody waits for kernel ${id} any more`);
 }
@@ -29,9 +29,10 @@ export function shutDown({ id }: LiveKernel): NbosError {
   return new NbosError('kernel-failed', `kernel ${id} was shut down`);
 }
 
-/** Of a kernel that nothing was heard of in time. */
+/** No replica became ready within `ms`. */
 export function late(kernel: LiveKernel, ms: number): NbosError {
-  const why = kernel.lastFailure === '' ? '' : `: ${kernel.lastFailure}`;
+  const failure = kernel.refusal || kernel.lastFailure || kernel.startFailure;
+  const why = failure === '' ? '' : `: ${failure}`;
   return new NbosError(
     'kernel-failed',
     `no replica of kernel ${kernel.id} answered within ${ms} ms${why}`,

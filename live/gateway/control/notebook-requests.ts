@@ -4,8 +4,8 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { parseObject } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { lagOf } from '../../log/delta.ts';
 import { usualNeed } from '../../log/entries.ts';
+import { lagOf } from '../../log/pins.ts';
 import { NOTEBOOK_REPLY, type NotebookReply, type NotebookStatus } from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Allowance } from '../cells/allowance.ts';
@@ -31,17 +31,17 @@ const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
   hibernate: z.literal([true, 'force']).optional(),
 });
-/** A process that asks in a loop is answered only so often. */
+/** Least interval between answers to a process, which may be asking in a loop. */
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
 
 /**
- * Answers what the toolbar and `nbos.status()` ask about their kernel. The gateway answers from its
- * own books, so a busy kernel does not delay that and a hibernated one is not woken.
+ * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
+ * own state, so a busy kernel causes no delay and a hibernated one is not woken.
  */
 export class NotebookRequests {
   readonly #options: NotebookRequestsOptions;
-  /** by kernel: header of the latest question of its process that has no answer yet */
+  /** by kernel: header of its process's latest unanswered request */
   readonly #asked = new Map<LiveKernel, Uint8Array>();
   readonly #hibernating = new Set<LiveKernel>();
 
@@ -49,7 +49,7 @@ export class NotebookRequests {
     this.#options = options;
   }
 
-  /** No status goes out on iopub, which Jupyter servers would count as activity of the kernel. */
+  /** Sends no status on iopub, because Jupyter servers would count that as kernel activity. */
   fromClient(
     kernel: LiveKernel,
     { client }: ClientLink,
@@ -82,7 +82,7 @@ export class NotebookRequests {
     const header = this.#asked.get(kernel)!;
     this.#asked.delete(kernel);
     const executor = kernel.members.get(kernel.executor);
-    // An old question that a host has sent again must not be taken for the user's input.
+    // The answer to a stale, resent request must not be mistaken for the user's input.
     if (kernel.isOver || executor === undefined || kernel.pendingInput !== undefined) return;
     const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
     const { host, member } = executor;
@@ -111,9 +111,11 @@ export class NotebookRequests {
     }
     if (request.hibernate === undefined || this.#hibernating.has(kernel)) return;
     this.#hibernating.add(kernel);
-    await hibernate(kernel, request.hibernate === 'force').finally(() =>
-      this.#hibernating.delete(kernel),
-    );
+    try {
+      await hibernate(kernel, request.hibernate === 'force');
+    } finally {
+      this.#hibernating.delete(kernel);
+    }
   }
 
   #status(kernel: LiveKernel, page: string): NotebookStatus {
@@ -180,5 +182,6 @@ function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
     bytes: kernel.stateBytes,
     unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
     pin: kernel.holds,
+    saving: kernel.saving,
   };
 }

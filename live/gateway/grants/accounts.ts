@@ -1,19 +1,24 @@
-import { basename, dirname } from 'node:path';
+import { basename, relative } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import type { Directory, SystemUser } from '../../grants/directory.ts';
 import { type Account, HIGHEST_ID } from '../../grants/grant.ts';
 import { ACCOUNT_NAME, type AccountSettings } from '../../grants/settings.ts';
+import { within } from '../../within.ts';
 import type { StateFile } from '../state-file.ts';
-import { SHARED_FOLDER } from '../user-folders.ts';
+import { isIn, SHARED_FOLDER } from '../user-folders.ts';
 import { FIRST_USER } from '../users.ts';
-import type { Directory, SystemUser } from './directory.ts';
 
-/** `nobody`, and what is -1 in 16 bits. */
+/** The uid of `nobody`, and -1 as a 16-bit uid. */
 const NOBODY: readonly number[] = [65_534, 65_535];
+const NO_SHELL = /\/(nologin|false)$/;
+/** Requests to running kernels wait at most this long for the system's user directory. */
+const ADMISSION_MS = 1_000;
 
 const IDS = z.object({ uid: z.int(), gid: z.int(), groups: z.array(z.int()) });
 export const CLAIMED = z.object({ users: z.array(z.tuple([z.string(), IDS])) });
-/** Providers send numbers of LDAP as numbers or as text. */
+/** Providers send LDAP ids as numbers or as strings. */
 const CLAIMED_ID = z
   .union([z.number(), z.string().regex(/^\d+$/).transform(Number)])
   .pipe(z.int().min(0).max(HIGHEST_ID));
@@ -22,13 +27,15 @@ export interface AccountsParts {
   settings: () => AccountSettings;
   directory: Directory;
   workspace: string;
-  /** whom the gateway runs as; see gatewayAccount */
+  /** Whether the account has this directory at the top of the workspace instead of its `home`. */
+  hasSecondHome?: (user: SystemUser) => Promise<boolean>;
+  /** the account that the gateway runs as; see gatewayAccount */
   own: Account;
-  /** what the last sign-in of each user said, for their tokens and their sleeping kernels */
+  /** ids claimed at each user's last login, needed later for tokens and hibernated kernels */
   file: StateFile<z.output<typeof CLAIMED>>;
 }
 
-/** Which Unix account each user has. */
+/** Maps users to Unix accounts. */
 export class Accounts {
   readonly #parts: AccountsParts;
   readonly #claimed: Map<string, z.output<typeof IDS>>;
@@ -40,11 +47,12 @@ export class Accounts {
 
   /** @throws NbosError account-refused */
   async of(user: string): Promise<Account> {
-    const { own, workspace } = this.#parts;
+    const { own } = this.#parts;
     const { users, minUid, minGid, systemGroups } = this.#parts.settings();
-    // Many systems have an account "admin" that may use sudo, and it is not this user's.
+    // Many systems have an unrelated "admin" account with sudo rights. Never map to it.
     if (user === FIRST_USER && !Object.hasOwn(users, user)) return own;
-    const { name, uid, gid, groups, home } = await this.#find(user);
+    const found = await this.#find(user);
+    const { name, uid, gid, groups, home } = found;
     if (!(uid >= minUid && uid <= HIGHEST_ID) || NOBODY.includes(uid) || uid === own.uid)
       throw refused(
         `the account ${name} of ${user} has the uid ${uid}, which is a system account's`,
@@ -57,17 +65,52 @@ export class Accounts {
         `the account ${name} of ${user} has the gid ${gid}, which is a system group's`,
         'Add a harmless group to accounts.systemGroups, or give the account another one.',
       );
-    const folder = dirname(home) === workspace ? basename(home) : name;
-    if (!ACCOUNT_NAME.test(folder) || folder === SHARED_FOLDER)
+    this.#refuseDisabled(user, found);
+    const folder = await this.#folderOf(found);
+    if (!isFolderName(basename(folder)))
       throw refused(`"${folder}" cannot be the folder of ${user}`, IN_TABLE);
     const kept = [...new Set([gid, ...groups.filter(isAllowed)])].sort((a, b) => a - b);
     return { name, uid, gid, groups: kept, folder, home };
   }
 
+  async #folderOf(user: SystemUser): Promise<string> {
+    const { workspace, hasSecondHome } = this.#parts;
+    const { name, home } = user;
+    if (!ACCOUNT_NAME.test(name)) return '';
+    const path = home !== '' && isIn(home, workspace) ? relative(workspace, home) : '';
+    if (path === basename(path)) return path || name;
+    const isUsable = path.split('/').every(isFolderName);
+    return isUsable && !(await hasSecondHome?.(user)) ? path : name;
+  }
+
+  /**
+   * Refuses a user whose account has expired or has no login shell. A directory that fails or is
+   * slow refuses nobody here, so that its outage does not cut users off from running kernels.
+   * @throws NbosError account-refused
+   */
+  async refuseDisabled(user: string): Promise<void> {
+    if (user === FIRST_USER) return;
+    const asked = this.#find(user).catch(() => undefined);
+    const found = await within(asked, ADMISSION_MS, () => undefined);
+    if (found !== undefined) this.#refuseDisabled(user, found);
+  }
+
+  #refuseDisabled(user: string, { name, shell = '', expiresAt }: SystemUser): void {
+    if (expiresAt !== undefined && expiresAt <= Date.now())
+      throw refused(
+        `the account ${name} of ${user} expired on ${new Date(expiresAt).toISOString().slice(0, 10)}`,
+        `An operator can extend it: chage --expiredate DATE ${name}.`,
+      );
+    if (NO_SHELL.test(shell) && !this.#parts.settings().allowNologin)
+      throw refused(
+        `the account ${name} of ${user} may not log in: its shell is ${shell}`,
+        'An operator can give it a shell, or set accounts.allowNologin.',
+      );
+  }
+
   async #find(user: string): Promise<SystemUser> {
     const { users, from, domain } = this.#parts.settings();
-    const suffix = `@${domain?.toLowerCase()}`;
-    const name = domain && user.endsWith(suffix) ? user.slice(0, -suffix.length) : user;
+    const name = withoutDomain(user, domain);
     const listed = Object.hasOwn(users, user) ? users[user] : undefined;
     if (typeof listed === 'object') return { ...listed, name: listed.name ?? name, home: '' };
     if (listed !== undefined || from === 'system') {
@@ -83,8 +126,8 @@ export class Accounts {
   }
 
   /**
-   * Takes the account from the claims of a sign-in, where the site says so.
-   * @throws NbosError account-refused for a user who then has none
+   * Stores the account ids from a login's claims, if `accounts.from` is `claims`.
+   * @throws NbosError account-refused if the user has no usable account
    */
   async signedIn(user: string, claims: Readonly<Record<string, unknown>>): Promise<void> {
     const { from, users, claims: names } = this.#parts.settings();
@@ -106,12 +149,19 @@ export class Accounts {
     await this.of(user);
   }
 
-  /** Of a group given by number or name; undefined for one that the system does not know. */
+  /** The gid of a group given by number or name; undefined for an unknown name. */
   async gidOf(group: unknown): Promise<number | undefined> {
     const number = CLAIMED_ID.safeParse(group).data;
     if (number !== undefined || typeof group !== 'string') return number;
     // Keycloak sends the path of a group.
     return this.#parts.directory.gidOf(group.replace(/^\//, ''));
+  }
+
+  /** Gives `to` the claims of `from`, unless it has its own. */
+  merge(from: string, to: string): void {
+    const claimed = this.#claimed.get(from);
+    if (claimed !== undefined && !this.#claimed.has(to)) this.#claimed.set(to, claimed);
+    this.forget(from);
   }
 
   forget(user: string): void {
@@ -123,6 +173,31 @@ export class Accounts {
   }
 }
 
+function isFolderName(name: string): boolean {
+  return ACCOUNT_NAME.test(name) && name !== SHARED_FOLDER;
+}
+
+function withoutDomain(user: string, domain: string | undefined): string {
+  const suffix = `@${domain?.toLowerCase()}`;
+  return domain && user.endsWith(suffix) ? user.slice(0, -suffix.length) : user;
+}
+
+/**
+ * NAME for NAME@domain, and the reverse: the other name of the same person. undefined without
+ * `accounts.domain`, for the first administrator, and if `accounts.users` gives the two names
+ * different accounts.
+ */
+export function twinOf(user: string, settings: AccountSettings | undefined): string | undefined {
+  if (settings?.domain === undefined) return undefined;
+  const { domain, users, from } = settings;
+  const short = withoutDomain(user, domain);
+  if (short === FIRST_USER || short.includes('@')) return undefined;
+  const twin = short === user ? `${user}@${domain.toLowerCase()}` : short;
+  const unlisted = from === 'system' ? short : undefined;
+  const accountOf = (name: string) => (Object.hasOwn(users, name) ? users[name] : unlisted);
+  return isDeepStrictEqual(accountOf(user), accountOf(twin)) ? twin : undefined;
+}
+
 const IN_TABLE = 'An operator can name an account for this user in accounts.users.';
 
 function refused(message: string, hint: string): NbosError {
@@ -130,7 +205,8 @@ function refused(message: string, hint: string): NbosError {
 }
 
 /**
- * Whom the gateway runs as where users have accounts: no person, who could read its keys.
+ * The account that the gateway runs as if users have accounts. It must not be a person's, who could
+ * then read the gateway's keys.
  * @throws NbosError account-refused
  */
 export async function gatewayAccount(
@@ -145,5 +221,6 @@ export async function gatewayAccount(
       `accounts.gatewayUser: ${gatewayUser ?? 'nbos'} is unknown here, or is root`,
       'Make an account for the gateway: useradd --system nbos.',
     );
-  return { ...found, groups: [found.gid], folder: '', home: '' };
+  const { name, uid, gid } = found;
+  return { name, uid, gid, groups: [gid], folder: '', home: '' };
 }

@@ -5,11 +5,11 @@ import type { KernelSpecs } from '../kernels/service.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;
 
-function argvOf({ python = 'python3' }: EnvironmentSettings): string[] {
+export function argvOf({ python = 'python3' }: EnvironmentSettings): string[] {
   return [python, '-m', 'ipykernel_launcher', '-f', '{connection_file}'];
 }
 
-/** What only a container can give; undefined when the environment asks for nothing of that. */
+/** The environment's container settings; undefined if it has none. */
 export function containerOf(environment: EnvironmentSettings): ContainerChoice | undefined {
   const { image, cpus, memoryMb, shmMb, pids } = environment;
   const given = Object.entries({ image, cpus, memoryMb, shmMb, pids }).filter(
@@ -18,7 +18,7 @@ export function containerOf(environment: EnvironmentSettings): ContainerChoice |
   return given.length === 0 ? undefined : Object.fromEntries(given);
 }
 
-/** Each environment as a kernelspec. One that is called python3 takes the place of the usual one. */
+/** Converts environments to kernelspecs. One named python3 replaces the default kernelspec. */
 export function specsOf(environments: Environments): KernelSpecs['specs'] {
   const specs = Object.entries(environments).map(([name, environment]) => {
     const { displayName = name, env, gpus, gpuType, image, prewarm } = environment;

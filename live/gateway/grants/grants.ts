@@ -2,18 +2,21 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Account, Dataset, Grant, GrantWish } from '../../grants/grant.ts';
 import type { DatasetSettings, GrantSettings } from '../../grants/settings.ts';
 import type { AgentHello, AgentNotice, GatewayNotice } from '../../wire/messages.ts';
-import type { Accounts } from './accounts.ts';
+import { type Accounts, twinOf } from './accounts.ts';
 import { containerOf, forHosts } from './environments.ts';
 import type { Secrets } from './secrets.ts';
 
 export interface GrantsParts {
   settings: () => GrantSettings;
-  /** undefined where all kernels run as one user */
+  /** undefined if all kernels run as one Unix user */
   accounts: Accounts | undefined;
   secrets: Secrets;
+  gatewayUser?: Grant['gatewayUser'];
+  /** Maps a user name in a kernel's log to the user's current name. */
+  ownerOf?: (user: string) => string;
 }
 
-/** Decides what the process of a kernel gets, each time that a host is about to start one. */
+/** Decides the account, container, data sets and secrets for each start of a kernel process. */
 export class Grants {
   readonly #parts: GrantsParts;
 
@@ -22,8 +25,9 @@ export class Grants {
   }
 
   /** @throws NbosError account-refused, spec-unknown */
-  async of({ user, spec, isEnvironment, kernel }: GrantWish): Promise<Grant> {
-    const { settings, accounts, secrets } = this.#parts;
+  async of({ user: named, spec, isEnvironment, kernel }: GrantWish): Promise<Grant> {
+    const { settings, accounts, secrets, gatewayUser, ownerOf } = this.#parts;
+    const user = ownerOf?.(named) ?? named;
     const { environments = {}, datasets: all = {} } = settings();
     const environment = Object.hasOwn(environments, spec) ? environments[spec] : undefined;
     if (isEnvironment && environment === undefined)
@@ -41,7 +45,7 @@ export class Grants {
         datasets.push({ name, path, writable, ...(variable && { variable }) });
     }
     return {
-      ...(account && { account }),
+      ...(account ? { account } : gatewayUser && { gatewayUser }),
       ...(container && { container }),
       ...(datasets.length > 0 && { datasets }),
       ...(kernel !== undefined && { secrets: secrets.valuesOf(user) }),
@@ -49,13 +53,15 @@ export class Grants {
   }
 
   async #isFor({ users, groups }: DatasetSettings, user: string, account: Account | undefined) {
-    if ((users === undefined && groups === undefined) || users?.includes(user)) return true;
+    const names = [user, twinOf(user, this.#parts.settings().accounts)];
+    if (users === undefined && groups === undefined) return true;
+    if (users?.some((name) => names.includes(name))) return true;
     for (const group of groups ?? [])
       if (account?.groups.includes((await this.#parts.accounts?.gidOf(group)) ?? -1)) return true;
     return false;
   }
 
-  /** Never rejects. */
+  /** Answers an agent's grant request. Never rejects: an error is returned as a refusal. */
   async answer({
     id,
     wish,
@@ -68,12 +74,12 @@ export class Grants {
     }
   }
 
-  /** What hosts pull and prewarm. */
+  /** The notice that tells hosts which environments to pull and prewarm. */
   environments(): GatewayNotice {
     return { t: 'environments', all: forHosts(this.#parts.settings().environments ?? {}) };
   }
 
-  /** Why a host would start kernels with other rights than the site says; '' when it would not. */
+  /** Why a host cannot enforce the site's accounts, environments or data sets; '' if it can. */
   unfit({ grants }: AgentHello): string {
     const { accounts, environments = {}, datasets = {} } = this.#parts.settings();
     const isAsked = accounts || Object.keys({ ...environments, ...datasets }).length > 0;

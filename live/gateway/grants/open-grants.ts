@@ -1,6 +1,7 @@
-import { mkdir } from 'node:fs/promises';
+import { lstat, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
+import { cached, SYSTEM_DIRECTORY, type SystemUser, withExpiry } from '../../grants/directory.ts';
 import type { Account } from '../../grants/grant.ts';
 import type { GrantSettings } from '../../grants/settings.ts';
 import type { KeyPair } from '../../wire/keys.ts';
@@ -8,17 +9,16 @@ import type { AccountProcesses } from '../contents/accounts/processes.ts';
 import { UserFiles } from '../contents/user-files.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { stateFile } from '../state-file.ts';
-import type { WorkspaceSettings } from '../user-folders.ts';
+import { isIn, type WorkspaceSettings } from '../user-folders.ts';
 import type { Users } from '../users.ts';
 import { Accounts, CLAIMED } from './accounts.ts';
-import { cached, SYSTEM_DIRECTORY } from './directory.ts';
 import { Grants } from './grants.ts';
 import { Secrets } from './secrets.ts';
 
 export interface GrantOptions {
-  /** They change while the gateway serves, but accounts are not switched on or off. */
+  /** Settings may change at run time, except that accounts cannot be switched on or off. */
   settings: () => GrantSettings;
-  /** where users have accounts: whom the gateway runs as, and who works on files for it */
+  /** if users have accounts: the gateway's own account, and the processes that access files */
   unix?: { own: Account; processes: AccountProcesses } | undefined;
 }
 
@@ -30,20 +30,46 @@ interface Gateway {
   log: Logger;
 }
 
-/** The parts that know what is whose. @throws NbosError file-corrupt, format-version */
+/**
+ * Version 0.2.0 gave an account with a nested home a second one at the top of the workspace. That
+ * one holds the user's notebooks, so it is served until the operator has moved them.
+ */
+function secondHomes({ folder, reached }: WorkspaceSettings, log: Logger) {
+  const told = new Set<string>();
+  return async ({ name, uid, home }: SystemUser): Promise<boolean> => {
+    const found = await lstat(join(reached, name)).catch(() => undefined);
+    if (!found?.isDirectory() || found.uid !== uid) return false;
+    if (!told.has(name) && !isIn(home, join(folder, name)))
+      log.error(
+        `${name} works in ${join(folder, name)}, and not in the home ${home}: move the files ` +
+          'to the home and delete that directory',
+      );
+    told.add(name);
+    return true;
+  };
+}
+
+/**
+ * Opens the components for users' accounts, secrets, files and grants.
+ * @throws NbosError file-corrupt, format-version
+ */
 export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) {
   const { workspace, log } = gateway;
   const { settings, unix }: GrantOptions = gateway.grants ?? { settings: () => ({}) };
   const limits = { ...HTTP_LIMITS, ...gateway.httpLimits };
   const folder = join(gateway.data, 'gateway');
   await mkdir(folder, { recursive: true, mode: 0o700 });
-  const secrets = await Secrets.open(join(folder, 'secrets.json'), keys, limits);
+  const secrets = await Secrets.open(join(folder, 'secrets.json'), keys, limits, log);
   const accounts =
     unix &&
     new Accounts({
       settings: () => settings().accounts!,
-      directory: cached(SYSTEM_DIRECTORY, limits.accountCacheMs),
+      directory: cached(
+        withExpiry(SYSTEM_DIRECTORY, (name) => unix.processes.expiryOf(name)),
+        limits.accountCacheMs,
+      ),
       workspace: workspace.folder,
+      hasSecondHome: secondHomes(workspace, log),
       own: unix.own,
       file: stateFile(join(folder, 'accounts.json'), CLAIMED, (fields) =>
         log.error(fields, 'the accounts of earlier sign-ins are lost: users must sign in again'),
@@ -51,10 +77,18 @@ export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) 
     });
   const files = new UserFiles(
     workspace,
-    (name) => users.has(name),
+    (name) => users.known(name) !== undefined,
     accounts && { accountOf: (user) => accounts.of(user), processes: unix.processes },
   );
-  const grants = new Grants({ settings, accounts, secrets });
+  const [uid, gid] = [process.getuid?.() ?? 0, process.getgid?.() ?? 0];
+  const gatewayUser = workspace.isContained && uid !== 0 ? { uid, gid } : undefined;
+  const grants = new Grants({
+    settings,
+    accounts,
+    secrets,
+    gatewayUser,
+    ownerOf: (user) => users.nameFor(user),
+  });
   const trustFile = join(folder, 'trusted-notebooks');
   return { grants, accounts, secrets, files, trustFile };
 }

@@ -1,6 +1,8 @@
 import { createHmac } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import pLimit from 'p-limit';
+import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { SecretRecord } from '../../admin-types.ts';
 import { parseStored } from '../../format-version.ts';
@@ -9,10 +11,11 @@ import { Seal } from '../../stores/seal.ts';
 import type { KeyPair } from '../../wire/keys.ts';
 import { writeWhole } from '../../write-whole.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { SecretNames } from './secret-names.ts';
 
 const FORMAT = 1;
 const SEALED_AS = 'secrets';
-/** These decide where a kernel's packages and files are, which all replicas must agree on. */
+/** Refused as secrets: they locate a kernel's packages and files, which replicas must agree on. */
 const OF_KERNELS = /^(PATH$|HOME$|VIRTUAL_ENV$|PYTHON|KERNEL_|CUDA_|LD_)/;
 
 interface Secret extends SecretRecord {
@@ -23,40 +26,53 @@ interface Secret extends SecretRecord {
 type Limits = Pick<HttpLimits, 'secretsPerUser' | 'secretBytes'>;
 
 /**
- * Environment variables of users that only their kernels get. The file is encrypted with a key
- * that hosts do not have, and no backup holds it. No error names a value.
+ * Users' secrets: environment variables that only their own kernels get. The file is encrypted with
+ * a key that hosts do not have, and is not backed up. Errors never contain a value.
  */
 export class Secrets {
   readonly #file: string;
   readonly #seal: Seal;
   readonly #limits: Limits;
   readonly #inTurn = pLimit(1);
+  /** the names of current and former secrets */
+  readonly names: SecretNames;
   #all: readonly Secret[] = [];
 
-  private constructor(file: string, { secretKey }: KeyPair, limits: Limits) {
+  private constructor(file: string, { secretKey }: KeyPair, limits: Limits, log: Logger) {
+    const namesFile = join(dirname(file), 'secret-names.json');
+    this.names = new SecretNames(namesFile, limits.secretsPerUser, log);
     this.#file = file;
     this.#seal = new Seal(createHmac('sha256', secretKey).update('nbos secrets 1').digest());
     this.#limits = limits;
   }
 
-  /** `keys`: the gateway's. @throws NbosError file-corrupt, format-version */
-  static async open(file: string, keys: KeyPair, limits: Limits): Promise<Secrets> {
-    const secrets = new Secrets(file, keys, limits);
+  /**
+   * `keys` is the gateway's key pair.
+   * @throws NbosError file-corrupt, format-version
+   */
+  static async open(file: string, keys: KeyPair, limits: Limits, log: Logger): Promise<Secrets> {
+    const secrets = new Secrets(file, keys, limits, log);
+    secrets.#all = await secrets.#read();
+    secrets.names.update(secrets.#all);
+    return secrets;
+  }
+
+  async #read(): Promise<Secret[]> {
+    const file = this.#file;
     const text = await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
       throw new NbosError('file-not-found', `${file} cannot be read: ${error.message}`);
     });
-    if (text === undefined) return secrets;
+    if (text === undefined) return [];
     const { sealed } = Object(parseStored(file, text, FORMAT)) as { sealed?: unknown };
-    const opened = secrets.#seal.open(SEALED_AS, Buffer.from(String(sealed), 'base64'));
+    const opened = this.#seal.open(SEALED_AS, Buffer.from(String(sealed), 'base64'));
     if (opened === undefined)
       throw new NbosError(
         'file-corrupt',
         `${file} is damaged, or was written by a gateway with other keys`,
         'Bring those keys back, or delete the file; users then set their secrets again.',
       );
-    secrets.#all = JSON.parse(opened.toString()) as Secret[];
-    return secrets;
+    return JSON.parse(opened.toString()) as Secret[];
   }
 
   list(user: string): SecretRecord[] {
@@ -93,12 +109,35 @@ export class Secrets {
     return record;
   }
 
-  /** Without a name, all of the user's. False when there was none. */
+  /** Removes one secret or, without a name, all of the user's. False if there was none. */
   async remove(user: string, name?: string): Promise<boolean> {
     const goes = (each: Secret): boolean => each.user === user && each.name === (name ?? each.name);
     if (!this.#all.some(goes)) return false;
     await this.#change((all) => all.filter((each) => !goes(each)));
     return true;
+  }
+
+  /**
+   * Moves the secrets of `from` to `to`. On a conflict the older is renamed; returns those names.
+   */
+  async merge(from: string, to: string): Promise<string[]> {
+    if (this.#of(from).length === 0) return [];
+    const renamed: string[] = [];
+    await this.#change((all) => {
+      const isOfBoth = ({ user }: Secret): boolean => user === from || user === to;
+      const own = all.filter(isOfBoth).sort((a, b) => b.changedAt.localeCompare(a.changedAt));
+      const merged = new Map<string, Secret>();
+      for (const secret of own) {
+        let { name } = secret;
+        if (merged.get(name)?.value === secret.value) continue;
+        while (merged.has(name)) name += '_OLD';
+        if (name !== secret.name) renamed.push(name);
+        merged.set(name, { ...secret, user: to, name });
+      }
+      return [...all.filter((each) => !isOfBoth(each)), ...merged.values()];
+    });
+    this.names.forget(from);
+    return renamed;
   }
 
   #change(change: (all: readonly Secret[]) => Secret[]): Promise<void> {
@@ -110,6 +149,7 @@ export class Secrets {
         throw new NbosError('file-unwritable', `${this.#file}: ${error.message}`);
       });
       this.#all = all;
+      this.names.update(all);
     });
   }
 }

@@ -4,20 +4,22 @@ import { NbosError } from '../../../core/errors.ts';
 import { sealKeyOf } from '../../stores/seal.ts';
 import { SHARED_KEYS } from '../../wire/host-keys.ts';
 import {
+  certificateProof,
   endOfInvitation,
   hasTicket,
   type JoinAnswer,
   type JoinRequest,
   ticketOf,
 } from '../../wire/invitation.ts';
+import { InvitationList } from '../../wire/invitation-list.ts';
 import { type AllowList, allow, type KeyPair, revokedKeys } from '../../wire/keys.ts';
 
 export interface EnrolmentOptions {
   keysFolder: string;
-  /** the gateway's */
+  /** the gateway's key pair */
   keys: KeyPair;
   allowed: AllowList;
-  /** most hosts */
+  /** most hosts that may have keys */
   most: number;
   site: () => Record<string, unknown>;
   log: Logger;
@@ -26,23 +28,28 @@ export interface EnrolmentOptions {
 const INVITE = "Run nbos invite on the gateway's machine.";
 const ANOTHER_ID = 'Choose another id with --host';
 
-/** Allows the keys of invited hosts, and tells them what a host must know. */
+/** Enrols invited hosts: adds their keys to the allow list, and returns their configuration. */
 export class Enrolment {
   readonly #options: EnrolmentOptions;
-  /** Of two hosts with one name, only the first gets it. */
+  readonly #invitations: InvitationList;
+  /** Serializes joins, so that of two hosts with the same id only the first gets it. */
   readonly #inTurn = pLimit(1);
 
   constructor(options: EnrolmentOptions) {
     this.#options = options;
+    this.#invitations = new InvitationList(options.keysFolder);
+    this.#invitations.makeFolder();
+  }
+
+  /** Proves to a host that the certificate with this pin, which it does not know, is ours. */
+  proofOf(pin: string, request: JoinRequest): string {
+    return certificateProof(ticketOf(this.#options.keys, request), pin, request.challenge ?? '');
   }
 
   /** @throws NbosError token-invalid, change-refused */
   async answer(request: JoinRequest): Promise<JoinAnswer> {
     const { keysFolder, keys, allowed, site } = this.#options;
-    if (!hasTicket(keys, request)) {
-      this.#checkInvitation(request.secret);
-      await this.#inTurn(() => this.#allow(request));
-    }
+    if (!hasTicket(keys, request)) await this.#inTurn(() => this.#allow(request));
     if (allowed.keyOf(request.host) !== request.key) throw revoked(request.host);
     const others = [...allowed.names()].filter(([name]) => name !== request.host);
     return {
@@ -58,12 +65,16 @@ export class Enrolment {
     const endsAt = endOfInvitation(this.#options.keys, secret);
     if (endsAt === undefined)
       throw new NbosError('token-invalid', "this invitation is not this gateway's", INVITE);
-    if (endsAt > Date.now()) return;
     const when = new Date(endsAt).toISOString();
-    throw new NbosError('token-invalid', `this invitation ended at ${when}`, INVITE);
+    if (endsAt <= Date.now())
+      throw new NbosError('token-invalid', `this invitation ended at ${when}`, INVITE);
+    if (this.#invitations.has(secret)) return;
+    const why = 'this invitation was withdrawn, or is older than the revocation of a host';
+    throw new NbosError('token-invalid', why, INVITE);
   }
 
-  async #allow({ host, key }: JoinRequest): Promise<void> {
+  async #allow({ host, key, secret }: JoinRequest): Promise<void> {
+    this.#checkInvitation(secret);
     const { keysFolder, allowed, most, log } = this.#options;
     const known = allowed.names();
     if (known.get(host) === key) return;

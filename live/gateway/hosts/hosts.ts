@@ -11,68 +11,68 @@ export interface HostsOptions
   loop: CoreLoop;
   links: Agents;
   log: Logger;
-  /** ids of the hosts that belong to the system, in order: core's first numbers */
+  /** ids of the configured hosts, in the order of core's first host numbers */
   expected: readonly string[];
-  /** ms without a word after which a host gets no new work */
+  /** silence after which a host gets no new work */
   suspectMs: number;
   beatMs: number;
-  /** ms on a clock that never jumps */
+  /** monotonic clock, in ms */
   monotone: () => number;
-  /** public keys of hosts that were shut out: the others are told */
+  /** public keys of revoked hosts, which are sent to the other hosts */
   revoked: () => readonly string[];
   events: HostEvents;
 }
 
-/** A GPU that the agent of its host finds unfit. */
+/** A GPU that its host's agent reports as unusable. */
 interface OutOfUse extends UnfitGpu {
-  /** the device that was taken out of core's books for it; -1 while cells have all devices */
+  /** the device excluded in core on its account; -1 while no device is free to exclude */
   readonly device: number;
 }
 
-/** A host with its agent. `number` is core's; -1 while it is not in core's books. */
+/** A host and its agent. `number` is core's host number, or -1 while core does not use it. */
 export interface LiveHost {
   readonly id: string;
   number: number;
   linked: boolean;
   lastBeatAt: number;
-  /** it was not heard for a moment, and has not reported since: it gets no new work */
+  /** it missed heartbeats and has not reported since, so it gets no new work */
   isSuspect: boolean;
-  /** when it was lost last, and how often of late */
+  /** time of its last loss, and the number of recent losses */
   lostAt: number;
   losses: number;
   /** it was lost, and has not been heard since */
   isLost: boolean;
   hello: AgentHello | undefined;
-  /** what its hello said may be wrong by now: it was lost, or given back */
+  /** its hello may be out of date, because the host was lost or released since */
   stale: boolean;
   note: string;
-  /** as its agent told last */
+  /** from its latest heartbeat */
   vitals: HostVitals | undefined;
-  /** when its disk will be full */
+  /** forecast of when its disk will be full */
   readonly disk: DiskForecast;
-  /** its GPUs that are not to be used, by the host's numbers */
+  /** its unusable GPUs, by the host's own GPU numbers */
   readonly unfit: Map<number, OutOfUse>;
 }
 
 export interface HostEvents {
-  /** Its agent said hello and the host is in core's books. */
+  /** The agent has reported, and core uses the host. */
   reported(host: LiveHost, hello: AgentHello): void;
   positions(host: LiveHost, positions: readonly KernelPosition[]): void;
-  /** Its agent said hello, and core has no use for it now. */
+  /** The agent has reported, but core does not need the host now. */
   idle(host: LiveHost, hello: AgentHello): void;
-  /** It is silent: whether something on it is still worth waiting for. */
+  /** Whether any kernel is still within its grace period for this silent host. */
   awaits(host: LiveHost, silentMs: number): boolean;
-  /** It was silent for too long; core knows. */
+  /** The host was silent for too long. Core has already been told. */
   lost(host: LiveHost): void;
-  /** Whether it may have work. */
+  /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean;
-  /** Its agent is to end, and replicas are on their way from it to other hosts. */
+  /** Whether the host's agent is shutting down and replicas are migrating away from it. */
   isMovedFrom(host: LiveHost): boolean;
 }
 
 /**
- * Hosts as core numbers them and as agents name them; failure detection by beats. A host that falls
- * silent is suspect at first. One that comes back after it was lost is a new one to core.
+ * Maps agents' host ids to core's host numbers, and detects failures by heartbeat. A silent host is
+ * first suspect, then lost. A lost host that returns is a new host to core.
  */
 export class Hosts {
   readonly #options: HostsOptions;
@@ -80,7 +80,7 @@ export class Hosts {
   readonly #byNumber = new Map<number, LiveHost>();
   /** numbers that core has asked for, without a host yet */
   readonly #wanted: number[] = [];
-  /** hosts that are asked for a report */
+  /** hosts with a report request in flight */
   readonly #asked = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -134,7 +134,7 @@ export class Hosts {
     return this.#byNumber.get(number);
   }
 
-  /** In core's books: its agent is heard. */
+  /** Whether the host has a number in core. It may be suspect; see `isHeard`. */
   isUp(id: string): boolean {
     return (this.#hosts.get(id)?.number ?? -1) !== -1;
   }
@@ -144,10 +144,10 @@ export class Hosts {
     return host !== undefined && this.#isHeard(host);
   }
 
-  /** Core asks for a host: the next that is heard and has no number. */
+  /** Core asks for a host. The next connected host without a number gets this one. */
   wanted(number: number): void {
     this.#wanted.push(number);
-    // Core is in the middle of a step, and what a host reports is to be taken in between steps.
+    // Deferred: core is in the middle of a step, and reports must be handled between steps.
     queueMicrotask(() => this.match());
   }
 
@@ -155,7 +155,7 @@ export class Hosts {
     return this.#wanted.includes(number);
   }
 
-  /** Nobody will get the number; false when somebody has it. */
+  /** Cancels core's request for a host. Returns false if a host already has the number. */
   withdraw(number: number): boolean {
     const at = this.#wanted.indexOf(number);
     if (at === -1) return false;
@@ -163,7 +163,7 @@ export class Hosts {
     return true;
   }
 
-  /** Core has given the host back, and nothing of ours is on it. */
+  /** Takes the number from a host that core has released. */
   unbind(host: LiveHost): void {
     this.#byNumber.delete(host.number);
     host.number = -1;
@@ -172,10 +172,7 @@ export class Hosts {
     host.hello = { ...host.hello!, kernels: [], pooled: [] };
   }
 
-  /**
-   * Why a hello may not be the host that it names: that one is there and heard at another address.
-   * '' when it may be.
-   */
+  /** Why a hello is refused: a live host at another address has its id. '' if there is none. */
   rivalOf({ host: id, peer }: AgentHello): string {
     const host = this.#hosts.get(id);
     if (host?.hello === undefined || host.hello.peer === peer || !this.#isHeard(host)) return '';
@@ -207,27 +204,27 @@ export class Hosts {
     if (vitals !== undefined) host.disk.add(this.#options.monotone(), vitals.diskFreeBytes);
     host.lastBeatAt = this.#options.monotone();
     host.linked = true;
-    // What it told while it was not heard may be lost.
+    // Notices may have been lost while the host was silent, so ask for a full report.
     if (host.isSuspect) this.#askReport(host);
     else if (host.number !== -1) this.#options.events.positions(host, positions);
     else if (host.stale || host.hello.kernels.length > 0 || this.#wanted.length > 0)
       this.#askReport(host);
   }
 
-  /** Whatever an agent says, its host lives: beats wait behind the outputs that a kernel floods. */
+  /** Counts any message as a heartbeat, which can be stuck behind a flood of kernel output. */
   heard(id: string): void {
     const host = this.#hosts.get(id);
     if (host !== undefined && host.number !== -1) host.lastBeatAt = this.#options.monotone();
   }
 
-  /** Core gives a silent host nothing new, until that has reported. */
+  /** Core gives a suspect host no new work until it has reported. */
   #suspect(host: LiveHost, on: boolean): void {
     if (host.isSuspect === on) return;
     host.isSuspect = on;
     this.#options.loop.post({ kind: 'host-suspected', host: host.number, on });
   }
 
-  /** It is heard again: what its hello said is old. */
+  /** Refreshes an outdated hello by asking the host for its kernels and prewarmed processes. */
   #askReport(host: LiveHost): void {
     if (this.#asked.has(host.id)) return;
     this.#asked.add(host.id);
@@ -241,15 +238,15 @@ export class Hosts {
       .finally(() => this.#asked.delete(host.id));
   }
 
-  /** Its connection ended; the lease decides what that means. */
+  /** The host's connection has closed. Only the heartbeat timeout declares it lost. */
   gone(id: string): void {
     const host = this.#hosts.get(id);
     if (host !== undefined) host.linked = false;
   }
 
   /**
-   * Hosts that may have work and have none, of which it is known what they hold. Those with
-   * kernels come first: they lose no copies.
+   * Connected hosts without a number that may be given work and whose report is current. Hosts with
+   * kernels come first, so that their replicas are kept.
    */
   free(): LiveHost[] {
     const free = this.all().filter(
@@ -264,12 +261,12 @@ export class Hosts {
     return free.sort((a, b) => isEmpty(a) - isEmpty(b));
   }
 
-  /** Gives hosts that are heard the numbers that core has asked for. */
+  /** Assigns the numbers that core has asked for to free hosts. */
   match(): void {
     if (this.#closed) return;
     for (const host of this.free()) {
       if (this.#wanted.length === 0) return;
-      // What follows from a host that is up may have asked for this one.
+      // An earlier `host-up` in this loop may have re-entered `match` and taken this host.
       if (host.number !== -1) continue;
       const own = this.#options.expected.indexOf(host.id);
       const at = Math.max(0, this.#wanted.indexOf(own));
@@ -285,7 +282,7 @@ export class Hosts {
     }
   }
 
-  /** Core counts with the same GPUs on all hosts; those that one lacks are never given out. */
+  /** Core assumes the same GPU count on all hosts, so exclude those that this host lacks. */
   #excludeMissing(host: LiveHost, { gpus }: AgentHello): void {
     const { loop, log } = this.#options;
     const { number: at, id } = host;
@@ -298,8 +295,8 @@ export class Hosts {
   }
 
   /**
-   * Replacing what a host had is work for all others: one that comes and goes has to stay for a
-   * while, longer each time, or a load that has made it late would make all of them late.
+   * Exponential backoff for a flapping host. Replacing its replicas loads all other hosts, which
+   * could make them miss heartbeats too.
    */
   #isSteady({ lostAt, losses }: LiveHost): boolean {
     const { unsteadyWaitMs, unsteadyMostMs } = this.#options;
@@ -319,7 +316,7 @@ export class Hosts {
     this.#checkedAt = now;
     for (const host of this.#hosts.values()) {
       if (host.hello === undefined) continue;
-      // While this process itself stood still, nobody could be heard.
+      // Do not count time in which the gateway's own event loop was stalled.
       if (late > beatMs) host.lastBeatAt = Math.min(now, host.lastBeatAt + late);
       const moves = this.#options.events.isMovedFrom(host);
       if (host.linked) links.tell(host.id, { t: 'gateway-beat', at: Date.now(), moves });
@@ -348,7 +345,19 @@ export class Hosts {
     events.lost(host);
   }
 
-  /** Its key counts no more: what it had is lost now, and the others hear of that. */
+  /** Ends the processes that a user's cells have detached. Hosts that cannot be asked are logged. */
+  async endDetached(user: string): Promise<void> {
+    const { links, log } = this.#options;
+    const plain = this.all().filter(({ hello }) => hello?.hasContainers === false);
+    const ended = plain.map(({ id: host }) =>
+      links
+        .request(host, { t: 'end-detached', user })
+        .catch((err) => log.error({ err, host, user }, "a removed user's processes may still run")),
+    );
+    await Promise.all(ended);
+  }
+
+  /** Declares a host with a revoked key lost, and tells the other hosts. */
   revoke(id: string): LiveHost {
     // A key can be stolen before its host has ever joined.
     const host = this.#hosts.get(id) ?? this.#add(id);

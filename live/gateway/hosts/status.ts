@@ -5,7 +5,7 @@ import type { Brain } from '../brain.ts';
 import type { LiveHost } from './hosts.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
-/** A host as people are told of it. */
+/** A host's status, for the admin API. */
 export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
   const { id, number, hello } = host;
   const booked = brain.loop.core.state.hosts[number];
@@ -30,7 +30,7 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
   };
 }
 
-/** What is to be said of single GPUs. */
+/** The status fields about running, excluded and reserved GPUs. */
 function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial<HostStatus> {
   const excluded = devicesIn(excludedDevices);
   return {
@@ -40,7 +40,7 @@ function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial
   };
 }
 
-/** Said days before the disk is full, as far as can be told from how it fills. */
+/** A warning if the disk is forecast to be full within `diskWarnDays`, or ''. */
 function diskNote({ limits }: Brain, { disk }: LiveHost): string {
   const days = disk.daysLeft();
   if (days > limits.diskWarnDays) return '';
@@ -66,6 +66,13 @@ function noteOf(brain: Brain, host: LiveHost, state: HostState, replicas: number
       );
       if (replicas === 0) return 'is being given back';
       if (runs.length > 0) return `is being emptied; kernels whose cells run here: ${runs.length}`;
+      const kept = [...brain.table]
+        .filter(
+          ({ original, verification }) => original?.host === host.id && verification === 'failed',
+        )
+        .map(({ id }) => id.slice(0, 8));
+      if (kept.length > 0)
+        return `is being emptied; kernels that cannot leave, because their variables are not saved correctly: ${kept.join(', ')}`;
       return brain.loop.core.state.policy.migrates
         ? 'is being emptied; a replica that stays has no other host to go to'
         : 'waits until its kernels are shut down: the policy moves none';

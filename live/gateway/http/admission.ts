@@ -13,21 +13,23 @@ const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
 export interface AdmissionOptions {
   users: Users;
   limits: HttpLimits;
-  /** the address of a client is what the proxy in front says */
+  /** take the client's address from X-Forwarded-For */
   behindProxy: boolean;
-  /** where users find the gateway, if that is known */
+  /** the gateway's public URL, if known */
   publicUrl?: string | undefined;
   metrics: HttpMetrics;
-  /** knows the tokens that we do not */
+  /** asked about tokens that the gateway does not know */
   hub?: JupyterHub | undefined;
+  /** set if users have Unix accounts */
+  accounts?: { refuseDisabled(user: string): Promise<void> } | undefined;
 }
 
 export interface Admitted extends Pass {
-  /** the secret stood in the address, which browsers keep and show */
+  /** the secret was in the URL, which browsers store and show */
   isInAddress: boolean;
 }
 
-/** Who may come in, by what a request shows: header, `?token=`, secret path or cookie. */
+/** Authenticates a request by its Authorization header, `?token=`, secret path or cookie. */
 export class Admission {
   readonly #options: AdmissionOptions;
   readonly #guesses: Guesses;
@@ -38,8 +40,8 @@ export class Admission {
   }
 
   /**
-   * @throws Refusal 403; 429 for an address that has tried too many wrong tokens; 503 when
-   * JupyterHub does not say whose token it is
+   * @throws Refusal 403; 429 for an address that has tried too many wrong tokens; 503 if JupyterHub
+   * does not answer
    */
   async admit(request: IncomingMessage, url: URL): Promise<Admitted> {
     const address = this.#addressOf(request);
@@ -51,8 +53,11 @@ export class Admission {
       if (pass === undefined) this.#guesses.add(address, secret);
       else if (pass instanceof Refusal) refusal = pass;
       else if (pass.endsAt <= Date.now()) ended = pass;
-      // The right one is not told from wrong ones while its finder would have to wait.
-      else if (waitS === 0 || !pass.isGuessable) return { ...pass, isInAddress };
+      // While throttled, refuse even a correct guessable token, so that guessing reveals nothing.
+      else if (waitS === 0 || !pass.isGuessable) {
+        await this.#options.accounts?.refuseDisabled(pass.user.id);
+        return { ...pass, isInAddress };
+      }
     }
     this.#options.metrics.refused.inc({ why: 'token' });
     if (refusal !== undefined) throw refusal;
@@ -70,7 +75,7 @@ export class Admission {
     });
   }
 
-  /** What browsers are given in place of the token that stood in their address. */
+  /** The Set-Cookie value that replaces a token from the URL. */
   cookie(request: IncomingMessage, pass: Pass): string {
     const { users, behindProxy, limits, publicUrl } = this.#options;
     const isTls =
@@ -80,6 +85,12 @@ export class Admission {
     const value = `${cookieName(request)}=${users.cookieFor(pass, limits.cookieMs)}`;
     // Other services below the same host name must not be sent the cookie.
     return `${value}; Path=${basePathOf(publicUrl) || '/'}; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
+  }
+
+  /** The header that makes a browser forget its cookie. */
+  noCookie(request: IncomingMessage): string {
+    const path = basePathOf(this.#options.publicUrl) || '/';
+    return `${cookieName(request)}=; Path=${path}; HttpOnly; SameSite=Lax; Max-Age=0`;
   }
 
   *#shownBy(request: IncomingMessage, url: URL, mayAsk: boolean) {
@@ -100,17 +111,17 @@ export class Admission {
 
   #addressOf({ headers, socket }: IncomingMessage): string {
     const told = this.#options.behindProxy ? headers['x-forwarded-for'] : undefined;
-    // The last one is the proxy's own word; those before it are the client's.
+    // Only the last entry comes from the proxy. The client can forge the others.
     return [told ?? ''].flat().join().split(',').at(-1)?.trim() || (socket.remoteAddress ?? '');
   }
 }
 
-/** A person has opened this address in a browser, as a page. */
+/** Whether the request is a browser navigation. */
 export function isPageOpened({ method, headers }: IncomingMessage): boolean {
   return method === 'GET' && headers['sec-fetch-mode'] === 'navigate';
 }
 
-/** The same address without secrets, seen from itself: a proxy may serve us below a path. */
+/** The same URL without secrets. It is relative, because a proxy may add a path prefix. */
 export function cleanAddress({ pathname, searchParams }: URL): string {
   const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
   const query = kept.length === 0 ? '' : `?${new URLSearchParams(kept)}`;
@@ -119,22 +130,22 @@ export function cleanAddress({ pathname, searchParams }: URL): string {
 }
 
 /**
- * A browser sends its cookies along whoever's page has it send a request. They count for pages of
- * this server, and for addresses that a person opens: those only show something.
+ * CSRF check. Browsers send cookies with requests from any site, so a cookie counts only for
+ * same-origin requests and for navigations, which change nothing.
  */
 function isOwnPage(request: IncomingMessage, publicUrl: string | undefined): boolean {
   const { origin, host = '' } = request.headers;
   const site = request.headers['sec-fetch-site'];
   if (isPageOpened(request)) return true;
   if (site !== undefined) return site === 'same-origin';
-  // Older browsers say less, and a proxy may have put another name into Host.
+  // Older browsers send no Sec-Fetch-Site, and a proxy may have rewritten Host.
   if (publicUrl !== undefined && origin === new URL(publicUrl).origin) return true;
   return origin === undefined
     ? request.method === 'GET' && request.headers.upgrade === undefined
     : origin.replace(/^https?:\/\//, '') === host;
 }
 
-/** Cookies know no ports: those of several gateways of one machine must not meet. */
+/** Includes the port, because browsers share cookies between all gateways on one machine. */
 export function cookieName({ headers }: IncomingMessage): string {
   return `nbos-${/:(\d+)$/.exec(headers.host ?? '')?.[1] ?? 'main'}`;
 }

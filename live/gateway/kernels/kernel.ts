@@ -1,18 +1,19 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { heldBy } from '../../log/delta.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
-import type { KernelReport } from '../../wire/messages.ts';
+import { heldBy } from '../../log/pins.ts';
+import { type SavingStatus, savingStatus } from '../../saving-status.ts';
+import type { KernelReport, Verification } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from './cell.ts';
 import { Life, type Member } from './life.ts';
 import { OutputStreams } from './output-streams.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
 import type { ClientLink } from './service.ts';
 
-/** What the gateway keeps of one kernel. Plain data; the parts beside this file change it. */
+/** The gateway's state for one kernel. It is plain data, which other components change. */
 
-/** How many decided cells are remembered by kernel. */
+/** Most decided cells remembered per kernel. */
 export const DECIDED_KEPT = 64;
-/** … unless their requests are longer than this together. */
+/** Most request bytes of those cells, in total. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
 export class LiveKernel implements Line {
@@ -22,13 +23,13 @@ export class LiveKernel implements Line {
   readonly session: number;
   readonly members = new Map<number, Member>();
   nextMember = 1;
-  /** its group exists */
+  /** its Raft group has been created */
   created = false;
-  /** nothing of it is to be kept, on hosts or in the store */
+  /** all its data is to be removed, on hosts and in the store */
   isDeleted = false;
-  /** this gateway exits, and leaves the kernel as it is to the next one */
+  /** this gateway is exiting, and leaves the kernel untouched for the next one */
   isHandedOver = false;
-  /** up to this index its log is in the store for sure */
+  /** its log is known to be in the store up to this index */
   savedIndex = 0;
   /** index of its last RESET, 0 for none */
   resetAt = 0;
@@ -36,9 +37,9 @@ export class LiveKernel implements Line {
   everReady: boolean;
   failedStarts = 0;
   lastFailure = '';
-  /** why the site lets no process of it start now, '' when it does */
+  /** why the site's settings refuse to start its process; '' if they do not */
   refusal = '';
-  /** told under its first cell; '' for nothing */
+  /** notice to show under its next cell; '' for none */
   notice = '';
 
   /** open cells, oldest first */
@@ -59,48 +60,52 @@ export class LiveKernel implements Line {
   /** member that got the last message of a client, 0 before the first */
   addressed = 0;
   appliedIndex = 0;
-  /** highest index that any member told of */
+  /** highest log index that any member has reported */
   heardIndex = 0;
-  /** its log holds something that is not known here */
+  /** its log has entries that the gateway does not know */
   needsReport = false;
-  /** cells in the log that are asked for, since a gateway before this one proposed them */
+  /** cells that an earlier gateway proposed, whose details must be fetched with a report */
   readonly unknown = new Set<number>();
-  /** requests that the log had before, until it is known what became of them */
+  /** duplicate requests that wait for the outcome of the original */
   readonly dropped: Cell[] = [];
-  /** what agents were told of replies that have left, by index */
+  /** log index up to which replies were delivered, as acknowledged to agents */
   toldReplied = 0;
   executed = 0;
 
-  /** by member: outputs up to this one were with the clients of a gateway before this one */
+  /** by member: the last output that an earlier gateway delivered */
   readonly seenBefore = new Map<number, number>();
 
   readonly links = new Set<ClientLink>();
-  /** where clients that left were, by session */
+  /** replay positions of disconnected clients, by session */
   readonly positions = new Map<string, number>();
   readonly replay = new ReplayBuffer();
   readonly streams = new OutputStreams();
-  /** who asked what on shell and control, by msg_id */
+  /** senders of unanswered shell and control requests, by msg_id */
   readonly asked = new Map<string, { link: ClientLink; channel: 'shell' | 'control' }>();
-  /** messages for its process from before there is one */
+  /** client messages held until the kernel has a process */
   readonly held: { channel: 'shell' | 'control' | 'stdin'; message: JupyterMessage }[] = [];
   pendingInput: JupyterMessage | undefined;
   /** content of the last kernel_info_reply */
   info: JupyterMessage | undefined;
 
-  /** performance.now() until which the client that asked for the kernel is expected */
+  /** performance.now() until which the kernel is reserved for the client that requested it */
   claimedUntil = 0;
   lastActivityMs: number;
   /** when a client was last seen connected, ms since the epoch */
   lastOpenMs = 0;
   unreplicated: readonly Unreplicated[] = [];
   pinned: readonly string[] = [];
+  pinKinds: readonly string[] | undefined;
+  verification: Verification | undefined;
+  hasUntested: boolean | undefined;
+  unloaded: string | undefined;
   stateBytes = 0;
   savedMs = 0;
   /** A replica said that nothing commits after `index`. `hasLeader`: a leader was heard since. */
   stall: { readonly index: number; hasLeader: boolean } | undefined;
-  /** its next cell says so to whoever watches */
+  /** it has hibernated, which its next interactive cell tells the user */
   hasSlept = false;
-  /** by host: what it was taken over from while fewer than a majority had told of it */
+  /** the reports by host, while the kernel is adopted from less than a majority */
   minority: Map<string, KernelReport> | undefined;
 
   constructor(meta: KernelMeta, session: number, life = new Life()) {
@@ -112,29 +117,29 @@ export class LiveKernel implements Line {
     this.everReady = this.visits;
   }
 
-  /** It has a process for its cells only. */
+  /** Whether this is a visiting kernel: one that has a process only while a cell runs. */
   get visits(): boolean {
     return this.meta.visits === true;
   }
 
-  /** Its log is being begun on another host: nothing goes into the old one meanwhile. */
+  /** Whether a new log is being restored from the store. The old one gets no entries meanwhile. */
   get moving(): boolean {
     return this.life.log.is === 'restoring';
   }
 
-  /** Members whose logs take entries: now, or once their silent host is heard again. */
+  /** The voters on hosts that are up, including suspect hosts. */
   reachable(isUp: (host: string) => boolean): Member[] {
     return [...this.members.values()].filter(
       ({ joined, givenUp, host }) => joined && !givenUp && isUp(host),
     );
   }
 
-  /** It is in the store only. */
+  /** Whether the kernel is archived: it exists only in the store. */
   get isForgotten(): boolean {
     return this.life.log.is === 'archived';
   }
 
-  /** No host has its log, so it goes on with what the store has. */
+  /** Whether no host has the kernel's log, so that it must be restored from the store. */
   get restoring(): boolean {
     return this.life.log.is !== 'on-hosts' && this.life.log.is !== 'archiving';
   }
@@ -143,19 +148,21 @@ export class LiveKernel implements Line {
     return this.life.restart !== undefined;
   }
 
-  /** This gateway does nothing more for it. */
+  /** Whether this gateway is finished with the kernel. */
   get isOver(): boolean {
     return this.isDeleted || this.isHandedOver;
   }
 
-  /** Its replicas cannot commit, by their own word, or too few of them have reported. */
+  /** Whether the replicas report that they cannot commit, or too few of them have reported. */
   get lostQuorum(): boolean {
     if (this.minority !== undefined) return true;
     if (this.stall?.index !== this.appliedIndex) return false;
     return !this.stall.hasLeader || this.cells.size > 0;
   }
 
-  /** Agents notice a lost majority only when they are asked, and nobody asks an idle kernel. */
+  /**
+   * Also counts down hosts, because agents notice a lost majority only when an entry is proposed.
+   */
   lacksMajority(isUp: (host: string) => boolean): boolean {
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     const away = voters.filter(({ host }) => !isUp(host)).length;
@@ -163,7 +170,7 @@ export class LiveKernel implements Line {
     return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
   }
 
-  /** A majority of the log's first members exists. Before that, a lost gateway would strand it. */
+  /** Whether a majority of the founding members exists. Until then, a gateway crash strands it. */
   get isFounded(): boolean {
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     return voters.filter(({ founders }) => founders !== undefined).length * 2 < voters.length;
@@ -191,19 +198,30 @@ export class LiveKernel implements Line {
     return undefined;
   }
 
-  /** It was shut down, and waits for its notebook to be opened again: clients do not see it. */
+  /** Why the kernel has no process although its hosts try to start one; '' otherwise. */
+  get startFailure(): string {
+    if (this.front() !== undefined || this.restoring) return '';
+    for (const { host, position } of this.members.values()) {
+      // Agents of 0.2.0 give a reason only when they stop trying.
+      const why = position?.startFailure ?? (position?.process === 'dead' && this.lastFailure);
+      if (why) return `the kernel's process does not start on ${host}: ${why}`;
+    }
+    return '';
+  }
+
+  /** Whether the kernel is shut down but retained for its notebook. Clients do not see it. */
   get isKept(): boolean {
     return (this.meta.removedAt ?? 0) > 0;
   }
 
-  /** Somebody waits for its process. */
+  /** Whether a cell, a message or a restart is waiting for a process. */
   get isNeeded(): boolean {
     return this.cells.size > 0 || this.held.length > 0 || this.restarting;
   }
 
-  /** It has no process anywhere until it is needed. */
+  /** Whether the kernel is hibernated or archived, and nothing needs it. */
   get isAsleep(): boolean {
-    // A replica on a lost host was never told to rest.
+    // Ignore replicas on lost hosts, which were never told to hibernate.
     const members = [...this.members.values()].filter(
       (each) => each.rest.isCold || each.container !== -1,
     );
@@ -211,19 +229,35 @@ export class LiveKernel implements Line {
     return (this.isForgotten || isCold) && !this.isNeeded;
   }
 
-  /** The last changes of the executor's process may still be on their way into the log. */
+  /** Whether the executor's process is stopping. Its last changes may not be in the log yet. */
   get isFallingAsleep(): boolean {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
-  /** What would be lost with its processes, as far as they have told; '' for nothing. */
+  /** What would be lost if its processes ended, as last reported; '' for nothing. */
   get holds(): string {
     return heldBy(this);
   }
 
-  /** Clients have all replies that have left: moves `toldReplied` on. */
+  get saving(): SavingStatus {
+    return savingStatus(this.meta.language, this);
+  }
+
+  /** The executor, while its process has the original variables and its agent verifies them. */
+  get original(): Member | undefined {
+    const executor = this.members.get(this.executor);
+    return this.verification !== undefined && executor?.ready ? executor : undefined;
+  }
+
+  /** The executor's process may have the only working copy of a variable. */
+  get isUnverified(): boolean {
+    const { original, verification } = this;
+    return original !== undefined && (verification === 'pending' || verification === 'failed');
+  }
+
+  /** Advances `toldReplied`. Call it when clients have all replies sent so far. */
   noteReplied(): void {
-    // Cells of a gateway before this one, which it is about to answer.
+    // Cells of an earlier gateway are still to be answered.
     if (this.unknown.size + this.dropped.length > 0) return;
     let until = this.appliedIndex;
     for (const { decidedAt } of this.cells.values())
@@ -231,7 +265,7 @@ export class LiveKernel implements Line {
     this.toldReplied = Math.max(this.toldReplied, until);
   }
 
-  /** A cell has ended whose outputs are yet to come from this replica. */
+  /** Whether a decided cell still waits for outputs from this replica. */
   waitsFor(member: number): boolean {
     for (const { state, executor } of this.cells.values())
       if (state === 'deciding' && executor === member) return true;

@@ -2,44 +2,44 @@ import type { Execute } from '../../../core/effects.ts';
 import type { NbosError } from '../../../core/errors.ts';
 import type { KernelPosition, MemberAddress } from '../../wire/messages.ts';
 
-/** The state of a kernel's life. Only `lifecycle/` writes it. Times are on the monotone clock. */
+/** A kernel's lifecycle state. Only `lifecycle/` writes it. Times are on the monotonic clock. */
 
-/** A replica: its Raft member, on a host, in a container of core's books. */
+/** A replica: a Raft member on a host, in one of core's containers. */
 export interface Member {
-  /** never used again in this kernel */
+  /** Raft member number, never reused within a kernel */
   readonly member: number;
   readonly host: string;
-  /** core's number; -1 when core does not count on it any more and it still belongs to the group */
+  /** core's container number; -1 if core has dropped the replica but the group has not */
   container: number;
   /** its process is usable, as far as we know */
   ready: boolean;
   /** the group knows it as a voter */
   joined: boolean;
-  /** a change of members that takes it out may be under way: it is not to be relied on again */
+  /** a membership change that removes it may be under way, so it must not be reused */
   leaving: boolean;
-  /** its host is silent and is not waited for any more, until it reports this replica again */
+  /** the grace period for its silent host is over; cleared when the host reports it again */
   givenUp: boolean;
-  /** `ready` said by positions counts only from this index of the log on */
+  /** a heartbeat's `ready` counts only once the replica has applied this log index */
   readyFrom: number;
   readonly rest: Rest;
   position: KernelPosition | undefined;
-  /** the first members of the log, while this is one of them and its host has not confirmed it */
+  /** the group's founding members, while this is one and its host has not confirmed its start */
   founders?: readonly MemberAddress[] | undefined;
   /** Core waits, since `at` on its own clock, for the replica in this container to catch up. */
-  catchUp?: { readonly container: number; readonly at: number } | undefined;
-  /** minus infinity when a gateway before this one had it started */
+  catchUp?: CatchUp | undefined;
+  /** -Infinity if an earlier gateway started it */
   startedAt: number;
 }
 
-/** Whether a replica is to have a process. */
+/** A replica's hibernation state. */
 export interface Rest {
-  /** Its process was ended because nobody needed it. Its log goes on. */
+  /** Its process was stopped because it was idle. Its log stays active. */
   isCold: boolean;
-  /** Since when its host has been asked to end the process. The host may still call it ready. */
+  /** When its host was asked to stop the process. Heartbeats may still report it as ready. */
   endingSince?: number | undefined;
   /** why its host did not end the process the last time */
   refusal?: NbosError | undefined;
-  /** when its process was last asked for again */
+  /** when it was last woken */
   wokenAt: number;
 }
 
@@ -53,12 +53,19 @@ export interface Start {
   isOccupied: boolean;
 }
 
-/** A change of the Raft group. A replica that is added takes the place of one that is left over. */
+interface CatchUp {
+  readonly container: number;
+  readonly at: number;
+  /** verification of the executor's variables, if this replica is to replace the executor */
+  verification?: 'asked' | 'answered';
+}
+
+/** A Raft membership change. An added replica replaces one that core has dropped. */
 export interface Change {
   readonly add?: Member;
   remove: Member | undefined;
   attempts: number;
-  /** A host is being asked, or the pause before the next attempt runs. */
+  /** A request is in flight, or the backoff before the next attempt is running. */
   isBusy: boolean;
 }
 
@@ -70,7 +77,7 @@ export interface Restore {
   readonly wasArchived: boolean;
   /** `saving`: the old log goes to the store first */
   phase: 'saving' | 'due' | 'asked' | 'asked-empty';
-  /** The store must have the kernel: an empty store must not replace it. */
+  /** The kernel is known to be in the store, so finding nothing there is an error. */
   isStored: boolean;
 }
 
@@ -87,7 +94,7 @@ export type LogPlace =
 
 /** A restart lasts from the user's request until a process without variables is ready. */
 export interface Restart {
-  /** of its RESET entry */
+  /** epoch of its RESET entry */
   readonly epoch: number;
   isApplied: boolean;
   /** When the gateway stops waiting for a process. No limit runs before the entry is committed. */
@@ -101,9 +108,9 @@ export class Life {
   /** why the last restore failed */
   restoreError: NbosError | undefined;
   restart: Restart | undefined;
-  /** Whether the log has the kernel's names and its mark of retention. */
+  /** Whether the kernel's metadata (names and retention mark) is in its log. */
   annotation: 'logged' | 'due' | 'proposed' | 'proposed-and-due' = 'logged';
-  /** This gateway has changed them. */
+  /** This gateway has changed the metadata. */
   isAnnotatedHere = false;
   /** Whether the user has asked for hibernation; `forced`: even if that loses values. */
   sleep: 'when-idle' | 'asked' | 'forced' = 'when-idle';
@@ -113,20 +120,20 @@ export class Life {
   /** number of the last save for archiving */
   lastOp = 0;
 
-  /** what core has asked for and no host was asked for yet, oldest first */
+  /** starts that core has requested and that are not sent to a host yet, oldest first */
   starts: Start[] = [];
   /** oldest first; only the first is under way */
   readonly changes: Change[] = [];
-  /** While the gateway takes the kernel over, or an operator recovers it, its replicas stay. */
+  /** Blocks replica changes during adoption and during an operator's recovery. */
   isFrozen = false;
-  /** This cell runs on a host that has not reported. A replica in its place would end the cell. */
+  /** A running cell whose host has not reported. Replacing its replica would end the cell. */
   absent: { readonly cell: number; readonly until: number } | undefined;
 
-  /** A host is being asked for a process for a visit. */
+  /** A request to start a visit's process is in flight. */
   isWaking = false;
   /** by container: runs that core has begun, which wait until the kernel has a process there */
   readonly runs = new Map<number, Execute>();
-  /** by host: the last unknown member that was told to go */
+  /** by host: the last unknown member that was discarded */
   readonly strangers = new Map<string, number>();
 
   constructor(log: 'on-hosts' | 'archived' | 'lost' = 'on-hosts', beginsEmpty = false) {

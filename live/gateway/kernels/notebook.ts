@@ -5,10 +5,10 @@ import type { WorkspaceSettings } from '../user-folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
 import type { CreateKernel } from './service.ts';
 
-/** A new notebook is smaller. */
+/** Larger notebooks are not checked for being blank. */
 const BLANK_BYTES = 16_384;
 
-/** The notebook for which somebody asks for a kernel. */
+/** The notebook that a kernel is requested for. */
 export interface Notebook {
   /** see KernelMeta */
   file: string;
@@ -29,9 +29,9 @@ export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly stri
 }
 
 /**
- * Looks at the notebook's file, which lies in the folder of its kernel. undefined where no notebook
- * is opened that could be opened again: consoles, and names that clients make up for one time. A
- * Jupyter server on another machine names its notebooks by whole paths, and is believed.
+ * Identifies the notebook's file in the kernel's folder. Returns undefined if there is nothing to
+ * reopen later: consoles, and one-off names that clients invent. An absolute path with no file is
+ * accepted, because it may come from a Jupyter server on another machine.
  */
 export async function notebookOf(
   { path, type }: Pick<CreateKernel, 'path' | 'type'>,
@@ -43,8 +43,15 @@ export async function notebookOf(
   const found = notice === '' ? await stat(place).catch(() => undefined) : undefined;
   if (found?.isFile() !== true) return isAbsolute(path) ? { file: '', isBlank: false } : undefined;
   const isBlank = found.size <= BLANK_BYTES && hasNoCode(await readFile(place, 'utf8').catch(none));
-  // The time tells the file from a former one, whose number it may have.
-  return { file: `${found.ino}-${Math.trunc(found.birthtimeMs)}`, isBlank };
+  return { file: fileIdOf(found), isBlank };
+}
+
+/**
+ * File systems reuse inode numbers, so only the birth time tells a file from a deleted one. Returns
+ * '' where there are no birth times, as on many NFS clients: then notebooks are known by path.
+ */
+export function fileIdOf({ ino, birthtimeMs }: { ino: number; birthtimeMs: number }): string {
+  return birthtimeMs > 0 ? `${ino}-${Math.trunc(birthtimeMs)}` : '';
 }
 
 function none(): string {
@@ -60,7 +67,7 @@ function hasNoCode(text: string): boolean {
   }
 }
 
-/** Whether a kernel that was made as `known` serves the notebook for which `wanted` was to be one. */
+/** Whether the existing kernel `known` belongs to the notebook that `wanted` is requested for. */
 export function isSameNotebook(
   known: KernelMeta,
   wanted: KernelMeta,

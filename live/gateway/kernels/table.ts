@@ -2,7 +2,7 @@ import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
 
-/** All kernels by their two names. */
+/** All kernels, indexed by id and by core's session number. */
 export class KernelTable {
   readonly #byId = new Map<string, LiveKernel>();
   readonly #bySession = new Map<number, LiveKernel>();
@@ -10,20 +10,25 @@ export class KernelTable {
   readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
   readonly #userNumbers = new Map<string, number>();
-  /** ids of kernels that were shut down, the latest ones */
+  /** ids of the most recently shut-down kernels */
   readonly #removed = new Set<string>();
   readonly #onRemoved: (id: string) => void;
+  readonly #ownerOf: (user: string) => string;
 
-  constructor(onRemoved: (id: string) => void) {
+  /** `ownerOf` maps a user name in an older kernel's log to the user's current name. */
+  constructor(onRemoved: (id: string) => void, ownerOf = (user: string): string => user) {
     this.#onRemoved = onRemoved;
+    this.#ownerOf = ownerOf;
   }
 
   add(kernel: LiveKernel): void {
+    const userId = this.#ownerOf(kernel.meta.userId);
+    if (userId !== kernel.meta.userId) kernel.meta = { ...kernel.meta, userId };
     this.#byId.set(kernel.id, kernel);
     this.#bySession.set(kernel.session, kernel);
   }
 
-  /** Its hosts may still tell of it, and bring it back. */
+  /** Forgets a kernel without marking it removed, so a host's report can bring it back. */
   drop(kernel: LiveKernel): void {
     this.#byId.delete(kernel.id);
     this.#bySession.delete(kernel.session);
@@ -35,14 +40,14 @@ export class KernelTable {
     this.#onRemoved(kernel.id);
   }
 
-  /** Also of a gateway before this one. */
+  /** Also called for kernels that an earlier gateway removed. */
   markRemoved(id: string): void {
     this.#removed.add(id);
     if (this.#removed.size > REMOVED_KEPT)
       this.#removed.delete(this.#removed.values().next().value!);
   }
 
-  /** Shut down here: what a host still has of it is of no use. */
+  /** Whether the kernel was shut down, so that its data on any host is stale. */
   wasRemoved(id: string): boolean {
     return this.#removed.has(id);
   }
@@ -55,7 +60,7 @@ export class KernelTable {
     return this.#bySession.get(session);
   }
 
-  /** What the scheduler's policy knows the session's user by. */
+  /** The number by which the scheduling policy knows the session's user. */
   userNumberOf(session: number): number | undefined {
     const user = this.#bySession.get(session)?.meta.userId;
     return user === undefined ? undefined : this.numberOfUser(user);

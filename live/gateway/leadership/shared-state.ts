@@ -9,18 +9,19 @@ import type { KeyPair } from '../../wire/keys.ts';
 import type { KeptState, StateVersion } from '../../wire/leadership.ts';
 import { writeWhole } from '../../write-whole.ts';
 
-/** Of what a backup has: all but the addresses, options and key pairs of one gateway. */
-const SHARED = /^(gateway\/.+|keys\/(tokens\.json|admin\.token|(allowed|revoked)\/.+))$/;
+/** The files of a backup, except one gateway's own addresses, options and key pairs. */
+const SHARED =
+  /^(gateway\/.+|keys\/(tokens\.json|admin\.token|(allowed|revoked|invitations)\/.+))$/;
 const FILES = z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)+$/), z.string());
 
 type Files = z.infer<typeof FILES>;
 
-/** What both gateways must know, as files of their data directories. */
+/** Reads the files that both gateways must have from a data directory. */
 export function sharedFiles(data: string): Promise<Files> {
   return backedUpFiles(data, (name) => SHARED.test(name));
 }
 
-/** Makes a data directory say what the other gateway's said. */
+/** Makes the data directory's shared files match `files`, which come from the other gateway. */
 export async function takeFiles(data: string, files: Files): Promise<void> {
   const before = await sharedFiles(data);
   for (const [name, text] of Object.entries(files)) {
@@ -28,16 +29,16 @@ export async function takeFiles(data: string, files: Files): Promise<void> {
     await mkdir(dirname(join(data, name)), { recursive: true, mode: 0o700 });
     await writeWhole(join(data, name), text);
   }
-  // A gateway of an earlier version knows of no usage, which is no reason to forget it.
+  // Keep usage files: a gateway of an earlier version does not send them.
   for (const name of Object.keys(before).filter((each) => !each.startsWith(USAGE_FOLDER)))
     if (files[name] === undefined) await rm(join(data, name), { force: true });
 }
 
-/** Hosts keep the state of their gateways and cannot read it: it has tokens in it. */
+/** Encrypts the gateway's state, which contains tokens, before hosts store it. */
 export class StateSeal {
   readonly #seal: Seal;
 
-  /** `keys`: those that both gateways have */
+  /** Both gateways must have the same key pair. */
   constructor({ secretKey }: KeyPair) {
     this.#seal = new Seal(createHmac('sha256', secretKey).update('nbos gateway state 1').digest());
   }
@@ -59,7 +60,7 @@ export class StateSeal {
   }
 }
 
-/** A host cannot pass an old state off as a new one. */
+/** Binds the version to the ciphertext, so that a host cannot pass off an old state as new. */
 function nameOf({ term, change }: StateVersion): string {
   return `gateway ${term}.${change}`;
 }

@@ -9,8 +9,9 @@ import { dismissSurplus } from './changes.ts';
 import type { Of } from './events.ts';
 import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
 import { type Turn, tellCore } from './turn.ts';
+import { pinEventOf, takeStateReport } from './verification.ts';
 
-/** Learns from the hosts' reports who the replicas of a kernel are. */
+/** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
 
 /** by host */
 export type Reports = ReadonlyMap<string, KernelReport>;
@@ -25,7 +26,7 @@ export function hasMajority(reports: Reports): boolean {
   return told.length * 2 > members.length;
 }
 
-/** Takes over a kernel that was there before this gateway, and tells core of it. */
+/** Adopts a kernel that predates this gateway, and registers it with core. */
 export function beginAdoption(turn: Turn, reports: Reports): void {
   const { kernel, view } = turn;
   const { session, meta, executed } = kernel;
@@ -36,7 +37,7 @@ export function beginAdoption(turn: Turn, reports: Reports): void {
   if (kernel.visits)
     tellCore(turn, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
   else {
-    // The executor gets a container whatever the limit is now; then come those that are there.
+    // Only `replicaCount` get a container: the executor first, then those that have reported.
     const rank = ({ member, position }: Member): number =>
       member === kernel.executor ? 0 : position === undefined ? 2 : 1;
     const chosen = kernel.reachable(view.isUp).sort((a, b) => rank(a) - rank(b));
@@ -52,7 +53,9 @@ export function beginAdoption(turn: Turn, reports: Reports): void {
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
     tellCore(turn, { kind: 'session-adopted', ...about });
   }
-  if (kernel.pinned.length > 0) tellCore(turn, { kind: 'session-pinned', session, pinned: true });
+  if (kernel.pinned.length > 0) tellCore(turn, pinEventOf(kernel));
+  const own = [...reports.values()].find(({ member }) => member === kernel.executor);
+  if (own?.verification !== undefined) takeStateReport(turn, own);
 }
 
 function addReplicas(turn: Turn, reports: Reports): void {
@@ -71,7 +74,7 @@ function addReplicas(turn: Turn, reports: Reports): void {
       effects.push({ kind: 'discard', host, member });
 }
 
-/** Tells core of a cell that runs. If its host has not reported, the cell gets the usual patience. */
+/** Tells core of a running cell. If its host has not reported, it gets the usual grace period. */
 export function adoptRun(turn: Turn, { cell, submittedAt }: Of<'run-adopted'>): void {
   const { kernel, view, effects } = turn;
   const { session, visits } = kernel;
@@ -120,12 +123,12 @@ export function awaitExecutor({ kernel, view, now, effects }: Turn): void {
 export function endAdoption(turn: Turn, reports: Reports): void {
   const { kernel } = turn;
   kernel.life.isFrozen = false;
-  // Core's books have no room for the visit: its cell ends, and then so does its process.
+  // Core could not adopt the visit: its process is stopped once its cell has ended.
   if (kernel.visits && kernel.running?.ticket === 0)
     for (const replica of kernel.members.values())
       if (replica.member === kernel.running.executor) replica.container = -1;
-  // Core has taken the kernel over without a move that the gateway before this one had begun.
-  // Where one replica is all there is, which of two has everything is not known here.
+  // Clean up after a migration that the previous gateway left unfinished. Not for a single-replica
+  // kernel, where it is unknown which of the two copies is complete.
   if (kernel.minority !== undefined || kernel.meta.replicas === 1) return;
   dropUnreported(turn, reports);
   dismissSurplus(turn);
@@ -137,7 +140,7 @@ function dropUnreported(turn: Turn, reports: Reports): void {
       missing(turn, replica);
 }
 
-/** A host reports after the kernel was taken over, or again. */
+/** Handles a host's report that arrives after the kernel was adopted. */
 export function reported(turn: Turn, { host, report }: Of<'reported'>): void {
   const { kernel } = turn;
   if (isSuccessor(kernel, report)) {
@@ -149,7 +152,7 @@ export function reported(turn: Turn, { host, report }: Of<'reported'>): void {
   const reports = kernel.minority?.set(host, report);
   if (reports !== undefined && hasMajority(reports)) majorityReported(turn, reports, host);
   if (kernel.minority !== undefined && !kernel.members.has(report.member)) return;
-  // The notice of a restart's entry was lost with a link.
+  // The notice of an applied RESET was lost with a link.
   if ((report.resetAt ?? 0) > kernel.resetAt) {
     kernel.count = report.count;
     resetApplied(turn, report.resetAt!, report.epoch);
@@ -158,8 +161,8 @@ export function reported(turn: Turn, { host, report }: Of<'reported'>): void {
 }
 
 /**
- * Whether the report is of a later visit than the known one, whose host could not be told and
- * reported first. Numbers in a log that begins anew are higher.
+ * Whether the report is from a later visit than the known one, whose host was never told to discard
+ * it and happened to report first. A new log continues at higher indexes.
  */
 function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boolean {
   const { visits, moving, members, appliedIndex, heardIndex } = kernel;
@@ -168,7 +171,7 @@ function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boo
   return applied > Math.max(appliedIndex, heardIndex);
 }
 
-/** The kernel was taken over from a minority, and its replicas may be others by now. */
+/** A majority has now reported a kernel adopted from a minority. Its members may have changed. */
 function majorityReported(turn: Turn, reports: Reports, last: string): void {
   const { kernel } = turn;
   const best = latestOf(reports);
@@ -183,7 +186,7 @@ function majorityReported(turn: Turn, reports: Reports, last: string): void {
   dropUnreported(turn, reports);
 }
 
-/** The operator's recovery is over. With a report, its replica is all that is left of the group. */
+/** Ends an operator's recovery. With a report, that replica is the group's only member. */
 export function recovered(turn: Turn, { replica, report }: Of<'recovery-ended'>): void {
   const { kernel } = turn;
   kernel.life.isFrozen = false;

@@ -9,17 +9,15 @@ import { restarted } from './restart.ts';
 import { found } from './starts.ts';
 import { isOnItsWay } from './status.ts';
 import { type Turn, tellCore } from './turn.ts';
+import { takeStateReport } from './verification.ts';
 
-/** What agents say of the replicas that the gateway knows. */
+/** Handles an agent's notice about a known replica. */
 
 export function noticed(turn: Turn, notice: ReplicaNotice): void {
   const { kernel } = turn;
   if (notice.t === 'kernel-state') {
-    const { unreplicated, stateBytes, savedMs } = notice;
-    const pinned = notice.pinned.length > 0;
-    if (pinned !== kernel.pinned.length > 0)
-      tellCore(turn, { kind: 'session-pinned', session: kernel.session, pinned });
-    Object.assign(kernel, { unreplicated, pinned: notice.pinned, stateBytes, savedMs });
+    kernel.savedMs = notice.savedMs;
+    takeStateReport(turn, notice);
     return;
   }
   const replica = kernel.members.get(notice.member);
@@ -48,14 +46,14 @@ function ready(turn: Turn, replica: Member): void {
   replica.rest.isCold = false;
   if (!replica.joined) return;
   announce(turn, replica);
-  // The replica whose place this one has taken may have come back meanwhile.
+  // The replica that this one replaced may have come back meanwhile.
   dismissSurplus(turn);
 }
 
-/** The state of this kernel was in its process only: clients are told as by plain Jupyter. */
+/** A non-Python kernel loses its state with its process. Clients are told as in plain Jupyter. */
 function stateDied({ kernel, effects }: Turn, exit: string): void {
   if (!kernel.everReady || kernel.restarting) return;
-  // The error of a running cell says what is lost.
+  // With a running cell, that cell's error explains the loss instead.
   const [how] = exit.split(LAST_WORDS);
   if (kernel.running === undefined && kernel.count > 0)
     kernel.notice =
@@ -65,7 +63,7 @@ function stateDied({ kernel, effects }: Turn, exit: string): void {
   effects.push({ kind: 'tell-state', state: 'died' });
 }
 
-/** From this index of the log on the state is another: each replica must say anew that it is ready. */
+/** Handles a RESET at log index `index`: each replica must report ready again. */
 export function resetApplied(turn: Turn, index: number, epoch: number): void {
   const { kernel } = turn;
   const { restart } = kernel.life;
@@ -88,10 +86,10 @@ export function heartbeat(turn: Turn, { host, position }: Of<'position'>): void 
   if (replica?.host === host) positioned(turn, replica, position);
   const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
   if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
-  // The host has ended a start or a restore that a gateway before this one had asked for.
+  // An unknown replica, from a start or restore that an earlier gateway had requested.
   if (strangers.get(host) !== member) effects.push({ kind: 'discard', host, member });
   strangers.set(host, member);
-  // A host has one replica of a kernel, and the later one has replaced the earlier.
+  // A host has only one replica per kernel, so the newer one has replaced the older.
   for (const each of kernel.reachable(view.isUp))
     if (each.host === host && each.member < member) missing(turn, each);
 }
@@ -114,7 +112,7 @@ function positioned(turn: Turn, replica: Member, position: KernelPosition): void
   else if (replica.ready && ['dead', 'starting', 'resting'].includes(process)) died(turn, replica);
 }
 
-/** A host has come back, and reports a replica. */
+/** Handles a replica in the report of a host that has reconnected. */
 export function returned(turn: Turn, host: string, report: KernelReport): void {
   const { kernel, effects } = turn;
   const replica = kernel.members.get(report.member);
@@ -123,18 +121,20 @@ export function returned(turn: Turn, host: string, report: KernelReport): void {
   else {
     replica.givenUp = false;
     if (report.process !== 'ready') replica.ready = false;
-    // It sleeps since before this gateway began, and is woken like the others.
+    // It hibernated before this gateway started, and is woken like the others.
     if (report.process === 'resting' && !kernel.visits) replica.rest.isCold = true;
     positioned(turn, replica, report);
+    const isExecutor = report.member === kernel.executor && report.executor === kernel.executor;
+    if (isExecutor && report.verification !== undefined) takeStateReport(turn, report);
     if (!replica.ready) announce(turn, replica);
     dismissSurplus(turn);
   }
 }
 
-/** A replica that its host does not report is gone with its log, or is yet to be started. */
+/** Handles a replica that its host does not report: it is lost with its log, or not started yet. */
 export function missing(turn: Turn, replica: Member): void {
   const { kernel, view } = turn;
-  // Without its first members the log has no majority that could replace them.
+  // Start a founding member again: without it the group may have no majority to replace it.
   if (replica.founders !== undefined && replica.joined && replica.container === -1) {
     found(turn, replica, '', true);
     return;
@@ -156,7 +156,7 @@ export function hostLost(turn: Turn, { kind, replica }: Of<'host-lost' | 'given-
     turn.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
     failed(turn, replica, turn.kernel.life.restoreError);
   }
-  // It never became a voter: its group need not know it any longer.
+  // It never became a voter, so remove it from the group.
   else if (!replica.joined) dismiss(turn, replica);
   if (kind === 'given-up' && container !== -1)
     tellCore(turn, { kind: 'container-lost', container });

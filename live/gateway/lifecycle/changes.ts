@@ -1,12 +1,13 @@
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Change, Member } from '../kernels/life.ts';
 import type { Of } from './events.ts';
-import { announce, leave, othersOf, use } from './replica.ts';
+import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
+import { askToVerify } from './verification.ts';
 
 /**
- * Changes of a kernel's Raft group, one after the other. A replica that core has forgotten stays in
- * the group until another takes its place, so that a host which comes back can go on where it was.
+ * Raft membership changes, one at a time per kernel. A replica that core has dropped stays in the
+ * group until another replaces it, so that a host that comes back can resume.
  */
 
 const RETRY_MS = 500;
@@ -21,8 +22,8 @@ export function dismiss({ kernel: { life } }: Turn, remove: Member): void {
 }
 
 /**
- * A host that is lost, or a gateway that ends, while a replica moves leaves one replica too many.
- * Those without a log go first, since the others may miss their vote.
+ * Removes surplus replicas, which a host loss or gateway restart during a migration leaves behind.
+ * Those without a log go first, because the group may need the others' votes.
  */
 export function dismissSurplus(turn: Turn): void {
   const { members, meta, visits } = turn.kernel;
@@ -34,13 +35,13 @@ export function dismissSurplus(turn: Turn): void {
   for (const replica of forgotten.slice(0, surplus)) dismiss(turn, replica);
 }
 
-/** Whether core is moving a replica of the kernel to where this one is. */
+/** Whether this replica is the target of a migration in core. */
 export function isMove({ kernel, view }: Turn, { container }: Member): boolean {
   const { migrations = [] } = view.core.sessions[kernel.session] ?? {};
   return migrations.some((migration) => migration.container === container);
 }
 
-/** Asks a host for the oldest change that is still wanted. */
+/** Sends the oldest membership change that is still needed to a host. */
 export function changeMembers(turn: Turn): void {
   const { kernel, view, effects } = turn;
   const { changes, isFrozen } = kernel.life;
@@ -79,8 +80,9 @@ function isWanted(turn: Turn, { add, remove }: Change): boolean {
 }
 
 /**
- * The leader comes first: a new replica may lead before the gateway hears that it was added. The
- * replica that is to go is asked only if it leads, since nobody else can make the change then.
+ * The replicas that can be asked for a change, leader first: a new replica may lead before the
+ * gateway hears that it was added. The one to be removed is asked only if it leads, since no other
+ * can make the change then.
  */
 function votersToAsk({ kernel, view }: Turn, remove: Member | undefined): Member[] {
   const leads = ({ position }: Member): boolean => position?.role === 'leader';
@@ -110,25 +112,46 @@ export function changed(turn: Turn, { change, error }: Of<'changed'>): void {
   if (add.ready) dismissSurplus(turn);
 }
 
-/** Core waits for a new replica to have the kernel's state. */
+/** Adds a migration's target to the group. Core waits until it has caught up. */
 export function join(turn: Turn, replica: Member): void {
   replica.catchUp = { container: replica.container, at: turn.coreMs };
   if (replica.joined) awaitFiles(turn.kernel, replica);
   else admit(turn, replica);
 }
 
-/** The only replica that goes has the only copy of the kernel's files: they must be here first. */
+/** With one replica, the source has the only copy of the files: the target must catch up first. */
 function awaitFiles({ meta, heardIndex }: LiveKernel, replica: Member): void {
   if (meta.replicas === 1) Object.assign(replica, { readyFrom: heardIndex, ready: false });
 }
 
-/** Tells core of the replicas that it waits for, once they vote and run. */
+/** The executor, if core would end its process as soon as it hears that `replica` has joined. */
+function replacedOriginal({ kernel, view }: Turn, replica: Member): Member | undefined {
+  const { original } = kernel;
+  const { migrations = [], replicas = [] } = view.core.sessions[kernel.session] ?? {};
+  const move = migrations.find(({ container }) => container === replica.container);
+  const isReplaced = move && replicas[move.replica]?.container === original?.container;
+  return isReplaced ? original : undefined;
+}
+
+/** Tells core that a migration's target has joined, once it votes, is ready and is verified. */
 export function reportJoined(turn: Turn): void {
   for (const replica of turn.kernel.members.values()) {
     const { catchUp, container, joined, ready } = replica;
     if (catchUp === undefined || (catchUp.container === container && !(joined && ready))) continue;
+    const original = catchUp.container === container ? replacedOriginal(turn, replica) : undefined;
+    if (original !== undefined && catchUp.verification !== 'answered') {
+      if (catchUp.verification === undefined) askToVerify(turn, original, replica);
+      catchUp.verification = 'asked';
+      continue;
+    }
     replica.catchUp = undefined;
     if (catchUp.container !== container) continue;
+    if (original !== undefined && turn.kernel.isUnverified) {
+      turn.kernel.lastFailure = `the kernel must keep its process: ${turn.kernel.saving.reason}`;
+      loseContainer(turn, replica);
+      dismiss(turn, replica);
+      continue;
+    }
     const migrationMs = turn.coreMs - catchUp.at;
     tellCore(turn, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     dismissSurplus(turn);

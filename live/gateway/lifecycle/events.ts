@@ -17,13 +17,14 @@ export type ReplicaNotice = Extract<
   { t: 'replica-ready' | 'replica-failed' | 'process-died' | 'lost-quorum' | 'kernel-state' }
 >;
 
-/** An effect is over. The runner adds its error, or the host's answer. */
+/** The result of an effect. The runner adds the error, or the host's answer. */
 export type Outcome = { error?: NbosError; answer?: unknown } & (
   | { kind: 'founded' | 'started' | 'rest-ended'; replica: Member }
   | { kind: 'woken'; replica: Member; container: number }
   | { kind: 'changed' | 'change-due'; change: Change }
   | { kind: 'read-back' | 'listed'; op: number }
   | { kind: 'old-log-saved' | 'store-read' | 'restore-ended'; replica: Member }
+  | { kind: 'verified'; member: number; joining?: Member | undefined }
   | { kind: 'annotation-ended' }
   | { kind: 'reset-committed'; epoch: number }
   | { kind: 'tick' }
@@ -36,15 +37,15 @@ export type LifeEvent =
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
   | { kind: 'shut-down'; isFinal: boolean }
-  /** The kernel has other names. With `removedAt: 0`, its notebook has it back. */
+  /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }
   | { kind: 'restart-asked' }
-  /** The operator gives up the logs on hosts. With `host`, only once that has restored the kernel. */
+  /** The operator abandons the logs on hosts. With `host`, only after a restore there succeeds. */
   | { kind: 'restore-asked'; host: string | undefined }
-  /** The kernel is to go on from `replica` alone. `report`: its host has done that. */
+  /** Recovery from `replica` alone. `report` is set if its host has succeeded. */
   | { kind: 'recovery-began'; replica: Member }
   | { kind: 'recovery-ended'; replica: Member; report: KernelReport | undefined }
-  // From core. `run`: it has begun that run in the container.
+  // From core. `run` is a run that core has already begun in the container.
   | { kind: 'start'; starts: readonly Start[]; run?: Execute }
   | { kind: 'stop' | 'join'; container: number }
   /** The process of another kernel has left the container. */
@@ -56,9 +57,9 @@ export type LifeEvent =
   | { kind: 'reported'; host: string; report: KernelReport }
   /** The host's report does not name the replica. */
   | { kind: 'missing'; replica: Member }
-  /** Core knows of a lost host, but not that a silent one is `given-up` for this kernel. */
+  /** `given-up`: a silent host is abandoned for this kernel only, which core does not know yet. */
   | { kind: 'host-lost' | 'given-up'; replica: Member }
-  // From the gateway that takes the kernel over. Its cells are added between these two.
+  // From adoption. The kernel's cells are added between these two events.
   | { kind: 'adoption-began' | 'adoption-ended'; reports: ReadonlyMap<string, KernelReport> }
   | { kind: 'run-adopted'; cell: Cell; submittedAt: number }
   // From the kernel's cells.
@@ -70,7 +71,7 @@ export type LifeEvent =
 
 export type Of<Kind extends LifeEvent['kind']> = LifeEvent & { kind: Kind };
 
-/** What has to be done, in order. When an effect is over, its `outcome` comes back as an event. */
+/** An effect for the runner. Its `outcome`, if any, comes back as an event when it finishes. */
 export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'ask'; host: string; request: GatewayRequest; withinMs: number }
   | { kind: 'wait'; ms: number }
@@ -92,9 +93,9 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'executor-lost'; member: number }
   /** Tell the waiting cells that no log is left, or that an empty one begins. */
   | { kind: 'log-gone' | 'log-begun' }
-  /** Brings the cells in line with the log from the store. */
+  /** Reconciles the cells with the log restored from the store. */
   | { kind: 'restored'; answer: RestoreAnswer }
-  /** Takes back the cells that wait, because the kernel was restarted. */
+  /** Withdraws the waiting cells, because the kernel was restarted. */
   | { kind: 'withdraw-cells' }
   /** Ends all cells and disconnects all clients. */
   | { kind: 'dismiss' }

@@ -5,27 +5,44 @@ import { isMove } from './changes.ts';
 import type { Of } from './events.ts';
 import { leave, rest } from './replica.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
+import { askToVerify } from './verification.ts';
 import { wanted } from './wanted.ts';
 
 /** How long a process that is starting or ending may hold up others, in case it hangs. */
 const GRACE_MS = 5_000;
 
-/** Moves a kernel towards the processes that it should have. */
+/** Starts or stops processes to move a kernel towards the state that `wanted` returns. */
 export function reconcile(turn: Turn): void {
   const { kernel } = turn;
   for (const replica of kernel.members.values())
     replica.rest.isCold ||= !kernel.visits && hasEndedLate(replica, turn);
-  // A move to a replica that sleeps ends only once that replica has a process.
+  // A migration to a hibernated replica finishes only once that replica has a process.
   for (const replica of wakeable(turn)) if (isMove(turn, replica)) wake(turn, replica);
   const goal = wanted(turn);
   if (goal === 'all') wakeOthers(turn);
   else if (goal === 'front') restAll(turn, kernel.front());
-  else if (goal === 'no-process') restAll(turn);
+  else if (goal === 'no-process') hibernate(turn);
   else if (goal === 'archived') archive(turn);
   else if (goal === 'deleted') turn.effects.push({ kind: 'delete' });
 }
 
-/** Whether a process has come to rest after the gateway had stopped waiting for that. */
+/**
+ * Verifies variables first, while the standbys still run. An idle kernel that fails verification
+ * hibernates only after `hibernatePinnedAfterMin`.
+ */
+function hibernate(turn: Turn): void {
+  const { kernel, view, now } = turn;
+  const { life, isUnverified, verification } = kernel;
+  if (!isUnverified || kernel.isKept || life.sleep === 'forced') restAll(turn);
+  else if (verification === 'pending') {
+    if (now < life.sleepAgainAt) return;
+    life.sleepAgainAt = now + view.limits.restoreMs;
+    askToVerify(turn, kernel.original!);
+  } else if (life.sleep === 'asked') life.sleep = 'when-idle';
+  else restAll(turn);
+}
+
+/** Whether a process has stopped after the gateway had given up waiting for it. */
 function hasEndedLate({ position, ready, rest }: Member, { now }: Turn): boolean {
   return position?.process === 'resting' && !ready && rest.wokenAt < now - GRACE_MS;
 }
@@ -38,7 +55,7 @@ export function wakeFirst(turn: Turn): void {
   const { kernel, view } = turn;
   if (!kernel.reachable(view.isHeard).every(({ rest }) => rest.isCold)) return;
   const cold = wakeable(turn);
-  // A message needs no GPU, and only the executor brings its effects into the log.
+  // A message needs no GPU, and only the executor logs its effects.
   const hasRoom = ({ host }: Member): boolean =>
     kernel.cells.size === 0 ||
     (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
@@ -58,7 +75,10 @@ function wakeOthers(turn: Turn): void {
   for (const replica of wakeable(turn)) wake(turn, replica);
 }
 
-/** While the executor's process ends, a cell on a standby would void its last changes. */
+/**
+ * The replicas to wake. While the executor is stopping, only the executor: a cell on a standby
+ * would discard the executor's last changes.
+ */
 function wakeable({ kernel, view }: Turn): Member[] {
   const all = kernel.reachable(view.isHeard);
   const ending = all.filter(({ member }) => kernel.isFallingAsleep && member === kernel.executor);
@@ -75,8 +95,8 @@ function wake(turn: Turn, replica: Member): void {
 }
 
 /**
- * Ends the processes of a kernel, all together or at a later tick. Python works hard while it ends:
- * a hundred processes at once starve their agent until its host counts as lost.
+ * Stops all of a kernel's processes now, or leaves them for a later tick. Python uses much CPU on
+ * exit: a hundred exits at once starve the agent until its host is declared lost.
  */
 function restAll(turn: Turn, except?: Member): void {
   const { kernel, view, now } = turn;
@@ -86,7 +106,7 @@ function restAll(turn: Turn, except?: Member): void {
   const warm = kernel
     .reachable(view.isHeard)
     .filter((each) => each !== except && each.ready && !each.rest.isCold && !each.leaving);
-  // A process that hangs must not keep others awake, and a user who has asked does not wait.
+  // The limit ignores processes that hang, and does not apply to explicit requests.
   const isAsked = isKept || life.sleep !== 'when-idle';
   const hasRoom = ({ host }: Member): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
@@ -110,13 +130,15 @@ export function restEnded({ kernel, view, now }: Turn, { replica, error }: Of<'r
   life.sleepAgainAt = now + view.limits.sleepAgainMs;
 }
 
-/** Has the leader save the kernel and read it back. The logs stay until that has succeeded. */
+/**
+ * Has the leader save the kernel to the store and read it back. The logs stay until it succeeds.
+ */
 function archive({ kernel, view, now, effects }: Turn): void {
   const { life } = kernel;
   const replicas = [...kernel.members.values()];
   if (life.log.is !== 'on-hosts' || now < life.archiveAgainAt) return;
   if (kernel.isFallingAsleep || life.annotation !== 'logged') return;
-  // A host that is away would come back with a log that is of no use any more.
+  // An offline host would come back with a stale log.
   if (!replicas.every(({ host, joined }) => joined && view.isHeard(host))) return;
   const op = ++life.lastOp;
   life.log = { is: 'archiving', op };
@@ -124,7 +146,9 @@ function archive({ kernel, view, now, effects }: Turn): void {
   effects.push({ kind: 'save', replica, outcome: { kind: 'read-back', op } });
 }
 
-/** The logs go only after the store's copy was read back and the list names the kernel. */
+/**
+ * Deletes the logs only after the store's copy was read back and the kernel is listed as archived.
+ */
 export function archiving(turn: Turn, { kind, op, error, answer }: Of<'read-back' | 'listed'>) {
   const { kernel, view, effects } = turn;
   const { life, session } = kernel;

@@ -6,17 +6,18 @@ import { isCounted } from '../kernels/request.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
 
-import { ask, type Turn, tellCore } from './turn.ts';
+import { ask, type Turn } from './turn.ts';
+import { takeStateReport } from './verification.ts';
 
 /**
- * A kernel begins a new log on one host, with what the store has. Replicas of the old log stay
+ * Restore: a kernel begins a new log on one host, from its copy in the store. The old replicas stay
  * until that has succeeded, and further replicas start only then.
  */
 
-/** Core tries again at once, and a few times only: a store that does not answer gets this time. */
+/** Delay before reporting a transient store error: core retries at once, and only a few times. */
 const REST_MS = 1_000;
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied']);
-/** What a host says that has no log of the kernel: there is nothing to be saved. */
+/** Errors from saving the old log which mean that there is nothing left to save. */
 const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
 
 export function beginRestore(turn: Turn, start: Omit<Start, 'isOccupied'>): void {
@@ -32,7 +33,7 @@ export function beginRestore(turn: Turn, start: Omit<Start, 'isOccupied'>): void
     effects.push({ kind: 'save', replica: old, outcome: { kind: 'old-log-saved', replica } });
 }
 
-/** An operator has given up the kernel's logs. */
+/** Handles an operator's request to abandon the kernel's logs and restore it from the store. */
 export function restoreAsked(turn: Turn, { host }: Of<'restore-asked'>): void {
   const { life, members } = turn.kernel;
   life.restoreError = undefined;
@@ -45,7 +46,7 @@ export function restoreAsked(turn: Turn, { host }: Of<'restore-asked'>): void {
   }
 }
 
-/** Asks for the restore once clients have the outputs that only the last visit's host has. */
+/** Requests the restore, once clients have all outputs from the previous visit's host. */
 export function askStore(turn: Turn): void {
   const { kernel, view } = turn;
   const { log, beginsEmpty: empty } = kernel.life;
@@ -77,7 +78,7 @@ export function restoring(
   const { log } = life;
   const ended = { kind: 'restore-ended', replica } as const;
   if (log.is !== 'restoring' || log.replica !== replica) {
-    // Its host was given up meanwhile, and has a log that nobody uses.
+    // This restore was abandoned meanwhile, so discard the log that it created.
     if (answer !== undefined && kind === 'store-read')
       effects.push({ kind: 'discard', host: replica.host, member: replica.member });
   } else if (kind === 'old-log-saved' && (error === undefined || NOTHING_THERE.has(error.code))) {
@@ -97,7 +98,7 @@ export function restoring(
 
 function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void {
   const { kernel, effects } = turn;
-  const { life, session } = kernel;
+  const { life } = kernel;
   const { report } = answer;
   const old = othersOf(turn, replica);
   if (replica.container === -1 && !kernel.visits) {
@@ -114,8 +115,8 @@ function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void
   replica.position = { ...report };
   if (!life.beginsEmpty) kernel.notice = lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
-  if (kernel.pinned.length > 0) tellCore(turn, { kind: 'session-pinned', session, pinned: false });
-  kernel.pinned = [];
+  const { unreplicated, stateBytes } = kernel;
+  takeStateReport(turn, { unreplicated, stateBytes, pinned: [] });
   kernel.count = Math.max(kernel.count, report.count);
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });
@@ -126,7 +127,7 @@ function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void
 
 const NAMES_TOLD = 8;
 
-/** What the user is told of cells that ended after the store's copy was made; '' for nothing. */
+/** Tells the user which cells ended after the store's copy was made; '' if nothing was lost. */
 function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string {
   const { executed, resetAt, visits } = kernel;
   const saved = Math.max(index, kernel.savedIndex);

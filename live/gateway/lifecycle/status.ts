@@ -9,7 +9,7 @@ export function cannotSleep(kernel: LiveKernel): boolean {
   return restoring || minority !== undefined;
 }
 
-/** Why the kernel cannot be sent to sleep now, for people; '' when it can. */
+/** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
 export function whyAwake(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
@@ -30,12 +30,15 @@ export function isListed({ life: { log } }: LiveKernel): boolean {
   return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
 }
 
-/** Whether a host that is up has the log, and can give it a process. */
+/** Whether a host that is up has the log, and has not given up on starting its process. */
 export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
-  return kernel.reachable(isUp).some(({ position }) => position?.process !== 'dead');
+  // A failed start, as from a missing image, is no reason to restore the store's older copy.
+  return kernel
+    .reachable(isUp)
+    .some(({ position }) => position?.process !== 'dead' || position.startFailure !== undefined);
 }
 
-/** Whether a visiting kernel is being brought to a container, or is about to be. */
+/** Whether a visiting kernel is being started in a container, or is about to be. */
 export function isOnItsWay({ life, moving }: LiveKernel): boolean {
   return moving || life.isWaking || life.starts.length > 0;
 }

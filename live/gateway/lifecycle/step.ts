@@ -17,6 +17,7 @@ import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
 import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
 import { type Turn, tellCore } from './turn.ts';
+import { verified } from './verification.ts';
 
 const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => void } = {
   tick,
@@ -27,6 +28,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
     reconcile(turn);
   },
   'rest-ended': restEnded,
+  verified: (turn, event) => {
+    verified(turn, event);
+    reconcile(turn);
+  },
   woken,
   'read-back': archiving,
   listed: archiving,
@@ -43,7 +48,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
     const { kernel } = turn;
     restart(turn);
     if (kernel.restarting) needed(turn);
-    // No host may bring the old variables back.
+    // Evict the replicas, so that no host can bring the old variables back.
     else if (!kernel.visits)
       evict(
         turn,
@@ -83,9 +88,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
     const { life } = kernel;
     if (entry.type === 'reset') resetApplied(turn, index, entry.epoch);
     if (entry.type !== 'create' || life.annotation !== 'logged') return;
-    // Names from a gateway before this one may be committed late, and must not undo newer ones.
+    // An earlier gateway's metadata may commit late, and must not overwrite newer metadata.
     const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
-    if (!life.isAnnotatedHere && !isOlder) kernel.meta = entry.meta;
+    if (!life.isAnnotatedHere && !isOlder)
+      kernel.meta = { ...entry.meta, userId: kernel.meta.userId };
     else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
   },
   position: heartbeat,
@@ -101,21 +107,22 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
   'adoption-ended': (turn, { reports }) => endAdoption(turn, reports),
   'recovery-began': (turn, { replica }) => {
     turn.kernel.life.isFrozen = true;
-    // Should the host report its new member before it answers, that must not be a stranger.
+    // Register the new member now, or an early heartbeat would get it discarded as unknown.
     newReplica(turn, replica.host, -1);
   },
   'recovery-ended': recovered,
 };
 
 /**
- * Decides all about a kernel but its cells. A handler notes what the event says, and `settle` then
- * does what has become possible. Changes the kernel and returns effects, without I/O or a clock.
+ * The kernel's state machine, for everything except its cells. A handler records the event, and
+ * `settle` then acts on the new state. Changes the kernel and returns effects; does no I/O and
+ * reads no clock.
  */
 export function step(turn: Turn, event: LifeEvent): LifeEffect[] {
   const { kernel, effects } = turn;
   if (!kernel.isOver) (HANDLERS[event.kind] as (turn: Turn, event: LifeEvent) => void)(turn, event);
   else if (kernel.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
-    // The host has made a replica while the kernel was being deleted.
+    // The host created a replica while the kernel was being deleted.
     effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
   if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(turn);
   return effects;
@@ -124,7 +131,7 @@ export function step(turn: Turn, event: LifeEvent): LifeEffect[] {
 function settle(turn: Turn): void {
   const { kernel, view } = turn;
   const { life } = kernel;
-  // The log of a visiting kernel is lost with its only host, and found with it again.
+  // A visiting kernel's log is on one host, so it is available exactly while that host is up.
   if (kernel.visits && kernel.created && !kernel.moving)
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
   else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
@@ -141,9 +148,9 @@ function tick(turn: Turn): void {
   const { life, isKept, links } = kernel;
   if (links.size > 0 && !isKept) kernel.lastOpenMs = turn.dateMs;
   if (life.restart !== undefined && turn.now > life.restart.until) restarted(turn);
-  // No host would take the RESET of a visiting kernel before its next cell.
+  // With its log lost, no host would commit a visiting kernel's RESET before the next cell.
   if (life.restart !== undefined && kernel.visits && life.log.is === 'lost') beginEmpty(turn);
-  // The gateway before this one has shut the kernel down, and ended before its cells did.
+  // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
   reconcile(turn);
@@ -154,7 +161,7 @@ function needed(turn: Turn): void {
   const { life, session } = kernel;
   life.sleep = 'when-idle';
   kernel.lastActivityMs = turn.dateMs;
-  // The save under way would lack what the kernel does from now on.
+  // Cancel archiving: the saved copy would miss what the kernel does next.
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
     kernel.hasSlept = true;
@@ -163,8 +170,8 @@ function needed(turn: Turn): void {
 }
 
 /**
- * A Jupyter server that ends shuts its kernels down, and people expect their variables afterwards.
- * So a shutdown only hides a kernel at first: its log or the store keeps the variables.
+ * Retains the kernel instead of deleting it, where possible. A Jupyter server shuts its kernels
+ * down when it exits, and users expect their variables back afterwards.
  */
 function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
   const { kernel, view, effects } = turn;
@@ -191,7 +198,9 @@ function namesOf(meta: KernelMeta): string {
   return JSON.stringify(annotationOf(meta));
 }
 
-/** One entry at a time carries the newest names, so renames never pile up in an outage. */
+/**
+ * Proposes the latest metadata, one entry at a time, so that renames do not pile up in an outage.
+ */
 function annotate({ kernel, effects }: Turn): void {
   if (kernel.life.annotation !== 'due' || kernel.restoring) return;
   kernel.life.annotation = 'proposed';

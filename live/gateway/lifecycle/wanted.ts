@@ -1,4 +1,4 @@
-import { holdsOnlyGraphs } from '../../log/delta.ts';
+import { holdsOnlyGraphs } from '../../log/pins.ts';
 import { cannotSleep } from './status.ts';
 import type { Turn } from './turn.ts';
 
@@ -8,7 +8,7 @@ const DAY_MINUTES = 24 * 60;
 /** What a kernel should have on hosts. `front`: a process for the replica that clients talk to. */
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
-/** Cold standbys, hibernation, archiving and the end of retention all follow from this function. */
+/** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
 export function wanted({ kernel, view, dateMs }: Turn): Wanted {
   const { limits } = view;
   const isOver = (minutes: number, since: number): boolean =>
@@ -22,7 +22,7 @@ export function wanted({ kernel, view, dateMs }: Turn): Wanted {
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
   if (kernel.isAsleep && isOver(limits.forgetAfterDays * DAY_MINUTES, seenMs)) return 'archived';
   const isIdle = isOver(limits.hibernateAfterMin, lastActivityMs);
-  // Logs tell a new gateway only when the last cell began, not when a widget was last used.
+  // After a gateway restart, only the last cell's time is known, not the last widget use.
   const usedMs = Math.max(lastActivityMs, view.startedMs);
   const isUnused =
     kernel.holds === ''

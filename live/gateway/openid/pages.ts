@@ -11,7 +11,7 @@ input, button { font: inherit; padding: 0.2em 0.6em }
 pre { white-space: pre-wrap; overflow-wrap: anywhere; user-select: all }
 `;
 const STYLE_HASH = createHash('sha256').update(STYLE).digest('base64');
-/** No script, nothing from elsewhere, and no other site may show it in a frame. */
+/** Allows no scripts, no external resources and no framing. */
 const POLICY =
   `default-src 'none'; style-src 'sha256-${STYLE_HASH}'; ` +
   "form-action 'self'; frame-ancestors 'none'";
@@ -35,7 +35,7 @@ function page(context: ApiContext, status: 200 | 403 | 409 | 503, content: Conte
   );
 }
 
-/** For a browser that shows nothing that would let it in. */
+/** The sign-in page, for a browser without valid credentials. */
 export function doorPage(
   context: ApiContext,
   url: string,
@@ -66,6 +66,11 @@ export function accountPage(
         </label>
       </p>
       <p><button>Make a token</button></p>
+    </form>
+    <h2>Sign out</h2>
+    <form method="post" action="${url}/nbos/sign-out">
+      <p>This ends your login in all browsers. Your tokens and kernels go on.</p>
+      <p><button>Sign out</button></p>
     </form>`;
   return page(context, trouble === '' ? 200 : 409, content);
 }

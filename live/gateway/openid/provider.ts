@@ -2,10 +2,10 @@ import * as client from 'openid-client';
 import { z } from 'zod';
 import { forbidden, Refusal } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
-import type { Subject } from '../users.ts';
+import type { Subject } from '../people.ts';
 import { admittedName, type Claims, mergedClaims } from './claims.ts';
 
-/** The code and the token of a person who signs in travel there. */
+/** Requires HTTPS except on loopback, because authorization codes and tokens are sent there. */
 const SAFE_URL = z.url({ protocol: /^https?$/ }).refine(
   (text) => {
     const { protocol, hostname } = new URL(text);
@@ -19,36 +19,36 @@ const CLAIM = z.string().min(1);
 export const OPENID_SETTINGS = z.strictObject({
   issuer: SAFE_URL,
   clientId: z.string().min(1),
-  /** left out: the provider knows us as a public client */
+  /** omitted for a public client */
   clientSecret: z.string().min(1).exactOptional(),
-  /** where browsers find the gateway */
+  /** the gateway's public URL */
   url: SAFE_URL.transform((text) => text.replace(/\/+$/, '')),
   scope: z.string().default('openid email profile'),
   /**
-   * The claim that names the user. Providers have checked whose an address is, whereas people may
-   * often choose their `preferred_username`, also that of somebody else.
+   * The claim that names the user. The default is `email` because providers verify it, whereas
+   * people can often set `preferred_username` to somebody else's name.
    */
   claim: CLAIM.default('email'),
-  /** who may come in: by claim, the values of which a person must have one */
+  /** who may log in: allowed values by claim, of which a person needs one */
   allow: z.union([z.literal('everyone'), z.record(CLAIM, z.array(z.string()))]),
 });
 export type OpenIdSettings = z.infer<typeof OPENID_SETTINGS>;
 
-/** What only the browser knows that has begun to sign in. */
+/** The secrets of one login attempt, which are stored only in the browser's cookie. */
 export interface Attempt {
   state: string;
   nonce: string;
   verifier: string;
 }
 
-/** Somebody who has signed in, and may come in. */
+/** A person who has logged in and is allowed access. */
 export interface Person {
   name: string;
   subject: Subject;
   claims: Claims;
 }
 
-/** Asks an OpenID provider who somebody is: authorization code with PKCE. */
+/** OpenID Connect client, using the authorization code flow with PKCE. */
 export class Provider {
   readonly #settings: OpenIdSettings;
   readonly #waitMs: number;
@@ -59,7 +59,10 @@ export class Provider {
     this.#waitMs = waitMs;
   }
 
-  /** Where a browser must go. @throws Refusal 503 */
+  /**
+   * Starts a login, and returns the URL to redirect the browser to.
+   * @throws Refusal 503
+   */
   async begin(): Promise<{ address: string; attempt: Attempt }> {
     const attempt = {
       state: client.randomState(),
@@ -77,7 +80,10 @@ export class Provider {
     return { address: address.href, attempt };
   }
 
-  /** The person who comes back with this query. @throws Refusal 403, 503 */
+  /**
+   * Completes a login from the callback's query string.
+   * @throws Refusal 403, 503
+   */
   async end(query: string, { state, nonce, verifier }: Attempt): Promise<Person> {
     const configuration = await this.#configuration();
     const address = new URL(`${this.#settings.url}/nbos/sign-in/callback${query}`);
@@ -92,7 +98,7 @@ export class Provider {
         const own = tokens.claims()!;
         if (configuration.serverMetadata().userinfo_endpoint === undefined)
           return mergedClaims(own, {});
-        // Many providers tell addresses and groups there only.
+        // Many providers return email and groups only from the userinfo endpoint.
         const more = await client.fetchUserInfo(configuration, tokens.access_token, own.sub);
         return mergedClaims(own, more);
       })
@@ -107,12 +113,12 @@ export class Provider {
     return { name: admittedName(claims, this.#settings), subject, claims };
   }
 
-  /** Asked for once it is needed, and again after a failure. */
+  /** Runs discovery on first use, and again after a failure. */
   #configuration(): Promise<client.Configuration> {
     const { issuer, clientId, clientSecret } = this.#settings;
     const secret = clientSecret === undefined ? client.None() : authenticated(clientSecret);
     const execute = [client.enableNonRepudiationChecks];
-    // Only one on this machine may have such an address.
+    // SAFE_URL allows http only on loopback.
     if (issuer.startsWith('http:')) execute.push(client.allowInsecureRequests);
     const options = { execute, timeout: this.#waitMs / 1000 };
     this.#found ??= client
@@ -128,8 +134,8 @@ export class Provider {
 }
 
 /**
- * Basic authentication, which every provider must take, unless this one offers only the other way.
- * The library's own escapes `-` and `.` too, and Google does not decode them.
+ * Uses client_secret_basic, unless the provider offers only client_secret_post. Not the library's
+ * implementation: that also escapes `-` and `.`, which Google does not decode.
  */
 function authenticated(secret: string): client.ClientAuth {
   return (server, own, body, headers) => {
@@ -141,7 +147,7 @@ function authenticated(secret: string): client.ClientAuth {
   };
 }
 
-/** The library's message is general: the provider's own words say what the operator must change. */
+/** Appends the provider's error to the library's generic message, so the operator can act on it. */
 function reasonOf(error: Error): string {
   const told = error as Partial<client.ResponseBodyError>;
   const { cause } = error as { cause?: { code?: string; message?: string } };

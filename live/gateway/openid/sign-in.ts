@@ -27,13 +27,13 @@ const WISH = z.object({
 interface SignInParts {
   settings: OpenIdSettings;
   users: Users;
-  /** where users have Unix accounts */
+  /** set if users have Unix accounts */
   accounts?: Pick<Accounts, 'signedIn'> | undefined;
   admission: Admission;
   limits: HttpLimits;
 }
 
-/** Lets in people whom an OpenID provider knows, and gives them tokens for their programs. */
+/** The OpenID login flow, and the account page where users create tokens for their clients. */
 export class SignIn {
   readonly #parts: SignInParts;
   readonly #provider: Provider;
@@ -44,13 +44,13 @@ export class SignIn {
     this.#provider = new Provider(parts.settings, parts.limits.providerWaitMs);
   }
 
-  /** The routes that are open to everybody. */
+  /** Registers the routes that need no authentication. */
   open(app: Hono<ApiEnvironment>): void {
     app.get('/nbos/sign-in', (context) => this.#answer(context, () => this.#begin(context)));
     app.get('/nbos/sign-in/callback', (context) => this.#answer(context, () => this.#end(context)));
   }
 
-  /** The routes of those who have signed in. */
+  /** The routes that need a login. */
   routes(): Route[] {
     const path = '/nbos/account';
     return [
@@ -63,7 +63,7 @@ export class SignIn {
     ];
   }
 
-  /** What a browser is shown that is not let in; undefined for programs. */
+  /** The sign-in page for an unauthenticated browser; undefined for other clients. */
   door(context: ApiContext): Response | Promise<Response> | undefined {
     if (!isPageOpened(context.env.incoming)) return undefined;
     context.set('route', '/');
@@ -82,7 +82,7 @@ export class SignIn {
     const [, state = '', nonce = '', verifier = ''] = ATTEMPT.exec(kept) ?? [];
     if (state === '' || context.req.query('state') !== state)
       throw forbidden('This browser has not begun to sign in, or too long ago', 'Sign in anew.');
-    // One attempt, one answer.
+    // Clear the cookie: an attempt can be used only once.
     this.#keep(context);
     const { name, subject, claims } = await this.#provider.end(new URL(context.req.url).search, {
       state,
@@ -91,18 +91,18 @@ export class SignIn {
     });
     const { signInMs } = limits;
     const pass = await users.vouched(name, false, LABEL, (2 * signInMs) / DAY_MS, subject);
-    // Only now is it known that the name is this person's.
-    await this.#parts.accounts?.signedIn(name, claims);
+    // Only after `vouched` has checked that the name belongs to this person.
+    await this.#parts.accounts?.signedIn(pass.user.id, claims);
     const cookie = admission.cookie(context.env.incoming, {
       ...pass,
       endsAt: Date.now() + signInMs,
     });
     context.header('set-cookie', cookie, { append: true });
-    // Never to an address that the request names: it could be that of another site.
+    // A fixed target: one taken from the request would be an open redirect.
     return context.redirect(`${settings.url}/nbos/account`, 303);
   }
 
-  /** Whatever goes wrong is told as a page. */
+  /** Limits concurrent logins, and shows expected errors on the sign-in page. */
   async #answer(context: ApiContext, act: () => Promise<Response>): Promise<Response> {
     context.set('route', '/nbos/sign-in');
     const { limits, settings } = this.#parts;
@@ -133,13 +133,16 @@ export class SignIn {
     const wish = WISH.safeParse(await context.req.parseBody());
     if (!wish.success || wish.data.days > limits.tokenDays)
       throw new Refusal(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
+    // The provider is not asked again during a login, and may have disabled the account since.
+    if (Date.now() - users.confirmedAt(id, LABEL) >= limits.freshSignInMs)
+      return doorPage(context, settings.url, 'Sign in again to make a token.');
     const own = users.list().filter(({ name }) => name === id).length;
     if (own > limits.ownTokens)
       return accountPage(context, this.#account, {
         trouble: `You have ${limits.ownTokens} tokens already. An administrator can remove some.`,
       });
     try {
-      const made = await users.add(id, false, wish.data.days, wish.data.label);
+      const made = await users.add(id, false, wish.data.days, wish.data.label, true);
       return tokenPage(context, settings.url, made);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
@@ -147,14 +150,17 @@ export class SignIn {
     }
   }
 
-  /** A stolen token could make itself others that last longer. @throws Refusal 403 */
+  /**
+   * Requires a login, or a stolen token could create longer-lived ones.
+   * @throws Refusal 403
+   */
   #forOwner(context: ApiContext): true {
     if (context.get('label') === LABEL) return true;
     const { url } = this.#parts.settings;
     throw forbidden('Only who has signed in makes tokens here', `Open ${url}/nbos/sign-in first.`);
   }
 
-  /** Browsers keep what belongs to an attempt; without one they forget it. */
+  /** Stores the attempt in a cookie. Without `attempt`, clears the cookie. */
   #keep(context: ApiContext, attempt?: Attempt): void {
     const { state = '', nonce = '', verifier = '' } = attempt ?? {};
     setCookie(context, this.#cookieName(context), `${state}.${nonce}.${verifier}`, {

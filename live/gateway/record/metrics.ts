@@ -4,6 +4,7 @@ import { delayOf } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { tctOf } from '../../../core/record/cell-row.ts';
+import { SAVING_LABELS } from '../../saving-status.ts';
 import { loopTurns } from '../../wire/loop-turns.ts';
 import type { HostVitals } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -13,13 +14,14 @@ import type { KernelTable } from '../kernels/table.ts';
 import { storeMetrics } from '../recovery/store-standing.ts';
 import { collected, collectedBy } from './collected.ts';
 import { useMetrics } from './use-metrics.ts';
+import { waitMetrics } from './wait-metrics.ts';
 
 export interface MetricsOptions {
   registry: Registry;
   loop: CoreLoop;
   table: KernelTable;
   hosts: Hosts;
-  /** links of agents that were not let in */
+  /** number of agent connections refused */
   refused: () => number;
 }
 
@@ -27,8 +29,8 @@ const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60
 const LOOP_RESOLUTION_MS = 20;
 
 /**
- * What the gateway tells Prometheus of kernels, cells, hosts and its own loop. `observe` is to be
- * told of every event of core.
+ * Registers the Prometheus metrics for kernels, cells, hosts and the event loop. The returned
+ * `observe` must be called after every event of core.
  */
 export function gatewayMetrics(options: MetricsOptions) {
   const { registry, table } = options;
@@ -70,6 +72,7 @@ export function gatewayMetrics(options: MetricsOptions) {
   hostGauges(options);
   collected(registry, storeMetrics(table));
   useMetrics(registry, options.loop, table);
+  waitMetrics(registry, table);
   return { observe, end: watchLoop(registry) };
 }
 
@@ -102,6 +105,13 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     ['nbos_links_refused_total', 'Links of agents that were not let in', refused],
     ['process_cpu_seconds_total', 'Processor time of the gateway', cpuSeconds],
   ]);
+  const saving = ['nbos_kernels_saving', 'Kernels that are awake, by state of saving'] as const;
+  collectedBy(registry, 'state', saving, () => [
+    ...Object.keys(SAVING_LABELS).map((state) => [state, 0] as const),
+    ...[...table]
+      .filter(({ isKept, isAsleep }) => !isKept && !isAsleep)
+      .map((kernel) => [kernel.saving.state, 1] as const),
+  ]);
 }
 
 function cpuSeconds(): number {
@@ -111,7 +121,7 @@ function cpuSeconds(): number {
 
 type OfHost = (vitals: HostVitals) => number;
 
-/** What agents tell of themselves and their machines; hosts that are away have no values. */
+/** Per-host gauges, mostly from heartbeats. Hosts that are down have only the `lost` gauge. */
 function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   const vitals: readonly [name: string, help: string, value: OfHost][] = [
     ['disk_free_bytes', 'Room for logs and files', ({ diskFreeBytes }) => diskFreeBytes],
@@ -127,6 +137,11 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
       'store_losses',
       'Times since its start that the agent found state missing in the store, and saved it again',
       ({ storeLosses = 0 }) => storeLosses,
+    ],
+    [
+      'reaches_standby',
+      '1 if the standby gateway answers this host, else 0; only where there are two gateways',
+      ({ reachesStandby }) => Number(reachesStandby ?? -1),
     ],
   ];
   const up = (): LiveHost[] => hosts.all().filter(({ number }) => number !== -1);
@@ -148,8 +163,8 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
 }
 
 /**
- * How long turns of this process's loop take; and how late timers were, which also counts what is
- * nobody's turn: waits for a core, collections of garbage.
+ * Measures the duration of event loop turns, and timer delay, which also includes waits for a CPU
+ * and garbage collection. Returns the function that stops measuring.
  */
 function watchLoop(registry: Registry): () => void {
   const late = monitorEventLoopDelay({ resolution: LOOP_RESOLUTION_MS });

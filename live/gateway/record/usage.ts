@@ -16,8 +16,8 @@ const YEAR = z.object({
 });
 
 /**
- * For how long each user has held GPUs on each day, in UTC. Nothing is ever removed. Each year has
- * a file, so that only the present one is written again.
+ * GPU time per user and UTC day, kept for ever. Each year has its own file, so only the current
+ * year's is rewritten.
  */
 export class UsageHistory {
   /** GPU-seconds of each user since this gateway started */
@@ -28,7 +28,10 @@ export class UsageHistory {
   readonly #months = new Map<string, Map<string, number[]>>();
   readonly #changedYears = new Set<string>();
 
-  /** Without a place nothing outlives this gateway. @throws NbosError format-version */
+  /**
+   * Without a `place`, nothing is persisted.
+   * @throws NbosError format-version
+   */
   constructor(place?: { folder: string; log: Logger }) {
     this.#place = place;
     const names = place && existsSync(place.folder) ? readdirSync(place.folder) : [];
@@ -38,7 +41,7 @@ export class UsageHistory {
         this.#months.set(month, new Map(Object.entries(users)));
   }
 
-  /** The user has held so many GPUs between two moments, in ms since the epoch. */
+  /** Records that the user held `gpus` GPUs between two times, in ms since the epoch. */
   count(user: string, gpus: number, fromMs: number, toMs: number): void {
     for (let at = fromMs; at < toMs; ) {
       const end = Math.min(toMs, (Math.floor(at / DAY_MS) + 1) * DAY_MS);
@@ -49,7 +52,7 @@ export class UsageHistory {
     }
   }
 
-  /** Adds GPU-seconds to the day of a moment. */
+  /** Adds GPU-seconds to the day that contains `atMs`. */
   add(user: string, atMs: number, seconds: number): void {
     const date = new Date(atMs);
     const month = date.toISOString().slice(0, 7);
@@ -61,7 +64,17 @@ export class UsageHistory {
     this.#changedYears.add(month.slice(0, 4));
   }
 
-  /** From one date to another, both included; each is a year, a month or a day in ISO form. */
+  /** Adds all that `from` has used to `to`. */
+  merge(from: string, to: string): void {
+    for (const [month, users] of this.#months) {
+      const first = Date.parse(`${month}-01`);
+      for (const [day, seconds] of (users.get(from) ?? []).entries())
+        this.add(to, first + day * DAY_MS, seconds);
+      users.delete(from);
+    }
+  }
+
+  /** Monthly usage between two dates, inclusive. Each is an ISO year, month or day. */
   between(from: string, to: string): MonthlyUsage[] {
     const isWithin = (day: string): boolean => day >= from && day.slice(0, to.length) <= to;
     const rows = [...this.#months].flatMap(([month, users]) =>
@@ -93,7 +106,7 @@ export class UsageHistory {
   #fileOf(year: string): StateFile<z.infer<typeof YEAR>> {
     const { folder, log } = this.#place!;
     return stateFile(join(folder, `${year}.json`), YEAR, ({ err, path }) => {
-      // The next save would overwrite what somebody could still repair.
+      // Move it aside for repair, because the next save would overwrite it.
       const aside = `${path}.damaged-${Date.now()}`;
       renameSync(path, aside);
       log.error(

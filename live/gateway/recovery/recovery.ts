@@ -23,11 +23,11 @@ export interface RecoveryOptions
   delivery: Delivery;
   forgotten: Forgotten;
   lifecycle: LifecycleRunner;
-  /** takes a notice that was kept */
+  /** handles a notice that was buffered */
   onNotice: (host: string, notice: AgentNotice) => void;
 }
 
-/** Notices of one kernel that are kept until it is known. */
+/** Most notices buffered for a kernel that is not adopted yet. */
 const MOST_KEPT = 10_000;
 
 interface Kept {
@@ -36,16 +36,15 @@ interface Kept {
 }
 
 /**
- * The way back to knowing all kernels, after any start: agents report what their logs hold, and
- * that is the truth. Hosts are waited for a short while after the first; what comes later is taken
- * in then.
+ * Rebuilds the kernel table after every start from the agents' reports, which are authoritative. It
+ * waits up to `recoveryMs` after the first host. Later reports are merged as they arrive.
  */
 export class Recovery {
   readonly #options: RecoveryOptions;
   readonly #early = new Map<string, AgentHello>();
-  /** reports of kernels that too few hosts have told of, by host */
+  /** reports of kernels that lack a majority so far, by kernel and host */
   readonly #awaited = new Map<string, Map<string, KernelReport>>();
-  /** what members of kernels that are not known yet have told since they reported */
+  /** buffered notices of kernels that are not adopted yet */
   readonly #kept = new Map<string, Kept[]>();
   #done = false;
   #timer: NodeJS.Timeout | undefined;
@@ -61,7 +60,7 @@ export class Recovery {
     return this.#done;
   }
 
-  /** Fewer hosts than a majority have told of this kernel so far. */
+  /** Whether the kernel has been reported, but not yet by a majority of its hosts. */
   isAwaited(kernel: string): boolean {
     return this.#awaited.has(kernel);
   }
@@ -71,7 +70,7 @@ export class Recovery {
     for (const timer of this.#timers) clearTimeout(timer);
   }
 
-  /** A word on a kernel that is not known: it may be known in a moment. */
+  /** Buffers a notice about an unknown kernel that may be adopted soon. */
   keep(host: string, notice: AgentNotice & { kernel: string }): void {
     if (notice.t !== 'applied' && notice.t !== 'yielded') return;
     const { kernel } = notice;
@@ -81,7 +80,7 @@ export class Recovery {
     if (kept.length < MOST_KEPT) kept.push({ host, notice });
   }
 
-  /** An agent said hello, or was asked for a report. A host without work tells of kernels later. */
+  /** Handles a host's report. After recovery, ignores a host until core uses it. */
   reported(host: LiveHost, hello: AgentHello): void {
     this.#options.pools.reported(host.id, hello.pooled);
     if (!this.#done) this.#take(host, hello);
@@ -100,9 +99,17 @@ export class Recovery {
     this.#done = true;
     for (const [host, { kernels }] of this.#early)
       for (const report of kernels) if (!this.#isDiscarded(host, report)) this.#await(host, report);
-    // Oldest first, so that queues are as they were.
+    // Oldest first, so that queues are as they were. Kernels whose cells only wait come last, or
+    // those cells would take GPUs and quota from running cells that are not adopted yet.
+    const onlyWaits = (reports: Reports): number => {
+      const { open } = latestOf(reports);
+      return Number(open.length > 0 && open.every(({ attempt }) => attempt === 0));
+    };
     const kernels = [...this.#awaited.values()];
-    kernels.sort((a, b) => latestOf(a).meta.createdAt - latestOf(b).meta.createdAt);
+    kernels.sort(
+      (a, b) =>
+        onlyWaits(a) - onlyWaits(b) || latestOf(a).meta.createdAt - latestOf(b).meta.createdAt,
+    );
     for (const reports of kernels) this.#adoptWhole(reports);
     for (const kernel of this.#kept.keys())
       if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
@@ -112,8 +119,8 @@ export class Recovery {
   }
 
   /**
-   * Removes the replica of a kernel that was deleted or archived while its host could not be told.
-   * What nobody shut down is never removed: it may be the last copy.
+   * Discards a replica whose kernel was deleted or archived while its host was offline. Any other
+   * replica stays: it may be the last copy.
    */
   #isDiscarded(host: string, report: KernelReport): boolean {
     const { table, forgotten, lifecycle } = this.#options;
@@ -131,8 +138,8 @@ export class Recovery {
   }
 
   /**
-   * Takes a kernel over once a majority of its members has told of it: fewer may not know what was
-   * accepted, nor who its members are.
+   * Adopts a kernel once a majority of its members has reported, or else after `majorityMs`. A
+   * minority may not know all committed entries, or the current membership.
    */
   #adoptWhole(reports: Reports): void {
     const { kernel } = latestOf(reports);
@@ -162,7 +169,7 @@ export class Recovery {
     for (const { host, notice } of kept) this.#options.onNotice(host, notice);
   }
 
-  /** A host that comes after the others, or again. */
+  /** Handles the report of a host that connects, or reconnects, after recovery. */
   #late(host: string, { kernels }: AgentHello): void {
     const { table, lifecycle, reconciler, delivery } = this.#options;
     for (const report of kernels) {
@@ -208,8 +215,8 @@ export class Recovery {
   }
 
   /**
-   * Policies that keep a process for each kernel and those that do not cannot take each other's
-   * over: such a kernel stays on its hosts as it is.
+   * Whether the kernel was created under the other kind of policy, visiting or not. Such a kernel
+   * cannot be adopted, and stays untouched on its hosts.
    */
   #isForeign({ kernel, meta }: KernelReport): boolean {
     const { log } = this.#options;
@@ -220,7 +227,7 @@ export class Recovery {
     return true;
   }
 
-  /** What the clients of the gateway before this one may have missed is asked for again. */
+  /** Requests the outputs that the previous gateway's clients may have missed. */
   #takeOutputs(kernel: LiveKernel, reports: readonly KernelReport[]): void {
     for (const report of reports) {
       const { first, seen } = report.outputs;
@@ -232,7 +239,7 @@ export class Recovery {
     if (own === undefined || executor === undefined) return;
     const { first, next, seen } = own.outputs;
     kernel.streams.last = next - 1;
-    // A page that is loaded anew wants all of the running cell, not only what was not seen.
+    // A reloaded page needs all output of the running cell, not only the undelivered part.
     const runs = own.open.some(({ attempt }) => attempt > 0);
     const from = runs ? first : Math.max(first, seen + 1);
     kernel.streams.expect(executor.member, from);
@@ -248,7 +255,7 @@ export class Recovery {
         rememberAs(kernel, cell, entry);
         continue;
       }
-      // Decided while there was no gateway: its reply goes out when its outputs are there.
+      // Decided while no gateway was running, so its reply must still be sent.
       kernel.addCell(cell);
       this.#options.cells.step(kernel, cell, { kind: 'decided', entry, at, hasOutputs: true });
     }

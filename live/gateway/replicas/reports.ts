@@ -3,17 +3,17 @@ import { LiveKernel } from '../kernels/kernel.ts';
 import type { Life } from '../kernels/life.ts';
 import { isFailure } from '../kernels/request.ts';
 
-/** What can be told from the reports of one kernel's hosts. */
+/** Derives a kernel's state from its hosts' reports. */
 
-/** Numbers that a gateway before this one may have given out in entries that are on their way. */
+/** Gap that skips the numbers that an earlier gateway may have used in uncommitted entries. */
 const NUMBERS_APART = 1_000;
-/** More than any gateway gives out: each begins beyond all before it, committed or not. */
+/** More numbers per ms than a gateway can use, so a kernel's age gives a safe starting number. */
 const NUMBERS_A_MS = 16;
 
-/** Less than it takes to start a replica, which begins a log on a disk. */
+/** Less than a replica takes to start, so a kernel uses at most one member number in this time. */
 const MEMBER_MS = 10;
 
-/** Cells behind this one must not run: it failed, and no gateway was there to see it. */
+/** The cell that failed while no gateway was running, so later ones must not run; else Infinity. */
 export function failedCell(
   { decided, open }: KernelReport,
   kernel: LiveKernel,
@@ -29,7 +29,7 @@ export function failedCell(
   return isMissed(kernel, last, replied) && fails ? cell : Number.POSITIVE_INFINITY;
 }
 
-/** Whether its reply has not left yet, as far as can be told. */
+/** Whether a decided cell's reply was probably never sent. */
 export function isMissed(
   { seenBefore }: LiveKernel,
   { entry, at = 0 }: DecidedCell,
@@ -39,24 +39,24 @@ export function isMissed(
   return entry.type === 'end' && entry.lastOutput > (seenBefore.get(entry.executor) ?? -1);
 }
 
-/** Replies up to this index of the log have left, as far as some host was told. */
+/** The highest log index up to which any host knows that replies were delivered. */
 export function repliedIn(reports: Iterable<KernelReport>): number | undefined {
   const told = [...reports].flatMap(({ outputs }) => outputs.replied ?? []);
   return told.length === 0 ? undefined : Math.max(...told);
 }
 
-/** As its log told of it last: nothing else is known of it. */
+/** Builds a kernel from its latest report or its stored record. */
 export function kernelOf(best: StoredKernel, session: number, life?: Life): LiveKernel {
   const kernel = new LiveKernel(best.meta, session, life);
   kernel.created = true;
   const highest = Math.max(0, ...(best.members ?? []).map(({ member }) => member));
   const ageMs = Math.max(0, Math.floor(Date.now() - best.meta.createdAt));
-  // The clock may have been set back, but numbers in the log grow with the time of its gateways.
+  // If the clock was set back, the numbers in the log still give a lower bound on the age.
   const loggedMs = Math.max(best.nextCell, best.nextAttempt, best.epoch) / NUMBERS_A_MS;
-  // Members that were removed or have not joined are not known: time says which numbers are new.
+  // Removed and not yet joined members are unknown, so derive a fresh number from the age.
   const passed = Math.ceil(Math.max(ageMs, loggedMs) / MEMBER_MS);
   kernel.nextMember = Math.max(highest, best.meta.replicas + passed) + 1;
-  // An entry of the gateway before may be committed yet, and must not be taken for one of ours.
+  // The previous gateway's entries may still commit, so their numbers must not be reused.
   const own = ageMs * NUMBERS_A_MS;
   kernel.nextCell = Math.max(own, best.nextCell + NUMBERS_APART);
   kernel.nextAttempt = Math.max(own, best.nextAttempt + NUMBERS_APART);
@@ -68,6 +68,7 @@ export function kernelOf(best: StoredKernel, session: number, life?: Life): Live
   kernel.appliedIndex = best.applied;
   kernel.unreplicated = best.unreplicated ?? [];
   kernel.pinned = best.pinned ?? [];
+  kernel.pinKinds = best.pinKinds;
   kernel.stateBytes = best.stateBytes ?? 0;
   kernel.lastActivityMs = best.activeAt ?? Date.now();
   return kernel;

@@ -72,3 +72,12 @@ tcp://{{ $name }}-links:7400
 {{- end -}}
 {{- join "," $ids -}}
 {{- end -}}
+
+{{- /* The flag for the site file, unless `args` name a file of their own. */ -}}
+{{- define "nbos.config" -}}
+{{- if not (contains "--config" (join " " .args)) -}}
+- --config=/etc/nbos-site/site.json
+{{- else if .site -}}
+{{- fail "`site` and --config in gateway.args or agents.args exclude each other: remove one" -}}
+{{- end -}}
+{{- end -}}

@@ -124,6 +124,9 @@ spec:
             # The engine mounts folders by their path, so that both have them under the same one.
             - {name: data, mountPath: /var/lib/notebookos}
             - {name: workspace, mountPath: /srv/notebooks}
+            {{- with $.Values.agents.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       {{- else }}
       securityContext: {{- include "nbos.user" $ | nindent 8 }}
       {{- end }}
@@ -138,6 +141,7 @@ spec:
             - --listen=[$(POD_IP)]:7401
             - --keys=/run/secrets/nbos/agents.keys
             - --data=/var/lib/notebookos/agent
+            {{ include "nbos.config" (dict "args" $.Values.agents.args "site" $.Values.site) }}
             - --workspace=/srv/notebooks
             - --store={{ $.Values.store }}
             {{- if $contained }}
@@ -201,6 +205,10 @@ spec:
             - {name: workspace, mountPath: /srv/notebooks}
             - {name: keys, mountPath: /run/secrets/nbos, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            - {name: site, mountPath: /etc/nbos-site, readOnly: true}
+            {{- with $.Values.agents.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
             {{- if $login }}
             - {name: registry, mountPath: /run/secrets/registry, readOnly: true}
             {{- end }}
@@ -233,6 +241,11 @@ spec:
               - {key: agents.keys, path: agents.keys}
         - name: tmp
           emptyDir: {}
+        - name: site
+          configMap: {name: {{ $name }}-site}
+        {{- with $.Values.agents.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         {{- if $login }}
         - name: registry
           secret:

@@ -53,6 +53,7 @@ spec:
             - gateway
             - --quiet
             - --data=/data/nbos
+            {{ include "nbos.config" (dict "args" .Values.gateway.args "site" .Values.site) }}
             - --keys=/run/secrets/nbos/gateway.keys
             {{- $all := ternary "[::]" "0.0.0.0" .Values.gateway.ipv6 }}
             - --listen={{ $all }}:7400
@@ -122,6 +123,10 @@ spec:
             - {name: openid, mountPath: /run/secrets/openid, readOnly: true}
             {{- end }}
             - {name: tmp, mountPath: /tmp}
+            - {name: site, mountPath: /etc/nbos-site, readOnly: true}
+            {{- with .Values.gateway.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       {{- with .Values.gateway.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -143,6 +148,11 @@ spec:
         {{- end }}
         - name: tmp
           emptyDir: {}
+        - name: site
+          configMap: {name: {{ $name }}-site}
+        {{- with .Values.gateway.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -127,9 +127,11 @@ export class PaperReplica implements Replica {
   async rest(): Promise<void> {
     this.said.push('rest');
   }
-  async flush(): Promise<void> {
+  async flush(): ReturnType<Replica['flush']> {
     this.said.push('flush');
+    return { unreplicated: [], pinned: [], stateBytes: 0 };
   }
+  async describe(): Promise<undefined> {}
 
   async save(): ReturnType<Replica['save']> {
     this.said.push('save');

@@ -1,8 +1,10 @@
 // time-limit: 300 s
 import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
@@ -96,6 +98,34 @@ containerTest('one that ends while it waits is told, and leaves nothing', async 
   assert.match(exit, /removed from outside/);
   await untilSo('folders are gone', () => !readdirSync(root).includes('d'));
   await untilSo('state is gone', () => readdirSync(join(root, '.state')).length === 0);
+});
+
+testWithPart(
+  test,
+  MISSING,
+  'a prewarmed container that is still starting can be ended',
+  async () => {
+    const stop = new AbortController();
+    const argv = ['python3', '-c', 'import time; time.sleep(600)'];
+    const options = { ...pooledOptions('never'), argv, signal: stop.signal };
+    const failure = (await factoryOf()).startPooled(options).then(() => 'it started', String);
+    await untilSo('its container exists', async () => (await containersLeft()).length === 1);
+    stop.abort();
+    assert.match(await failure, /stopped while it started|ended by NotebookOS/);
+    assert.equal(await containersLeft(), []);
+  },
+);
+
+testWithPart(test, MISSING, 'a container that is being created ends with its agent', async () => {
+  const factory = await factoryOf();
+  const { docker } = await engineOf();
+  const events = await docker.getEvents({ filters: { event: ['create'] } });
+  const failure = factory.startPooled(pooledOptions('late')).then(() => 'it started', String);
+  await once(events, 'data');
+  (events as Readable).destroy();
+  await factory.close();
+  assert.equal(await containersLeft(), []);
+  assert.match(await failure, /ended by NotebookOS/);
 });
 
 containerTest('an agent that comes back ends what it left, and nothing of others', async () => {

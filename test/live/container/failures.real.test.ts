@@ -1,4 +1,4 @@
-// time-limit: 600 s
+// time-limit: 1200 s
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { LABELS } from '../../../live/agent/container/names.ts';

@@ -80,7 +80,7 @@ print(json.dumps({
       ),
     ) as Record<string, unknown>;
     const none = '0000000000000000';
-    const [READ_ONLY, DENIED] = [30, 13];
+    const READ_ONLY = 30;
     assert.equal(facts['user'], [1000, 1000]);
     assert.equal(facts['groups'], [1000]);
     assert.equal(facts['rights'], [none, none, none, none]);
@@ -89,7 +89,7 @@ print(json.dumps({
     assert.equal(facts['root'], [READ_ONLY, READ_ONLY, READ_ONLY]);
     assert.is(facts['home'], null);
     assert.is(facts['blobs'], READ_ONLY);
-    assert.is(facts['spool'], DENIED);
+    assert.is(facts['spool'], READ_ONLY);
     assert.equal(facts['engine'], [false, false]);
     assert.equal(facts['ours'], []);
   },

@@ -119,7 +119,7 @@ test('what the host has given up goes', async () => {
   const folders = share.folders(blobs);
   await folders.show(updateOf(old, kept));
   renameSync(join(blobs, old.hash), join(blobs, 'away'));
-  const program = await share.give('helper.py', 'pass');
+  const { path: program } = await share.give('helper.py', 'pass');
   await folders.refresh([]);
   assert.equal(readdirSync(folders.shown).sort(), [kept.hash, 'helper.py'].sort());
   assert.is(readFileSync(program, 'utf8'), 'pass');
@@ -128,10 +128,10 @@ test('what the host has given up goes', async () => {
 test('mounts: records are written, blobs are only read', async () => {
   const share = await newShare();
   assert.equal(
-    share.mounts().map(({ Target, ReadOnly }) => [Target, ReadOnly]),
+    share.mounts().map(({ Source, Target, ReadOnly }) => [Source, Target, ReadOnly]),
     [
-      [share.spool, false],
-      [share.shown, true],
+      [share.spool, '/.nbos-state/spool', false],
+      [share.shown, '/.nbos-state/blobs', true],
     ],
   );
   assert.is(statSync(share.home).mode & 0o777, 0o700);

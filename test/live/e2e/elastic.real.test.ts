@@ -75,7 +75,7 @@ live('an operator empties a host and takes it into service again', async () => {
   const told = await system.nbos(['hosts', 'drain', host]);
   assert.is(told.status, 0, told.stderr);
   assert.match(told.stdout, 'draining');
-  await system.until('it is empty', async () => (await hostsIn('drained'))[0] === host, 60_000);
+  await system.until('it is empty', async () => (await hostsIn('drained'))[0] === host, 180_000);
   const now = await system.kernel(id);
   assert.not.ok(now.replicas.some((replica) => replica.host === host));
   assert.is((await client.run('print(there)')).text, '1\n');

@@ -32,7 +32,13 @@ export function failureCases(title: string, missing: string, start: () => Promis
     ({ system, files } = place);
   });
   test.after(async () => {
-    if (place !== undefined) assert.equal(await place.stop(), [], 'left behind');
+    if (place !== undefined) assert.equal(await place.stop(), [], `left behind\n${system.output}`);
+  });
+  // Each lost host restarts a replica of every kernel, so only the last case's kernel stays.
+  test.before.each(async () => {
+    if (place === undefined) return;
+    for (const { id } of (await system.status()).kernels.slice(0, -1))
+      await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
   });
   for (const [name, body] of CASES) testWithPart(test, missing, name, body);
   return test;

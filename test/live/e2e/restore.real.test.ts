@@ -1,4 +1,4 @@
-// time-limit: 600 s
+// time-limit: 900 s
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

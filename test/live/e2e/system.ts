@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { CHILD_END_MS } from '../../../cli/live/serve/children.ts';
 import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
@@ -13,6 +14,11 @@ const READY_MS = 240_000;
 export const PATIENT = ['--set', 'patienceLeastMs=30000'];
 /** ms in which what was ended is buried; a kernel that was forgotten ends itself only later */
 const BURIED_MS = 8_000;
+/**
+ * `nbos up` gives its children CHILD_END_MS, and then closes the agents in its own process. If it
+ * is killed before that, its agents exit without removing their containers.
+ */
+const END_MS = 2 * CHILD_END_MS;
 
 /**
  * A whole system, started as a user starts it: `nbos up`, in processes of its own, found by its
@@ -207,7 +213,7 @@ function pidsOf(status: SystemStatus): number[] {
 
 async function ended(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const timer = setTimeout(() => child.kill('SIGKILL'), 15_000);
+  const timer = setTimeout(() => child.kill('SIGKILL'), END_MS);
   await new Promise((resolve) => child.once('close', resolve));
   clearTimeout(timer);
 }

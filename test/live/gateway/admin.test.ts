@@ -46,7 +46,7 @@ test('status: a stuck process holds its cards', async () => {
   const kept = { cards: [1], keptMb: 900, canPark: false, canRestart: false };
   kit.agents.kept.set(`h1 ${kernel}`, { state: 'stuck', ...kept });
   await until(() => admin.status(BOSS).hosts[0]!.gpusCommitted === 1, 'its card is in use');
-  assert.match(statusText(admin.status(BOSS)), /holds 1 GPU\n.*stuck on 1, 900 MB/s);
+  assert.match(statusText(admin.status(BOSS)), /holds 1 GPU +\w+\n.*stuck on 1, 900 MB/s);
 });
 
 test('status: hosts, replicas, executor, queue; users see their own kernels', async () => {

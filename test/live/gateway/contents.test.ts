@@ -1,4 +1,5 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import {
   lstat,
   mkdir,
@@ -7,10 +8,14 @@ import {
   rename,
   stat,
   symlink,
+  truncate,
   writeFile,
 } from 'node:fs/promises';
+import { get as httpGet, type IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
+import { finished } from 'node:stream/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type Served, served } from './http-server.ts';
@@ -173,9 +178,12 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.equal((await readdir(at('a/b/a/b'))).sort(), ['.ipynb_checkpoints', 'text', 'up']);
   assert.ok((await lstat(at('a/b/a/b/up'))).isSymbolicLink());
   assert.is((await ask('DELETE', 'a/b')).status, 204);
-  const [trash] = await readdir(at('a'));
-  assert.is(await readFile(at(`a/${trash}/text`), 'utf8'), 'text');
-  await rename(at(`a/${trash}`), at('a/.nbos-deleted-1-b'));
+  assert.equal(await readdir(at('a')), []);
+  const trash = `.nbos-trash-${process.getuid!()}`;
+  const [deleted] = await readdir(at(trash));
+  assert.is(await readFile(at(`${trash}/${deleted}/text`), 'utf8'), 'text');
+  // Where version 0.2.0 kept it.
+  await rename(at(`${trash}/${deleted}`), at('a/.nbos-deleted-1-b'));
   await writeFile(at('a/other'), '');
   await ask('DELETE', 'a/other');
   assert.equal(await readdir(at('a')), []);
@@ -184,7 +192,64 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.is((await ask('POST', '', { copy_from: 'a' })).status, 400);
   for (let name = 0; name < 50; name++) await writeFile(at(`a/${name}`), '');
   assert.is((await ask('DELETE', 'a')).status, 413);
-  assert.equal([(await readdir(at('a'))).length, await readdir(http.folder)], [51, ['a']]);
+  assert.equal([(await readdir(at('a'))).length, await readdir(at(trash))], [51, []]);
+});
+
+test('a timer removes deleted directories after a week', async () => {
+  await http.stop();
+  http = await served({ limits: { trashCheckMs: 20 } });
+  const trash = at(`.nbos-trash-${process.getuid!()}`);
+  const recent = `${Date.now() - 6 * 86_400_000}-recent`;
+  await mkdir(join(trash, recent), { recursive: true });
+  await mkdir(at('old/inner'), { recursive: true });
+  await rename(at('old'), join(trash, `${Date.now() - 8 * 86_400_000}-old`));
+  while ((await readdir(trash)).length > 1) await sleep(10);
+  assert.equal(await readdir(trash), [recent]);
+});
+
+test('a directory goes to another trash where the first one cannot be used', async () => {
+  const trash = `.nbos-trash-${process.getuid!()}`;
+  for (const name of ['a/b/c/d', 'a/b/e/f']) await mkdir(at(name), { recursive: true });
+  await writeFile(at(trash), 'no directory');
+  await ask('DELETE', 'a/b/c');
+  assert.match((await readdir(at(`a/${trash}`))).join(), /^\d+-c$/);
+  await rename(at(`a/${trash}`), at('a/moved'));
+  await symlink('moved', at(`a/${trash}`));
+  await ask('DELETE', 'a/b/e');
+  assert.match((await readdir(at('a/b'))).join(), /^\.nbos-deleted-\d+-e$/);
+});
+
+test('a file of any size is downloaded, as an attachment', async () => {
+  const large = randomBytes(2_500_000);
+  await writeFile(at("ann's é.html"), large);
+  await writeFile(at('empty'), '');
+  const answer = await http.ask("/files/ann's%20%C3%A9.html");
+  assert.is(answer.headers.get('content-type'), 'application/octet-stream');
+  assert.is(
+    answer.headers.get('content-disposition'),
+    "attachment; filename*=utf-8''ann%27s%20%C3%A9.html",
+  );
+  assert.ok(large.equals(Buffer.from(await answer.arrayBuffer())));
+  assert.is(await (await http.ask('/files/empty')).text(), '');
+  await mkdir(at('folder'));
+  await writeFile(at('.hidden'), 'hidden');
+  await writeFile(join(http.folder, '..', 'secret'), 'secret');
+  await symlink(join(http.folder, '..', 'secret'), at('link'));
+  const refused = { folder: 400, '.hidden': 404, link: 404, none: 404, '..%2Fsecret': 404 };
+  for (const [name, status] of Object.entries(refused))
+    assert.is((await http.ask(`/files/${name}`)).status, status, name);
+});
+
+test('a download breaks off when its file changes', async () => {
+  await writeFile(at('sparse'), '');
+  await truncate(at('sparse'), 2 ** 30);
+  const { port } = http.server;
+  const headers = { authorization: `token ${http.token}` };
+  const request = httpGet({ host: '127.0.0.1', port, path: '/files/sparse', headers });
+  const [answer] = (await once(request, 'response')) as [IncomingMessage];
+  await truncate(at('sparse'), 2 ** 29);
+  const ending = await finished(answer.resume()).catch(String);
+  assert.match(ending ?? 'complete', 'aborted');
 });
 
 test('only the version of a notebook that its user has saved or trusted is trusted', async () => {

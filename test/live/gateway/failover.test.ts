@@ -76,6 +76,19 @@ test('the host is lost mid-cell: an error reply once its lease is over', async (
   await until(() => live.members.size === 3 && !hostsOf(live).includes(host), 'a new replica');
 });
 
+test("a cell that comes just after the loss of an unverified kernel's host runs elsewhere", async () => {
+  const kernel = await create(kit);
+  const client = new Client('s').attach(kit.brain, kernel);
+  const live = kit.brain.table.get(kernel)!;
+  await until(() => [...live.members.values()].every(({ ready }) => ready), 'all are ready');
+  await client.reply(client.run('print 1'));
+  live.verification = 'pending';
+  kit.brain.moveEveryCell = true;
+  kit.agents.kill(executorHost(kernel));
+  const reply = await client.reply(client.run('print 1'));
+  assert.is(reply['status'], 'ok', String(reply['evalue']));
+});
+
 test('all hosts are away while cells wait: these run in their order', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.brain, kernel);

@@ -62,6 +62,8 @@ export class FakeAgents implements Agents {
   readonly #restores = new Map<string, Promise<unknown>>();
   /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
   readonly kept = new Map<string, KeptCards>();
+  /** what heartbeats say of processes that are starting; '' for nothing */
+  startFailure = '';
   /** by kernel, how many restores have claimed it in the store */
   readonly #claims = new Map<string, number>();
   readonly #cut = new Set<string>();
@@ -91,6 +93,14 @@ export class FakeAgents implements Agents {
     for (const [kernel, group] of this.groups)
       for (const [member, { host: at, process }] of group.members)
         if (at === host && process !== 'ready') this.#back(kernel, group, member);
+  }
+
+  /** The cause of failed starts is gone, and the agents' next attempts succeed. */
+  mend(): void {
+    this.broken.clear();
+    this.startFailure = '';
+    for (const [kernel, { members }] of this.groups)
+      for (const member of members.keys()) this.#started(kernel, member);
   }
 
   /** The agent is there again, its process and what that ran are not. One that rests stays so. */
@@ -139,6 +149,9 @@ export class FakeAgents implements Agents {
       this.#say(() => {
         const positions = this.#logs.reports(host).map((report) => {
           const kept = this.kept.get(`${host} ${report.kernel}`);
+          const { startFailure } = this;
+          if (startFailure !== '' && report.process === 'starting')
+            return { ...report, process: 'dead' as const, startFailure };
           return kept === undefined ? report : { ...report, kept };
         });
         this.brain?.notice(host, { t: 'agent-beat', at: Date.now(), positions }, []);
@@ -212,12 +225,15 @@ export class FakeAgents implements Agents {
         if (run?.start.attempt !== request.attempt) return { refused: 'busy' };
         const { content } = this.groups.get(request.kernel)!.log.open.get(run.start.cell)!.submit;
         if (content.includes('unparkable')) return { refused: 'unparkable' };
+        if (!run.isSuspended) run.suspendedAt = Date.now();
         run.isSuspended = true;
         return { devices: run.start.devices };
       }
       case 'resume-cell': {
         const run = this.groups.get(request.kernel)?.run;
         if (run?.start.attempt !== request.attempt) return { isResumed: false };
+        if (run.isSuspended)
+          run.suspendedMs = (run.suspendedMs ?? 0) + Date.now() - run.suspendedAt!;
         run.isSuspended = false;
         if (run.fails !== undefined) setImmediate(() => run.end(run.fails!));
         return { isResumed: true };

@@ -44,6 +44,9 @@ export interface FakeRun {
   start: StartEntry;
   end: (failed: boolean) => void;
   isSuspended: boolean;
+  /** when it was last suspended, and the total length of the suspensions that have ended */
+  suspendedAt?: number;
+  suspendedMs?: number;
   /** how it ends once it is resumed */
   fails?: boolean;
 }
@@ -107,6 +110,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     stateBytes: 0,
     resetAt: log.resetAt,
     ...(group.run?.isSuspended && group.run.start.executor === member && { isSuspended: true }),
+    ...(group.run?.start.executor === member && { suspendedMs: group.run.suspendedMs ?? 0 }),
   };
 }
 

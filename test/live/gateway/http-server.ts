@@ -175,6 +175,7 @@ export class FakeAdmin implements AdminService {
     return { ...this.enableHost(host), state: 'down', note: 'its key was revoked' };
   }
 
+  retained: string[] = [];
   readonly quotas = new Map<string, QuotaChange>();
 
   knownKernels(): string[] {
@@ -193,6 +194,16 @@ export class FakeAdmin implements AdminService {
 
   kernelsOf(): string[] {
     return [];
+  }
+
+  retainedOf(): string[] {
+    return this.retained;
+  }
+
+  async endDetached(): Promise<void> {}
+
+  deleteRetained(): void {
+    this.retained = [];
   }
 
   setQuota(name: string, change: QuotaChange): UserUsage {

@@ -114,8 +114,8 @@ test('a browser gets a cookie that holds no token of the hub', async () => {
   await start();
   hub.owners.set(tokenOf('ada'), ownerOf('ada'));
   assert.is((await as(tokenOf('ada'))).status, 200);
-  // What the hub said still counts, but we have forgotten the name.
-  await http.users.remove('ada');
+  // What the hub said still counts, but we have forgotten the login.
+  await http.users.remove('ada', 'jupyterhub');
   // fetch would say that it is no navigation.
   const opening = request(`${http.server.url}/?token=${tokenOf('ada')}`, {
     headers: { 'sec-fetch-mode': 'navigate' },

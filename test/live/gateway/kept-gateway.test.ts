@@ -6,8 +6,14 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
+import { AdminClient } from '../../../live/client/admin-client.ts';
 import { Brain } from '../../../live/gateway/brain.ts';
 import { KeptGateway, type KeptOptions } from '../../../live/gateway/kept-gateway.ts';
+import { keyProof } from '../../../live/wire/key-proof.ts';
+import { allow, newKeyPair, publicKeyOf } from '../../../live/wire/keys.ts';
+import { LinkClient } from '../../../live/wire/link-client.ts';
+import { WIRE_FORMAT } from '../../../live/wire/messages.ts';
+import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 
 let data: string;
@@ -74,6 +80,54 @@ test('nobody signs in where hosts cannot keep users apart', async () => {
   assert.is((await errorOf(KeptGateway.start({ ...options, http }))).code, 'users-exposed');
   const kept = await KeptGateway.start({ ...options, http, trustUsers: true });
   await kept.close(false);
+});
+
+test('a host with plain processes and a second user exclude each other', async () => {
+  const options = optionsOf(0, () => undefined);
+  const workspace = { ...options.workspace, isContained: true };
+  const kept = await KeptGateway.start({ ...options, workspace, mostHosts: 2 });
+  const serverKey = await publicKeyOf(join(data, 'keys'), 'gateway');
+  const links: LinkClient[] = [];
+  /** Resolves with the gateway's refusal, or '' once the host is known. */
+  const joins = async (host: string, hasContainers: boolean): Promise<string> => {
+    const keys = newKeyPair();
+    await allow(join(data, 'keys'), host, keys.publicKey);
+    let refusal = '';
+    const hello = () => ({
+      ...{ t: 'hello', v: WIRE_FORMAT, host, pid: 1, peer: 'tcp://127.0.0.1:1', hasContainers },
+      ...{ key: keys.publicKey, proof: keyProof(keys, serverKey, 'agent') },
+      ...{ gpus: 0, cpuMillis: 1000, memoryMb: 1000, vramMb: 0, kernels: [], pooled: [] },
+    });
+    const endpoint = `tcp://127.0.0.1:${kept.linkPort}`;
+    const link = new LinkClient({
+      ...{ endpoint, keys, serverKey, hello, log: options.log, onMessage: () => {} },
+      words: gatewayWords,
+      onUp: () => {},
+      onDown: () => {},
+      onRefused: (why) => (refusal = why),
+    });
+    links.push(link);
+    const isKnown = () =>
+      kept.admin.status({ id: 'admin', admin: true }).hosts.some(({ id }) => id === host);
+    await eventually(() => refusal !== '' || isKnown());
+    return refusal;
+  };
+  try {
+    const client = new AdminClient(kept);
+    await client.addToken('ann', false);
+    assert.is(await joins('docker', true), '');
+    assert.match(
+      await joins('plain', false),
+      /plain processes of one user on plain.*ann could read/,
+    );
+    links.pop()!.close();
+    await client.removeToken('ann', '');
+    assert.is(await joins('later', false), '');
+    assert.is((await errorOf(client.addToken('ann', false))).code, 'users-exposed');
+  } finally {
+    for (const link of links) link.close();
+    await kept.close(false);
+  }
 });
 
 test('one that fails each time is given up', async () => {

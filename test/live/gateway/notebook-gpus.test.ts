@@ -1,4 +1,7 @@
 import * as assert from 'uvu/assert';
+import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
+import { fair } from '../../../core/policies/fair.ts';
+import { notebookos } from '../../../core/policies/notebookos.ts';
 import { reservation } from '../../../core/policies/reservation.ts';
 import type { NotebookStatus } from '../../../live/notebook-status.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/notebook-status.ts';
@@ -86,6 +89,59 @@ test('a cell that is refused when its turn comes stops those behind it', async (
   const { client } = await notebook({ limits: { gpusPerUser: 1 } });
   const codes = ['print 1', 'print reaches 2 cards', 'save'];
   assert.equal(await statuses(client, codes), ['ok', 'error', 'aborted']);
+});
+
+/** Notebooks that were started without GPUs, so that only their cells count against a limit. */
+async function withoutGpus(count: number) {
+  const all = [];
+  for (let at = 0; at < count; at++) {
+    const id = await create(kit, { KERNEL_GPUS: '0' });
+    all.push({ id, client: new Client(`s${id}`).attach(kit.brain, id) });
+  }
+  return all;
+}
+
+async function runningOf(all: readonly { id: string }[]): Promise<number[]> {
+  await pause(5_000);
+  kit.brain.loop.core.check();
+  return all.flatMap(({ id }, at) => (kit.agents.groups.get(id)?.run === undefined ? [] : [at]));
+}
+
+for (const policy of [notebookos, fair, batchFcfs])
+  test(`cells over gpusPerUser wait in order and say why, under ${policy.name}`, async () => {
+    kit = startKit({ policy, limits: { gpusPerUser: 2 } });
+    const all = await withoutGpus(5);
+    for (const [at, gpus] of [1, 2, 1, 0, 1].entries()) {
+      all[at]!.client.run(`%%gpus ${gpus}\nhang`);
+      await pause(100);
+    }
+    assert.equal(await runningOf(all), [0, 3]);
+    assert.match((await ask(all[2]!.client)).reason, /your cells may hold 2 GPUs at once/);
+    assert.is(kit.brain.loop.core.state.queue.size, 0, 'they claim no host');
+    kit.agents.end(all[0]!.id);
+    assert.equal(await runningOf(all), [1, 3]);
+    await kit.brain.kernels.interrupt(all[2]!.id);
+    kit.brain.quotas.set('ann', { gpus: 3 });
+    assert.equal(await runningOf(all), [1, 3, 4]);
+    assert.equal(kit.brain.quotas.usageOf('ann').gpus, { used: 3, most: 3 });
+  });
+
+test('the next gateway counts the cells that already run against gpusPerUser', async () => {
+  const options = { limits: { gpusPerUser: 1 } };
+  kit = startKit(options);
+  const all = await withoutGpus(3);
+  for (const { client } of all.toReversed()) {
+    client.run('%%gpus 1\nhang');
+    await pause(100);
+  }
+  assert.equal(await runningOf(all), [2]);
+  kit.brain.close();
+  kit.brain = brainOver(kit.agents, options);
+  kit.agents.connect(kit.brain);
+  await kit.brain.recovery.done;
+  assert.equal(await runningOf(all), [2]);
+  kit.brain.quotas.set('ann', { gpus: 0 });
+  assert.equal(await runningOf(all), [0, 1, 2]);
 });
 
 test('on hosts without GPUs a cell is refused at once, and runs after %gpus 0', async () => {

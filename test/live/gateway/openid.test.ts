@@ -4,8 +4,8 @@ import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Accounts } from '../../../live/gateway/grants/accounts.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/gateway/grants/directory.ts';
 import { OPENID_SETTINGS } from '../../../live/gateway/openid/provider.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
 import { ACCOUNTS } from '../../../live/grants/settings.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { CLIENT, FakeProvider, type ProviderKind } from './fake-provider.ts';
@@ -101,6 +101,29 @@ test('sign in, see the page, and make a token for a program', async () => {
     assert.is((await fetch(`${http.server.url}/nbos/account`, { method, headers })).status, 403);
   await http.users.remove('ada@example.org');
   assert.is((await browser.open('/')).status, 403);
+});
+
+test('signing out ends the login in all browsers, and leaves tokens alone', async () => {
+  await start();
+  const [browser, other] = [new Browser(), new Browser()];
+  for (const each of [browser, other]) await each.signIn();
+  const { token } = await http.users.add('ada@example.org', false);
+  assert.is((await other.open('/nbos/sign-out', {}, 'cross-site')).status, 403);
+  assert.is((await other.open('/')).status, 200);
+  assert.is((await browser.open('/nbos/sign-out', {})).status, 303);
+  for (const each of [browser, other]) assert.is((await each.open('/')).status, 403);
+  assert.ok(http.users.withToken(token));
+  await browser.signIn();
+  assert.is((await browser.open('/')).status, 200);
+});
+
+test('only a login that the provider has just confirmed makes tokens', async () => {
+  await start({}, { freshSignInMs: 0 });
+  const browser = new Browser();
+  await browser.signIn();
+  const { text } = await browser.open('/nbos/account', { label: 'laptop', days: '1' });
+  assert.match(text, /Sign in again to make a token/);
+  assert.is(http.users.list().length, 2);
 });
 
 test('only with the answer to an own question, and once', async () => {
@@ -220,8 +243,8 @@ test('people keep the names that they have, and a name stays with its account', 
     assert.match(await outcomeOf({ email, email_verified: true }), /no name of a user/);
   assert.is(await outcomeOf(ADA), 'ada@example.org');
   const successor = { ...ADA, sub: 's2' };
-  assert.match(await outcomeOf(successor), /belongs to another account.*--label openid/);
-  await http.users.remove('ada@example.org', 'openid');
+  assert.match(await outcomeOf(successor), /belongs to another account.*nbos token release/);
+  await http.users.release('ada@example.org');
   assert.is(await outcomeOf(successor), 'ada@example.org');
 });
 

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
@@ -111,6 +111,28 @@ test('GPU-hours are counted, survive the gateway, and end cells with GPUs only',
   assert.is((await late.reply(late.run('print 1')))['status'], 'ok');
   const refused = await late.reply(late.run('# nbos: gpus=1\nprint 1'));
   assert.match(String(refused['evalue']), /GPU-hours.*gpus=0" go on.*nbos quota ann --gpu-hours/);
+});
+
+test('a user named constructor has limits and usage like any other', async () => {
+  const today = Math.floor(Date.now() / 86_400_000);
+  // As version 0.2.0 wrote it.
+  const days = { [today]: { constructor: 'function Object() { [native code] }4000', ann: 3.6e9 } };
+  const own = { ann: { kernels: 5 } };
+  writeFileSync(join(folder, 'quotas.json'), JSON.stringify({ v: 1, own, days }));
+  start({});
+  const user = { id: 'constructor', admin: true };
+  const session = { path: '', name: '', type: '', id: '' };
+  const env = { KERNEL_GPUS: '1' };
+  const { id } = await kit.brain.kernels.create({ spec: 'python3', user, env, ...session });
+  new Client('s').attach(kit.brain, id).run('hang');
+  const { quotas } = kit.brain;
+  await until(() => quotas.usageOf(user.id).gpuHours.used > 0, 'a running cell counts');
+  quotas.set(user.id, { gpus: 3 });
+  const stored = quotasFile(folder, log).read()!;
+  assert.is(JSON.stringify(stored.own), '{"ann":{"kernels":5},"constructor":{"gpus":3}}');
+  assert.is(quotas.usageOf('ann').gpuHours.used, 1);
+  const usage = Object.values(stored.days).flatMap((users) => Object.entries(users));
+  assert.ok(usage.some(([name, used]) => name === user.id && used > 0));
 });
 
 test('a process that is stuck on its cards holds them, and its user is charged', async () => {

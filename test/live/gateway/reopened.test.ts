@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
+import { fileIdOf } from '../../../live/gateway/kernels/notebook.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
   archive,
@@ -338,6 +339,12 @@ test('a gateway that exits while a replica leaves does not delete the kernel', a
   agents.connect(kit.brain);
   await until(() => agents.requests.some(({ t }) => t === 'stop-replica'), 'the replica leaves');
   assert.not(agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
+});
+
+test('an inode number without a birth time does not identify a notebook', () => {
+  start();
+  assert.is(fileIdOf({ ino: 12, birthtimeMs: 1_000.5 }), '12-1000');
+  assert.is(fileIdOf({ ino: 12, birthtimeMs: 0 }), '');
 });
 
 test.run();

@@ -1,6 +1,8 @@
+import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
+import { waitMetrics } from '../../../live/gateway/record/wait-metrics.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import {
   archive,
@@ -58,6 +60,36 @@ scenario('a kernel that nobody uses has no process, and its next cell brings it 
   assert.match(said.join(), /the kernel had slept/);
   assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
 });
+
+for (const replicas of [1, 3])
+  scenario(
+    `cells say why a kernel of ${replicas} does not wake, and run once it does`,
+    async () => {
+      kit = startKit({ hosts: replicas, config: { replicas }, limits: SOON });
+      const { agents, brain } = kit;
+      const registry = new Registry();
+      waitMetrics(registry, brain.table);
+      const id = await create(kit);
+      const client = new Client('s').attach(brain, id);
+      await client.reply(client.run('print 1'));
+      await asleep(id);
+      agents.startFailure = 'no image mistyped:1';
+      for (const host of agents.hosts) agents.broken.add(host);
+      const [first, second] = [1, 2].map(() => client.run('print 1', { cellId: 'x' }));
+      const shown = (): string =>
+        JSON.stringify(
+          ['display_data', 'update_display_data'].map((type) => client.of(first!, type)),
+        );
+      await until(() => /does not start on h\d: no image mistyped:1/.test(shown()), 'the reason');
+      await until(() => brain.table.get(id)!.failedStarts >= replicas, 'all replicas have failed');
+      const metrics = await registry.metrics();
+      assert.match(metrics, 'nbos_cells_pending{reason="start-failed"} 1');
+      assert.match(metrics, 'nbos_cells_pending{reason="earlier-cell"} 1');
+      agents.mend();
+      assert.is((await client.reply(second!))['execution_count'], 3);
+      assert.equal([...brain.table.get(id)!.members.keys()], [1, 2, 3].slice(0, replicas));
+    },
+  );
 
 scenario(
   'messages wait for a kernel that wakes up to a limit, beyond which senders are told',

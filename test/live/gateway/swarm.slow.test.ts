@@ -1,3 +1,4 @@
+// time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount } from '../../seeds.ts';

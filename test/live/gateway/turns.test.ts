@@ -86,6 +86,23 @@ test("is interrupted without waiting for the neighbour's slice, which then goes 
   assert.is((await quick.client.reply(cell))['status'], 'ok');
 });
 
+test('has time to stop after an interrupt, also when slices are short', async () => {
+  kit = startKit({ ...OPTIONS, config: { ...OPTIONS.config, timeSliceMs: 500 } });
+  const [long, quick] = [await notebook('long'), await notebook('quick')];
+  long.client.run(`# nbos: gpus=2\n# nbos: background\nhang`, PERSON);
+  await until(() => long.run() !== undefined, 'it runs');
+  quick.client.run(`${ALL}hang`, PERSON);
+  await until(() => quick.run() !== undefined, 'the neighbour runs');
+  await kit.brain.kernels.interrupt(long.id);
+  // Its code does not stop at once.
+  long.run()!.end = () => undefined;
+  await until(() => !long.run()!.isSuspended, 'it goes on', 5_000);
+  await pause(15_000);
+  assert.not.ok(long.run()!.isSuspended);
+  await pause(10_000);
+  assert.ok(long.run()!.isSuspended);
+});
+
 test('is interrupted by a message on the control channel too', async () => {
   const { long, training } = await suspended();
   await long.client.reply(
@@ -143,6 +160,44 @@ test('does not count its suspension against maxCellMs', async () => {
   kit.agents.end(quick.id);
   await pause(10_000);
   assert.equal(long.client.of(training, 'execute_reply'), []);
+});
+
+for (const isResumed of [false, true])
+  test(`nor after a gateway restart ${isResumed ? 'after' : 'during'} the suspension`, async () => {
+    const { long, quick } = await suspended();
+    await pause(50_000);
+    if (isResumed) kit.agents.end(quick.id);
+    await pause(2_000);
+    kit.brain.close();
+    kit.brain = brainOver(kit.agents, { ...OPTIONS, limits: { maxCellMs: 90_000 } });
+    kit.agents.connect(kit.brain);
+    await kit.brain.recovery.done;
+    await pause(2_000);
+    if (!isResumed) kit.agents.end(quick.id);
+    await pause(15_000);
+    assert.ok(long.run(), 'it has run for less than 90 s');
+    await pause(25_000);
+    assert.not.ok(long.run(), 'it has run for more than 90 s');
+  });
+
+test("is not counted in its user's limit on GPUs, and goes on only within that limit", async () => {
+  kit = startKit({ ...OPTIONS, hosts: 2 });
+  const [long, quick, other] = [await notebook('a'), await notebook('b'), await notebook('c')];
+  const hostOf = ({ id }: typeof long) => [...kit.brain.table.get(id)!.members.values()][0]!.host;
+  long.client.run(`# nbos: background\n${ALL}hang`, PERSON);
+  other.client.run(`${ALL}hang`, PERSON);
+  await pause(5_000);
+  quick.client.run(`${ALL}hang`, PERSON);
+  await until(() => long.run()?.isSuspended === true, 'the background cell gives way');
+  await pause(5_000);
+  const [neighbour, elsewhere] = hostOf(quick) === hostOf(long) ? [quick, other] : [other, quick];
+  kit.brain.quotas.set('ann', { gpus: 2 });
+  kit.agents.end(neighbour.id);
+  await pause(30_000);
+  assert.ok(long.run()!.isSuspended, 'its own GPUs are free, but the limit is reached');
+  kit.agents.end(elsewhere.id);
+  await until(() => !long.run()!.isSuspended, 'it goes on');
+  kit.brain.loop.core.check();
 });
 
 test('weights and priorities reach the scheduler, and outlive the gateway with what was used', async () => {

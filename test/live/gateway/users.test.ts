@@ -40,7 +40,7 @@ test('files are for their owner only, and hold no token but the admin.token', as
   assert.equal((await readdir(keys)).sort(), ['admin.token', 'tokens.json']);
   const text = await readFile(join(keys, 'tokens.json'), 'utf8');
   for (const secret of [token, adminToken, pathSecret(token)]) assert.not.ok(text.includes(secret));
-  assert.is(JSON.parse(text).v, 1);
+  assert.is(JSON.parse(text).v, 2);
 });
 
 test("NBOS_TOKEN becomes the first admin's, and the one before ends", async () => {

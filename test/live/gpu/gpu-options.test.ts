@@ -1,16 +1,12 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Arguments } from '../../../cli/arguments.ts';
 import { describedGpus, gpusOf, sharedDevices } from '../../../cli/live/options/gpu-options.ts';
+import { settingsOf as given } from '../../../cli/live/site/flags.ts';
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
 import { refusal } from './refusal.ts';
 
 const log = pino({ level: 'silent' });
-
-function given(options: Record<string, unknown>): Arguments {
-  return { _: [], $0: 'nbos', ...options } as Arguments;
-}
 
 test('hosts on one machine share the devices that are named', async () => {
   const devices = ['/dev/zero', '/dev/full', '/dev/null'];

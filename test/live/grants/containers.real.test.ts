@@ -66,6 +66,8 @@ testWithPart(
       '',
     );
     assert.is(statSync(join(cwd, 'a')).uid, ANN);
+    const names = '[os.popen("whoami").read(), os.path.expanduser("~ann")]';
+    assert.equal(await kernel.value(names), ['ann\n', join(site.homes, 'ann')]);
     assert.match(await kernel.run('open("/datasets/pictures/a", "w")'), /Read-only file system/);
     assert.not.match(JSON.stringify(await containersOf(ANN)), 'hf_0123456789');
     await kernel.run('large = bytes(range(256)) * 20_000');
@@ -106,6 +108,17 @@ testWithPart(
     assert.match(asked.body.hint, IMAGE);
   },
 );
+
+testWithPart(test, missing, 'a container has a home that is nested or a link', async () => {
+  for (const [name, home] of [
+    ['eve', 'home/physics/eve'],
+    ['finn', 'disk2/f1'],
+  ] as const) {
+    await site.admit(name);
+    assert.is(await (await site.kernel(name)).run('open("here", "w").close()'), '');
+    assert.ok(statSync(join(site.folder, home, 'here')).isFile());
+  }
+});
 
 testWithPart(test, missing, 'the doctor checks the three sections', async () => {
   const file = site.make(

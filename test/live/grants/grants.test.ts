@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { checkGrants, describedGrants } from '../../../cli/live/options/grant-options.ts';
 import type { NbosError } from '../../../core/errors.ts';
 import { datasetMountsOf } from '../../../live/agent/container/dataset-mounts.ts';
-import { loginFor, registryOf } from '../../../live/agent/container/registry-login.ts';
+import { loginFor } from '../../../live/agent/container/registry-login.ts';
 import { AskedGrants } from '../../../live/agent/grants/asked-grants.ts';
 import { Accounts } from '../../../live/gateway/grants/accounts.ts';
 import { specForImage, specsOf } from '../../../live/gateway/grants/environments.ts';
@@ -29,11 +29,19 @@ const SYSTEM = [
   { name: 'nbos', uid: 1500, gid: 1500, groups: [], home: '/' },
   { name: 'wheel', uid: 2002, gid: 0, groups: [], home: '/home/wheel' },
   { name: 'toor', uid: 0, gid: 2003, groups: [], home: '/root' },
+  ...[
+    { name: 'eve', home: '/home/physics/eve', expiresAt: Number.MAX_SAFE_INTEGER },
+    { name: 'old', home: '/home/physics/old' },
+    { name: 'far', home: '/disk2/far' },
+    { name: 'left', home: '/home/left', expiresAt: 86_400_000 },
+    { name: 'shut', home: '/home/shut', shell: '/usr/sbin/nologin' },
+  ].map((user) => ({ uid: 2004, gid: 2004, groups: [], ...user })),
 ];
 
 function accountsOf(settings: object, stored: { state?: never } = {}): Accounts {
   return new Accounts({
     ...{ settings: () => ACCOUNTS.parse(settings), workspace: '/home', own: OWN },
+    hasSecondHome: async ({ name }) => name === 'old',
     directory: {
       user: async (wanted) => SYSTEM.find(({ name }) => name === wanted),
       gidOf: async (group) => (group === 'lab' ? 3000 : undefined),
@@ -59,7 +67,12 @@ function described(content: object, before?: GrantSettings): GrantSettings {
 
 const KEYS = { publicKey: 'p', secretKey: 's' };
 const secretsIn = (file: string, keys = KEYS) =>
-  Secrets.open(join(folder, file), keys, { secretsPerUser: 2, secretBytes: 10 });
+  Secrets.open(
+    join(folder, file),
+    keys,
+    { secretsPerUser: 2, secretBytes: 10 },
+    pino({ level: 'silent' }),
+  );
 
 test('an account loses system groups, and system accounts are refused', async () => {
   const accounts = accountsOf({ users: { low: { uid: 999, gid: 2000 }, shared: 'toor' } });
@@ -72,6 +85,24 @@ test('an account loses system groups, and system accounts are refused', async ()
   assert.match(await failureOf(() => accountsOf({ from: 'table' }).of('ann')), /no Unix account/);
   assert.throws(() => refuseRoot({ ...OWN, groups: [0] }));
   assert.throws(() => refuseRoot({ ...OWN, uid: 2 ** 32 }));
+});
+
+test('accounts that have expired or have no shell are refused', async () => {
+  const accounts = accountsOf({});
+  for (const check of ['of', 'refuseDisabled'] as const) {
+    assert.match(await failureOf(() => accounts[check]('left')), /expired on 1970-01-02/);
+    assert.match(await failureOf(() => accounts[check]('shut')), /its shell is .*nologin/);
+    await accounts[check]('eve');
+    await accountsOf({ allowNologin: true })[check]('shut');
+  }
+});
+
+test('a nested home is the folder of its account, unless that has files in a second one', async () => {
+  const accounts = await Promise.all(['eve', 'old', 'far'].map((name) => accountsOf({}).of(name)));
+  assert.equal(
+    accounts.map(({ folder }) => folder),
+    ['physics/eve', 'old', 'far'],
+  );
 });
 
 test('claims give an account, which outlives the gateway and ends with its claim', async () => {
@@ -134,12 +165,19 @@ test('settings that cannot hold are refused with their place', async () => {
     [{ datasets: { a: { path: '/a', groups: ['lab'] } } }, /users have no Unix accounts/],
   ];
   for (const [content, said] of cases)
-    assert.match(await failureOf(() => checkGrants(described(content), true, log)), said);
+    assert.match(await failureOf(() => checkGrants(described(content), true, log, '/w')), said);
+  const contained = (content: object) => () => checkGrants(described(content), false, log, '/w');
+  const inWorkspace = { datasets: { a: { path: '/w/shared/a' } } };
+  assert.match(await failureOf(contained(inWorkspace)), /datasets.a.path lies in \/w,/);
+  assert.not.throws(contained({ ...inWorkspace, accounts: {} }));
+  const nested = { datasets: { a: { path: '/c', writable: true }, b: { path: '/c/b' } } };
+  assert.match(await failureOf(contained(nested)), /datasets.b.path lies in \/c,/);
   const before = described({ accounts: {} });
   assert.match(await failureOf(() => described({}, before)), /has no "accounts"/);
   assert.is(described({ accounts: false }, before).accounts, undefined);
   const all = [{ name: 'all', path: tmpdir(), writable: false }];
-  assert.match(await failureOf(() => datasetMountsOf(all, [folder])), /keeps secrets/);
+  const host = { workspace: '', hidden: [folder] };
+  assert.match(await failureOf(() => datasetMountsOf(all, host, 60_000)), /keeps secrets/);
 });
 
 test('secrets are checked, outlive the gateway, and go to its standby', async () => {
@@ -151,7 +189,10 @@ test('secrets are checked, outlive the gateway, and go to its standby', async ()
   for (const [name, value] of wrong.map((pair) => pair.split(':')))
     assert.match(await failureOf(() => secrets.set('bob', name!, value!)), /^request-invalid/);
   assert.equal((await secretsIn('gateway/secrets.json')).valuesOf('ann'), { A: 'one', B: 'two' });
-  assert.equal(Object.keys(await sharedFiles(folder)), ['gateway/secrets.json']);
+  assert.equal(Object.keys(await sharedFiles(folder)), [
+    'gateway/secrets.json',
+    'gateway/secret-names.json',
+  ]);
   const other = () => secretsIn('gateway/secrets.json', { ...KEYS, secretKey: 'other' });
   assert.match(await failureOf(other), /^file-corrupt/);
 });
@@ -182,8 +223,7 @@ test("a pull gets the login of its own registry from Docker's configuration", as
   writeFileSync(config, JSON.stringify({ auths, credHelpers: { 'cloud.test': 'mine' } }));
   const script = `#!/bin/sh\nread host\necho '{"Username":"<token>","Secret":"of-'$host'"}'`;
   writeFileSync(join(folder, 'docker-credential-mine'), script, { mode: 0o755 });
-  const login = (image: string) =>
-    loginFor(registryOf(image), { DOCKER_CONFIG: folder, PATH: folder });
+  const login = (image: string) => loginFor(image, { DOCKER_CONFIG: folder, PATH: folder });
   const hub = {
     serveraddress: 'https://index.docker.io/v1/',
     username: 'ann',
@@ -200,6 +240,27 @@ test("a pull gets the login of its own registry from Docker's configuration", as
     identitytoken: 'of-cloud.test',
   });
   assert.is(await login('private.test/a'), undefined);
+  const keys = [
+    'a.test/platform',
+    'a.test/ml',
+    'https://a.test/v2/ml/lab',
+    '*.b.test',
+    'eu.b.test',
+  ];
+  const named = keys.map((username) => [username, { username, password: 'made-up' }]);
+  writeFileSync(config, JSON.stringify({ auths: Object.fromEntries(named) }));
+  const expected = {
+    'a.test/ml/torch:2': 'a.test/ml',
+    'a.test/ml/lab/torch:2': 'https://a.test/v2/ml/lab',
+    'a.test/other': 'a.test/platform',
+    'us.b.test/torch': '*.b.test',
+    'eu.b.test/torch': 'eu.b.test',
+    'x.us.b.test/torch': undefined,
+    'us.b.test:5000/torch': undefined,
+    'b.test/torch': undefined,
+  };
+  for (const [image, key] of Object.entries(expected))
+    assert.is(((await login(image)) as { username?: string } | undefined)?.username, key, image);
   writeFileSync(config, '{"auths": secret');
   assert.match(
     await failureOf(() => login('a')),

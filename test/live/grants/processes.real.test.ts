@@ -1,12 +1,12 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { readFileSync, statSync, symlinkSync } from 'node:fs';
+import { linkSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
 import { DEBIAN_PYTHON, missingDebianJupyter } from '../stacks/python.ts';
-import { ANN, BOB, LAB, missingRoot, Site } from './site-kit.ts';
+import { ANN, BOB, EVE, FINN, LAB, missingRoot, Site } from './site-kit.ts';
 
 /** A site whose kernels are plain processes of their users' accounts. */
 const test = suite('accounts of processes');
@@ -37,8 +37,16 @@ const ann = 'ann@example.org';
 const text = (content: string) => ({ type: 'file', format: 'text', content });
 const ownerOf = (path: string) => statSync(join(site.homes, path)).uid;
 
-testWithPart(test, missing, 'system accounts and unknown names get no token', async () => {
-  for (const name of ['root', 'daemon', 'nobody', 'stranger', 'ann@elsewhere.org', `${ANN}`]) {
+testWithPart(test, missing, 'system, expired and unknown accounts get no token', async () => {
+  for (const name of [
+    'root',
+    'daemon',
+    'nobody',
+    'left',
+    'stranger',
+    'ann@elsewhere.org',
+    `${ANN}`,
+  ]) {
     const { status, body } = await site.ask('admin', 'POST', '/nbos/tokens', { name });
     assert.equal([status, body.code], [403, 'account-refused'], name);
   }
@@ -65,7 +73,9 @@ testWithPart(
     site.make('home/shared/lab.txt', BOB, LAB, 0o660, 'of the lab');
     site.make('home/shared/bob.txt', BOB, BOB, 0o644, 'of Bob');
     site.make('home/shared/root.txt', 0, 0, 0o640, 'of root');
+    linkSync(join(site.homes, 'shared/lab.txt'), join(site.homes, 'ann/lab.txt'));
     assert.is((await files(ann, 'PUT', 'shared/lab.txt', text('changed'))).status, 200);
+    assert.is((await files(ann, 'GET', 'ann/lab.txt')).body.content, 'changed');
     assert.is(ownerOf('shared/lab.txt'), BOB, 'a file keeps its owner');
     assert.is((await files(ann, 'GET', 'shared/bob.txt')).body.writable, false);
     assert.is((await files(ann, 'PUT', 'shared/bob.txt', text('no'))).status, 403);
@@ -96,6 +106,24 @@ testWithPart(test, missing, 'a kernel is its user, before and after it sleeps', 
   assert.is(await kernel.value('os.environ["DATASET_LAB_DATA"]'), join(site.folder, 'sets'));
   await kernel.sleep();
   assert.equal(await kernel.value(`[${who}, len(large)]`), [expected, 5_120_000]);
+});
+
+testWithPart(test, missing, 'nested homes and links are served, under both names', async () => {
+  for (const [name, home, uid] of [
+    ['eve', 'physics/eve', EVE],
+    ['finn', 'finn', FINN],
+  ] as const) {
+    await site.admit(name);
+    site.make(`home/${home}/project`, uid, uid, 0o700);
+    await site.ask(name, 'PUT', `/api/contents/${name}/project/a.txt`, text('mine'));
+    assert.is(ownerOf(`${home}/project/a.txt`), uid);
+    const second = { name: `${name}@example.org`, label: 'second' };
+    assert.is((await site.ask('admin', 'POST', '/nbos/tokens', second)).body.name, name);
+  }
+  const kernel = await site.kernel('eve', { path: 'eve/project/n.ipynb' });
+  assert.is(await kernel.value('open("a.txt").read()'), 'mine');
+  await site.ask('admin', 'DELETE', '/nbos/tokens/eve@example.org');
+  assert.is((await site.ask('admin', 'GET', `/api/kernels/${kernel.id}`)).status, 404);
 });
 
 testWithPart(test, missing, 'an environment is a kernelspec with its own Python', async () => {
@@ -148,6 +176,7 @@ testWithPart(test, missing, 'a secret reaches the kernels of its user, and no fi
 
   await site.ask('cleo', 'DELETE', '/nbos/secrets/HF_TOKEN');
   await kernel.sleep();
+  assert.match(await kernel.run('pass'), /secret HF_TOKEN was removed.*lacks it now/);
   await are('');
 });
 
@@ -157,9 +186,14 @@ testWithPart(test, missing, 'a kernel outlives the removal of its environment', 
       const { kernelspecs } = (await site.ask('bob', 'GET', '/api/kernelspecs')).body;
       return 'other' in kernelspecs === wanted;
     });
+  await ofOther.run('unverified = 1');
   site.describe({ ...settings, environments: {} });
   await offered(false);
-  await ofOther.sleep();
+  // Verification needs a second process, which cannot start without the environment.
+  const sleep = (body: object) =>
+    site.ask('bob', 'POST', `/nbos/kernels/${ofOther.id}/sleep`, body);
+  assert.match(JSON.stringify((await sleep({})).body), /not be verified.*is not offered any more/);
+  assert.is((await sleep({ force: true })).status, 204);
   const kept = ofOther.value('kept');
   await site.system.until('the cell is told why it waits', async () =>
     JSON.stringify(await site.system.kernel(ofOther.id)).includes('is not offered any more'),

@@ -6,16 +6,18 @@ import {
   mkdtempSync,
   readFileSync,
   rmSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import * as assert from 'uvu/assert';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { PATIENT, System } from '../e2e/system.ts';
 import { fetched } from '../gateway/http-server.ts';
 
 export const [ANN, BOB, LAB] = [61_001, 61_002, 61_100];
+export const [EVE, FINN, LEFT] = [61_011, 61_012, 61_013];
 /** A system group of Ann's, which her kernels must not get. */
 const DISK = 6;
 
@@ -24,7 +26,7 @@ export const missingRoot =
 
 /**
  * A site with the Unix users ann and bob, whose homes have mode 700. They exist only in the mount
- * namespace of the system under test.
+ * namespace of the system under test. Eve's home is nested, Finn's is a link, and `left` expired.
  */
 export class Site {
   readonly folder = mkdtempSync(join(tmpdir(), 'nbs-'));
@@ -39,9 +41,16 @@ export class Site {
     this.make('home/ann', ANN, ANN, 0o700);
     this.make('home/bob', BOB, BOB, 0o700);
     this.make('home/shared', 0, LAB, 0o2775);
-    const user = (name: string, id: number) => `${name}:x:${id}:${id}::${this.homes}/${name}:\n`;
+    this.make('home/physics', 0, 0, 0o755);
+    this.make('home/physics/eve', EVE, EVE, 0o700);
+    this.make('disk2', 0, 0, 0o755);
+    symlinkSync(this.make('disk2/f1', FINN, FINN, 0o700), join(this.homes, 'finn'));
+    const homes = { ann: ANN, bob: BOB, 'physics/eve': EVE, finn: FINN, left: LEFT };
+    const user = ([home, id]: [string, number]) =>
+      `${basename(home)}:x:${id}:${id}::${this.homes}/${home}:\n`;
+    this.make('shadow', 0, 0, 0o600, 'ann:!:1::::::\nleft:*:1:::::2:\n');
     const added = {
-      passwd: user('ann', ANN) + user('bob', BOB),
+      passwd: Object.entries(homes).map(user).join(''),
       group: `ann:x:${ANN}:\nbob:x:${BOB}:\nlab:x:${LAB}:ann\nraw:x:${DISK}:ann\n`,
     };
     for (const [name, lines] of Object.entries(added))
@@ -63,7 +72,9 @@ export class Site {
   }
 
   async start(words: readonly string[]): Promise<void> {
-    const binds = ['passwd', 'group'].map((name) => `mount --bind "$0/${name}" /etc/${name}`);
+    const binds = ['passwd', 'group', 'shadow'].map(
+      (name) => `mount --bind "$0/${name}" /etc/${name}`,
+    );
     const script = `${binds.join(' && ')} && exec "$@"`;
     const up = ['up', '--port', '0', '--workspace', this.homes, ...words, ...PATIENT];
     await this.system.start(up, ['unshare', '--mount', 'sh', '-c', script, this.folder]);

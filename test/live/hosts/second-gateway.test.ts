@@ -1,9 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedSecond } from '../../../cli/live/options/second-gateway.ts';
+import { settingsOf } from '../../../cli/live/site/flags.ts';
 
 const said = (words: Record<string, string>, isOpen = true): unknown =>
-  describedSecond(words, undefined, isOpen);
+  describedSecond(settingsOf(words), undefined, isOpen);
 
 test('a gateway is one of two when it has voters', () => {
   assert.is(said({}), undefined);
@@ -11,7 +12,7 @@ test('a gateway is one of two when it has voters', () => {
   const second = said({ voters: 'h1,h2,h3', 'other-gateway': `${other}/` });
   assert.equal(second, { voters: ['h1', 'h2', 'h3'], other });
   assert.equal(describedSecond({}, second as never, true), second);
-  assert.is(describedSecond({ voters: 'none' }, second as never, true), undefined);
+  assert.is(describedSecond({ voters: ['none'] }, second as never, true), undefined);
 });
 
 test('voters that could not decide are refused', () => {

@@ -160,6 +160,8 @@ test('kernelspecs of all languages are found, wrong ones are named', async () =>
   write('ir', { argv: ['R', '{connection_file}', '{resource_dir}'], display_name: 'R', env: {} });
   write('py-gpu', { argv: ['python3', '-f', '{connection_file}'], language: 'python' });
   write('broken', '{');
+  write('empty', 'null');
+  write('bare', { argv: ['x', '{connection_file}'], env: null, metadata: null });
   write('lost', { argv: ['x'] });
   write('nbos', { argv: ['nbos', '{connection_file}'], metadata: { nbos_relay: true } });
   const python = {
@@ -178,7 +180,8 @@ test('kernelspecs of all languages are found, wrong ones are named', async () =>
   assert.is(specs['python3']!.spec.argv[0], '/p/python');
   assert.is(specs['nbos'], undefined);
   const ours = problems.filter((each) => each.includes(folder));
-  assert.is(ours.length, 2);
+  assert.is(ours.length, 3);
+  assert.equal(specs['bare']!.spec.metadata, {});
   assert.match(
     ours.join('\n'),
     /broken\/kernel.json: it is not JSON[\s\S]*lost\/kernel.json: argv/,

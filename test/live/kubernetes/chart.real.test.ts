@@ -34,6 +34,11 @@ const VALUES: Record<string, readonly string[]> = {
     ...[...DRA, 'agents.cdiAnnotation=true', 'agents.pools[0].nodes=5'],
     ...['serviceAccount.annotations.role=ours', 'networkPolicy.egress[0].ports[0].port=988'],
     'gateway.args[0]=--set=hibernateAfterMin=10',
+    ...['site.datasets.scans.path=/mnt/sets/scans', 'site.environments.torch.image=ours/torch:2'],
+    ...['gateway', 'agents'].flatMap((part) => [
+      `${part}.extraVolumes[0].name=sets,${part}.extraVolumes[0].persistentVolumeClaim.claimName=s`,
+      `${part}.extraVolumeMounts[0].name=sets,${part}.extraVolumeMounts[0].mountPath=/mnt/sets`,
+    ]),
   ],
   'with a second gateway': ['gateway.voters={n1,n2,ip-10-0-0-1.eu-central-1.compute.internal}'],
 };
@@ -174,9 +179,31 @@ testWithPart(test, missingTools, 'agents can be drained, find pods and names, an
   assert.equal(ours, { ports: [{ port: 988 }] });
 });
 
+testWithPart(test, missingTools, 'the site file and extra volumes reach their containers', () => {
+  const objects = objectsIn(rendered(VALUES['with everything of ours']!));
+  const { data } = objects.find(({ metadata }) => metadata.name === 'nbos-site')!;
+  assert.is(JSON.parse(data!['site.json']!).datasets.scans.path, '/mnt/sets/scans');
+  const containers = containersOf(podsOf(objects));
+  assert.equal(containers.map(({ name }) => name).sort(), ['agent', 'engine', 'gateway']);
+  for (const { name, args, volumeMounts } of containers) {
+    const pathOf = (volume: string) => volumeMounts.find((each) => each.name === volume)?.mountPath;
+    assert.is(pathOf('sets'), '/mnt/sets', name);
+    assert.is(args.includes(`--config=${pathOf('site')}/site.json`), name !== 'engine', name);
+  }
+  const own = rendered(['gateway.args[0]=--config=/a', 'agents.args[0]=--config=/a']);
+  assert.not.match(own, '--config=/etc');
+});
+
+testWithPart(test, missingTools, 'the default budget lets one of two nodes be drained', () => {
+  const pool = ['name=a', 'gpus=1', 'nodes=2'].map((is) => `agents.pools[0].${is}`);
+  const budget = objectsIn(rendered(pool)).find(({ kind }) => kind === 'PodDisruptionBudget');
+  assert.is(budget!.spec.minAvailable, 1);
+});
+
 testWithPart(test, missingTools, 'alerts and dashboards come with the monitoring', () => {
   const objects = objectsIn(rendered(['monitoring.enabled=true']));
-  const ofKind = (kind: string) => objects.find((each) => each.kind === kind);
+  const ofKind = (kind: string) =>
+    objects.find((each) => each.kind === kind && each.metadata.name !== 'nbos-site');
   const rules = ofKind('PrometheusRule') as unknown as { spec: { groups: { rules: object[] }[] } };
   assert.ok(rules.spec.groups[0]!.rules.length > 5);
   const down = 'absent(up{job="nbos", namespace="default", service="nbos"} == 1)';

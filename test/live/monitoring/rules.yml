@@ -7,12 +7,16 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="nbos"}', values: '1x600'}
+      - {series: 'nbos_hosts_up', values: '2x600'}
+      - {series: 'nbos_host_reaches_standby{host="h1"}', values: '1x600'}
+      - {series: 'nbos_host_reaches_standby{host="h2"}', values: '0x600'}
       - {series: 'nbos_host_lost{host="h1"}', values: '0x600'}
       - {series: 'nbos_host_gpus_unfit{host="h1"}', values: '0x600'}
       - {series: 'nbos_host_disk_free_bytes{host="h1"}', values: '9e11x600'}
       - {series: 'nbos_host_loop_late_seconds{host="h1"}', values: '0.02x600'}
       - {series: 'nbos_kernels_without_majority', values: '0x600'}
       - {series: 'nbos_store_lag_seconds', values: '5x600'}
+      - {series: 'nbos_kernels_saving{state="verifying"}', values: '3x600'}
       - {series: 'nbos_cells_longest_wait_seconds', values: '30x600'}
       - {series: 'process_cpu_seconds_total{job="nbos"}', values: '0+6x600'}
     promql_expr_test:
@@ -22,6 +26,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="nbos"}', values: '0x20'}
+      - {series: 'nbos_hosts_up', values: '0x20'}
+      - {series: 'nbos_host_reaches_standby{host="h2"}', values: '1 0x20'}
       - {series: 'nbos_host_lost{host="h1"}', values: '0 1x20'}
       - {series: 'nbos_host_lost{host="h2"}', values: '0x20'}
       - {series: 'nbos_host_gpus_unfit{host="h2"}', values: '1x20'}
@@ -43,6 +49,8 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="NbosGatewayDown", severity="critical"}', value: 1}
+          - {labels: '{alertname="NbosStandbyGatewayDown", severity="warning"}', value: 1}
+          - {labels: '{alertname="NbosNoHosts", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosHostLost", host="h1", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosGpuOutOfUse", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosDiskNearlyFull", host="h1", severity="critical"}', value: 1}
@@ -52,6 +60,21 @@ tests:
           - {labels: '{alertname="NbosCellsWaitLong", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosLoopLate", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosGatewayBusy", severity="warning"}', value: 1}
+
+  - name: unrecorded variables are reported at once, failed verification after an hour
+    interval: 1m
+    input_series:
+      - {series: 'nbos_kernels_saving{state="not-saved"}', values: '1x70'}
+      - {series: 'nbos_kernels_saving{state="failed"}', values: '1x70'}
+    promql_expr_test:
+      - expr: &saving 'count by (alertname) (ALERTS{state=~"not-saved|failed", alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="NbosStateNotSaved"}', value: 1}]
+      - expr: *saving
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="NbosStateNotSaved"}', value: 1}
+          - {labels: '{alertname="NbosVerificationFailed"}', value: 1}
 
   - name: a standby is no outage, but two of them are, and so is a pod that is gone
     interval: 1m

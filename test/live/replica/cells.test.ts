@@ -318,6 +318,32 @@ test('a process that never starts is given up, and its cells fail', async () => 
   await world.close();
 });
 
+test('a process that cannot start says why, is retried with backoff, and comes back', async () => {
+  const world = await started();
+  await runCell(world, 0, 'x=41', 1);
+  const host = world.hosts[0]!;
+  let starts = 0;
+  host.makePython = (python) => {
+    python.start = async () => {
+      starts++;
+      throw new Error('no image mistyped:1');
+    };
+    return python;
+  };
+  host.replica!.fault({ kind: 'kill-replica', kernel: 'k1', member: 1 });
+  assert.ok(await world.run(40_000, () => starts === 8));
+  await world.run(20_000);
+  assert.equal([starts, notices(world, 'replica-failed').length], [8, 1]);
+  assert.is(host.replica!.position().startFailure, 'no image mistyped:1');
+  host.makePython = (python) => python;
+  // The backoff has 12 s left, but a waiting cell shortens it.
+  void host.replica!.propose([submitOf(1, 'x+=1')]);
+  assert.ok(await world.run(5_000, () => host.replica!.position().process === 'ready'));
+  assert.is(host.replica!.position().startFailure, undefined);
+  assert.is(host.python!.vars.get('x'), 41);
+  await world.close();
+});
+
 test('a standby prints nothing, and messages wait for a process that starts', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1', 1);

@@ -13,6 +13,7 @@ import type { Numbered, ReplicaOutputs } from '../../../live/agent/replica/optio
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
+import type { DescribeRequest } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
 import type { Host, World } from './world.ts';
 
@@ -127,6 +128,11 @@ export class FakePeers implements Peers {
   sendRaft(to: string, _kernel: string, messages: Parameters<Replica['step']>[0]): void {
     const copy = structuredClone(messages);
     this.#deliver(to, (host) => host.replica?.step(copy, this.host));
+  }
+
+  async describe(to: string, request: DescribeRequest): Promise<string | undefined> {
+    const { world } = this.#of;
+    return world.connected(this.host, to) ? world.host(to).replica?.describe(request) : undefined;
   }
 
   forward(to: string, _kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {

@@ -27,6 +27,7 @@ test('a suspended cell stands still until its own cards are free', async () => {
   const resumed = replica.resume(1);
   await world.run(30_000);
   assert.is(decisionOf(world, 0), undefined);
+  assert.is(replica.position().suspendedMs, 30_000, 'in virtual time');
   cards.areFree = true;
   await world.run(10_000, () => decisionOf(world, 0) !== undefined);
   assert.equal([(await resumed).isResumed, decisionOf(world, 0)?.type], [true, 'end']);

@@ -1,7 +1,8 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync } from 'node:fs';
+import { chmodSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { PROJECT_ROOT } from '../../skip.ts';
 
 export const NO_OPENSSL =
   spawnSync('openssl', ['version']).status === 0 ? '' : 'openssl is not installed';
@@ -18,4 +19,11 @@ export function writeCertificate(folder: string, address: string, days = 30): vo
   ];
   execFileSync('openssl', words, { cwd: folder, stdio: 'ignore' });
   chmodSync(join(folder, 'key.pem'), 0o600);
+}
+
+/** The code blocks of a section of docs/deploying.md, before its first subsection. */
+export function blocksOfManual(heading: string): string[] {
+  const page = readFileSync(join(PROJECT_ROOT, 'docs', 'deploying.md'), 'utf8');
+  const section = page.split(`\n## ${heading}\n`)[1]!.split(/\n###? /)[0]!;
+  return [...section.matchAll(/```\w+\n([^`]*)```/g)].map(([, block]) => block!);
 }

@@ -1,20 +1,19 @@
+// time-limit: 600 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import type { SystemStatus } from '../../../live/admin-types.ts';
 import { ended } from '../../cli/nbos.ts';
 import { PROGRAM } from '../../program.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines, type TestEngine } from '../container/engines.ts';
-import { NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
+import { eventually } from '../wire/eventually.ts';
+import { blocksOfManual, NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
 
-const PAGE = readFileSync(join(PROJECT_ROOT, 'docs', 'deploying.md'), 'utf8');
-const SECTION = PAGE.split('\n## Several machines\n')[1]!.split('\n### ')[0]!;
-const [SITE, ON_GATEWAY, ON_HOSTS] = [...SECTION.matchAll(/```\w+\n([^`]*)```/g)].map(
-  ([, block]) => block!,
-);
+const [SITE, ON_GATEWAY, ON_HOSTS] = blocksOfManual('Several machines');
 const HOSTS = 3;
 
 /**
@@ -25,7 +24,7 @@ const HOSTS = 3;
 testWithPart(
   test,
   missingEngines || NO_OPENSSL,
-  "the manual's ten commands make a site",
+  "the manual's ten commands make a site, whose variables survive a lost host and hibernation",
   async () => {
     const engines = await startEngines(HOSTS + 1);
     const { folder } = engines;
@@ -87,15 +86,27 @@ testWithPart(
       assert.is(typed, 10);
 
       const ann = { NBOS_URL: JSON.parse(here(SITE!)).gateway.url, NBOS_TOKEN: token };
-      const cell = `${process.execPath} ${RUN_CELL} 'import os; print(os.getuid(), os.getcwd())'`;
-      assert.match(await run(gateway, cell, ann), here(' 1000 /data/work/ann\n'));
-      const status = JSON.parse(await run(gateway, 'nbos status --json'));
-      assert.equal(status.kernels[0].replicas.map(({ host }: { host: string }) => host).sort(), [
-        'gpu0',
-        'gpu1',
-        'gpu2',
-      ]);
+      const cell = (code: string, kernel = ''): Promise<string> =>
+        run(gateway, `${process.execPath} ${RUN_CELL} '${code}' ${kernel}`, ann);
+      const status = async (): Promise<SystemStatus> =>
+        JSON.parse(await run(gateway, 'nbos status --json'));
+      const first = 'import os; data = bytearray(1 << 20); print(os.getuid(), os.getcwd())';
+      assert.match(await cell(first), here(' 1000 /data/work/ann\n'));
+      const before = await status();
+      const { id, replicas, executor } = before.kernels[0]!;
+      assert.equal(replicas.map(({ host }) => host).sort(), ['gpu0', 'gpu1', 'gpu2']);
       assert.match(await run(gateway, 'nbos users', ann), /0 of 4/);
+
+      const lost = replicas.find((each) => each.id === executor)!.host;
+      process.kill(before.hosts.find((host) => host.id === lost)!.pid, 'SIGKILL');
+      // A cell that is sent to the dead host before the gateway notices fails with ExecutorLost.
+      const isNoticed = async (): Promise<boolean> =>
+        (await status()).hosts.some((host) => host.id === lost && !host.up);
+      await eventually(isNoticed, 120_000);
+      assert.match(await cell('data[7] = 41; print(len(data))', id), ` ${1 << 20}\n`);
+      await run(gateway, `nbos sleep ${id}`, ann);
+      assert.is((await status()).kernels[0]!.state, 'asleep');
+      assert.match(await cell('print(data[7] + 1)', id), ' 42\n');
     } finally {
       for (const child of serving) child.kill('SIGKILL');
       assert.equal(engines.stop(), []);

@@ -3,11 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { GATEWAY_FLAGS, HOST_FLAGS } from '../../../cli/live/commands.ts';
 import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
 import { writeCluster } from '../../../cli/live/serve/cluster-file.ts';
+import { effectiveSettings } from '../../../cli/live/site/effective.ts';
+import { commandLineOf } from '../../../cli/live/site/flags.ts';
 import { gatewayStart } from '../../../cli/live/site/remembered.ts';
-import { hostArguments } from '../../../cli/live/site/site-flags.ts';
+import { hostSettings, readSite } from '../../../cli/live/site/site-file.ts';
+import { resolveConfig } from '../../../core/config/config.ts';
 import { testWithPart } from '../../skip.ts';
 import { refuses, works } from '../commands/run-here.ts';
 import { findingsOf, subjectWith } from '../doctor/subject-kit.ts';
@@ -39,6 +41,7 @@ test('a mistake is told with its place', async () => {
     [{ docker: { imag: 'a' } }, /docker: unknown member "imag".*image/],
     [{ docker: { pids: 'many' } }, /docker\.pids: expected number/],
     [{ gateway: { port: 70_000 } }, /gateway\.port: /],
+    [{ agents: { join: [] } }, /agents\.join: expected at least one/],
     [{ tlsCert: 'a' }, /belongs in the section "gateway"/],
     [{ worksapce: 'a' }, /unknown option "worksapce".*workspace/],
     [{ maxCellMs: 'long' }, /maxCellMs: expected/],
@@ -50,26 +53,14 @@ test('a mistake is told with its place', async () => {
   }
 });
 
-test('every flag of a gateway that describes a site has a setting', async () => {
-  const schema = readFileSync(
-    new URL('../../../../docs/reference/site.schema.json', import.meta.url),
-    'utf8',
-  );
-  const camel = (flag: string): string => flag.replaceAll(/-(.)/g, (_, next) => next.toUpperCase());
-  const lacking = Object.keys({ ...GATEWAY_FLAGS, ...HOST_FLAGS }).filter(
-    (flag) => !schema.includes(`"${camel(flag)}":`),
-  );
-  assert.equal(lacking, ['config', 'set', 'move-every-cell']);
-});
-
 test('hosts find the gateway by its URL, and their flags win', () => {
   const gateway = { url: 'https://gpu.example.org/lab', listen: '[::]:7400' };
   write({ workspace: 'work', docker: { image: 'a:1', shmMb: 9 }, gateway });
-  assert.equal(hostArguments({ config, image: 'b:1' }), {
-    ...{ config, workspace: at('work'), join: 'gpu.example.org:7400' },
+  assert.equal(hostSettings({ config, image: 'b:1' }), {
+    ...{ config, workspace: at('work'), join: ['gpu.example.org:7400'] },
     ...{ docker: '', image: 'b:1', 'shm-mb': 9 },
   });
-  assert.is(hostArguments({ config, docker: 'none' })['image'], undefined);
+  assert.is(hostSettings({ config, docker: 'none' }).image, undefined);
   assert.equal(addressOf('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
   assert.equal(addressOf('listen', '[10.0.0.1]:7401'), { host: '10.0.0.1', port: 7401 });
   assert.throws(() => addressOf('listen', 'fd00::1:7400'), /expected ADDRESS:PORT/);
@@ -121,6 +112,78 @@ test('flags that overruled the file do so after a restart, until the file is nam
   assert.equal(await now({ config }), [true, 'bridge', 8]);
   assert.equal(await now({ docker: 'none' }), [true, undefined, 8]);
   assert.equal(await now(), [true, undefined, 8]);
+});
+
+/** Starts as `started` does, and returns how to ask for the values in force. */
+async function inForce(flags: object = {}) {
+  const start = gatewayStart({ data: at('data'), ...flags });
+  const cluster = await started(flags);
+  const running = { start, data: at('data'), cluster };
+  const scheduler = resolveConfig(cluster.config, { fixed: true });
+  return (reloaded = {}) => {
+    const now = { ...running, config: scheduler, site: readSite(config), reloaded };
+    const { settings, warnings } = effectiveSettings(now);
+    const shown = new Map(settings.map(({ name, value, from }) => [name, [value, from]]));
+    return { shown, warnings: warnings.map((text) => text.split(/[,:]/)[0]), settings };
+  };
+}
+
+test('the values in force say where they came from, and show no secret', async () => {
+  const environments = { lab: { python: '/p', env: { KEY: 'hunter2' } } };
+  write({
+    gateway: { hosts: 3, jupyterhub: 'https://me:hunter2@hub' },
+    environments,
+    maxCellMs: '1s',
+  });
+  await started({ config, 'kernel-spec': 'old' });
+  const report = (await inForce({ hosts: 5, set: ['kernelsPerUser=2'] }))();
+  const names = ['hosts', 'kernelsPerUser', 'maxCellMs', 'jupyterhub', 'kernel-spec', 'policy'];
+  assert.equal(
+    names.map((name) => report.shown.get(name)),
+    [
+      [5, 'flag'],
+      [2, 'flag'],
+      [1000, 'site file'],
+      ['https://…@hub', 'site file'],
+      ['old', 'remembered'],
+      ['notebookos', 'default'],
+    ],
+  );
+  assert.not.match(JSON.stringify(report.settings), 'hunter2');
+  assert.equal(report.warnings, []);
+});
+
+test('settings without effect, and deleted ones that are remembered, give warnings', async () => {
+  const gateway = { kernelSpec: 'r', trustUsers: true };
+  write({ gateway, userWeights: { ann: 2 }, fixed: false, gpusPerUser: 2 });
+  assert.equal((await inForce({ config }))().warnings.sort(), [
+    'fixed has no effect',
+    'userWeights has no effect without the policy fair',
+  ]);
+  write({ gateway: {}, userWeights: {} });
+  const remembered = ['kernel-spec', 'gpusPerUser'].map(
+    (name) => `${name} is not in the site file`,
+  );
+  for (const _ of [1, 2]) assert.equal((await inForce())().warnings, remembered);
+  write({ gateway: { kernelSpec: 'r' }, gpusPerUser: 0 });
+  assert.equal((await inForce())().warnings, []);
+});
+
+test('a changed file says what waits for a restart', async () => {
+  write({ gateway: { hosts: 3 }, gpusPerUser: 2 });
+  const report = await inForce({ config });
+  write({ gateway: { hosts: 5 }, gpusPerUser: 4, queueLimit: 9 });
+  const { shown, warnings } = report({ gpusPerUser: 4 });
+  assert.equal([shown.get('hosts')![0], shown.get('gpusPerUser')![0]], [3, 4]);
+  assert.equal(
+    warnings,
+    ['hosts', 'queueLimit'].map((name) => `${name} has changed in the site file`),
+  );
+});
+
+test('a child process gets every kind of setting', () => {
+  const words = commandLineOf({ docker: '', port: 0, 'trust-users': false, set: ['a=1', 'b=2'] });
+  assert.is(words.join(' '), '--docker --port 0 --no-trust-users --set a=1 b=2');
 });
 
 test('a file of options alone is not needed at the next start', async () => {

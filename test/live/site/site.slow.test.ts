@@ -37,7 +37,7 @@ const SITE = {
   ...{ workspace: '../work', store: 'file:../store', patienceLeastMs: '30s' },
   gateway: {
     ...{ url, host: '::1', port, listen: `[::1]:${link}`, data: '../gateway' },
-    ...{ tlsCert: 'cert.pem', tlsKey: 'key.pem', gpusPerHost: 2, hosts: 1 },
+    ...{ tlsCert: 'cert.pem', tlsKey: 'key.pem', gpusPerHost: 2, hosts: 1, trustUsers: true },
   },
   agents: { trustNetwork: true, gpusPerHost: 2 },
 };
@@ -103,6 +103,11 @@ testWithPart(test, MISSING, 'other invitations are refused, each with its reason
   await refuses('h2', invitationText({ ...good, secret: `9${good.secret}` }), /not this gateway's/);
   await refuses('h2', invitationText({ ...good, pin: 'another' }), /does not trust/);
   await refuses('h2', await invitationOf('--for', '0s'), /this invitation ended at/);
+  await here.refuses(['invite', '--for', '169h'], plain, /at most 168 hours/);
+  const { id, invitation } = JSON.parse(await here.works(['invite', '--json'], plain));
+  assert.match(await here.works(['invite', '--list'], plain), id);
+  await here.works(['invite', '--withdraw', id], plain);
+  await refuses('h2', invitation, /this invitation was withdrawn/);
 });
 
 testWithPart(test, MISSING, 'after the loss of its machine, the gateway is as it was', async () => {

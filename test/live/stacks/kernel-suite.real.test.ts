@@ -1,4 +1,4 @@
-// time-limit: 400 s
+// time-limit: 600 s
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -7,6 +7,7 @@ import { createServer, type Server as HttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer as createTcp } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { test } from 'uvu';
@@ -80,12 +81,11 @@ async function line(to: number) {
     for (const each of [socket, onward]) {
       open.add(each);
       each.on('error', () => undefined);
-      each.on('close', () => {
-        open.delete(each);
-        socket.destroy();
-        onward.destroy();
-      });
+      each.on('close', () => open.delete(each));
     }
+    socket.on('close', () => onward.destroy());
+    // The S3 server closes after each answer. `destroy` would drop what the store has not read yet.
+    onward.on('close', () => socket.end());
     socket.pipe(onward);
     onward.on('data', (data) => {
       bytesLeft -= data.length;
@@ -138,7 +138,8 @@ for (const { name, missing, start, url, prepare } of KINDS) {
       await rejects(store.list(''), 'store-unreachable');
       assert.ok(performance.now() - from < 15_000);
       await between.mend();
-      assert.ok((await store.readWhole('k/x', content.sha256))?.equals(data), 'after an outage');
+      const slowly = () => sleep(5);
+      assert.ok(await store.read('k/x', content, slowly), 'after an outage, by a slow reader');
       const hasty = new CheckedStore(openStore(url(between.port)), FAST);
       server.signal('SIGSTOP');
       await rejects(hasty.head('k/x'), 'store-unreachable');

@@ -1,6 +1,6 @@
-import { chmod, chown, lstat, mkdir, readdir } from 'node:fs/promises';
+import { chmod, chown, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { become } from '../../../grants/as-account.ts';
 import type { Account } from '../../../grants/grant.ts';
 import { OpenFolder } from '../../../open-folder.ts';
@@ -13,42 +13,79 @@ import { inFolder } from '../held-files.ts';
 import { Workspace } from '../workspace.ts';
 import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';
 
-/** The program that works in the workspace as one account, until its socket closes. */
+/** The child process that performs file operations as one account, until its socket closes. */
 
-/** Where root is squashed this fails, and the account itself may be allowed to. */
-async function makeHome(folder: OpenFolder, { folder: name, uid, gid }: Account): Promise<void> {
+/** Creates the home as root. That fails under NFS root squashing; the account then tries itself. */
+async function makeHome(folder: OpenFolder, account: Account): Promise<void> {
+  const { uid, gid } = account;
+  const [name = '', ...rest] = account.folder.split('/');
+  if (rest.length > 0)
+    return inFolder({ folder, name }, (next) =>
+      makeHome(next, { ...account, folder: rest.join('/') }),
+    );
   await mkdir(folder.at(name), 0o700);
   await inFolder({ folder, name }, async (made) => {
-    // Whoever may write in the workspace could have put another folder there since.
+    // Anyone who can write in the workspace could have swapped in another folder.
     if ((await made.stat()).uid !== 0 || (await readdir(made.here)).length > 0) return;
     await chmod(made.here, 0o700);
     await chown(made.here, uid, gid);
   });
 }
 
-async function perform(call: Call, settings: WorkspaceSettings, account: Account) {
-  const { reached, folder, hidden, isShared } = settings;
-  const isFolder = async (name: string): Promise<boolean> =>
-    (await lstat(join(reached, name)).catch(() => undefined))?.isDirectory() === true;
-  const isHere = await succeeds(lstat(reached));
-  if (!call.seesAll && isHere && !(await isFolder(account.folder)))
-    await mkdir(join(reached, account.folder), 0o700).catch(({ code }) => {
-      const home = join(folder, account.folder);
+/**
+ * Makes the account's home if it is missing. Returns whether it is a plain directory at the top of
+ * the workspace. @throws Refusal 403
+ */
+async function checkHome(
+  { reached, folder }: WorkspaceSettings,
+  account: Account,
+): Promise<boolean> {
+  const [path, shown] = [join(reached, account.folder), join(folder, account.folder)];
+  const found = await lstat(path).catch(() => undefined);
+  if (found?.isSymbolicLink()) {
+    // Whoever may write in the workspace could have made the link, to get this user's files.
+    const target = await stat(path).catch(() => undefined);
+    const isOwn = target?.isDirectory() && target.uid === account.uid;
+    if (isOwn && [0, account.uid].includes(found.uid)) return false;
+    const expected = `a link of root's to a directory that ${account.name} owns and can reach`;
+    throw new Refusal(403, `${shown} is a link, and must be ${expected}`);
+  }
+  if (!found?.isDirectory())
+    await mkdir(path, 0o700).catch(({ code }) => {
       throw new Refusal(
         403,
-        `${home} is no directory and cannot be made for ${account.name}: ${code}`,
+        `${shown} is no directory and cannot be made for ${account.name}: ${code}`,
       );
     });
-  const shared = (await isFolder(SHARED_FOLDER)) ? [SHARED_FOLDER] : [];
-  const folders = call.seesAll ? undefined : [account.folder, ...shared];
-  if (call.name === 'locate') return locateIn(settings, folders)(call.args[0] as CreateKernel);
-  const isOfOthers = (top: string): boolean => !isShared && top !== account.folder;
-  const workspace = new Workspace(reached, { folders, hidden, isOfOthers });
+  return !account.folder.includes('/');
+}
+
+async function perform(call: Call, settings: WorkspaceSettings, account: Account) {
+  const { reached, hidden, isShared } = settings;
+  const isHere = await succeeds(lstat(reached));
+  const isAtTop = call.seesAll || !isHere || (await checkHome(settings, account));
+  const found = await lstat(join(reached, SHARED_FOLDER)).catch(() => undefined);
+  const shared = found?.isDirectory() ? [SHARED_FOLDER] : [];
+  const own = basename(account.folder);
+  if (call.name === 'locate') {
+    const request = call.args[0] as CreateKernel;
+    if (call.seesAll) return locateIn(settings)(request);
+    const isInHome = request.path.startsWith(`${own}/`);
+    const path = isInHome ? account.folder + request.path.slice(own.length) : request.path;
+    return locateIn(settings, [account.folder, ...shared])({ ...request, path });
+  }
+  const workspace = new Workspace(reached, {
+    folders: call.seesAll ? undefined : [own, ...shared],
+    home: isAtTop ? undefined : account.folder,
+    hidden,
+    isOfOthers: (top) => !isShared && top !== own,
+    hasAccount: true,
+  });
   return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);
 }
 
 async function serve(given: BrokerSettings, account: Account): Promise<void> {
-  // Folders above the workspace may be closed to the account, as they are to a container.
+  // Open the workspace as root: the account may be unable to traverse its parent folders.
   const top = await OpenFolder.open(given.workspace).catch(() => undefined);
   held.push(top);
   const canChown = top !== undefined && account.folder !== '';
@@ -68,7 +105,7 @@ async function serve(given: BrokerSettings, account: Account): Promise<void> {
   });
 }
 
-/** Node closes a handle that nothing refers to. */
+/** Keeps handles referenced, because Node closes them on garbage collection. */
 const held: unknown[] = [];
 process.once('message', ({ settings, account }: { settings: BrokerSettings; account: Account }) => {
   serve(settings, account).catch(() => process.exit(1));

@@ -1,11 +1,13 @@
 import type { Socket } from 'node:net';
 import { forkBeside } from '../../../grants/as-account.ts';
+import { expiryOf } from '../../../grants/directory.ts';
 import { type Account, refuseRoot } from '../../../grants/grant.ts';
 import type { BrokerSettings } from './channel.ts';
 
 /**
- * The program that stays root when the gateway gives root up. It only starts processes of accounts
- * and hands their sockets to the gateway: no request of a client and no file passes through it.
+ * The helper process that stays root after the gateway drops its privileges. It starts account
+ * processes, passes their sockets to the gateway, and looks up account expiry. No client request or
+ * file content passes through it.
  */
 
 function start(settings: BrokerSettings, id: number, asked: Account): void {
@@ -21,13 +23,14 @@ function start(settings: BrokerSettings, id: number, asked: Account): void {
   });
 }
 
-// It ends with the gateway, which may still serve after a signal to both.
+// Exit only with the gateway, which may keep serving after a signal to the process group.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
 process.on('disconnect', () => process.exit(0));
 process.once('message', (settings: BrokerSettings) => {
-  process.on('message', ({ id, account }: { id: number; account: Account }) => {
+  process.on('message', async ({ id, account }: { id: number; account: Account | string }) => {
     try {
-      start(settings, id, account);
+      if (typeof account === 'string') process.send!({ id, expiresAt: await expiryOf(account) });
+      else start(settings, id, account);
     } catch (error) {
       process.send!({ id, failure: (error as Error).message });
     }

@@ -12,6 +12,12 @@ type Limits = Pick<HttpLimits, 'accountProcesses' | 'accountIdleMs' | 'accountAn
 
 const NO_BROKER = 'The process that acts for Unix accounts has ended: restart the gateway';
 
+interface BrokerAnswer {
+  socket?: Socket | undefined;
+  expiresAt?: number;
+  failure?: string;
+}
+
 /** The gateway's end of one account's process. */
 interface Served {
   socket: Promise<Socket>;
@@ -29,19 +35,20 @@ export class AccountProcesses {
   readonly #limits: Limits;
   /** by account, the least recently used first */
   readonly #served = new Map<string, Served>();
-  readonly #starting = new Map<number, (socket: Socket | string) => void>();
+  /** pending requests to the broker, by id */
+  readonly #asked = new Map<number, (answer: BrokerAnswer) => void>();
   #ids = 0;
 
   private constructor(broker: ChildProcess, limits: Limits) {
     this.#broker = broker;
     this.#limits = limits;
-    broker.on('message', ({ id, failure }: { id: number; failure?: string }, socket) => {
-      this.#starting.get(id)?.((socket as Socket | undefined) ?? failure ?? 'it has ended');
-      this.#starting.delete(id);
+    broker.on('message', ({ id, ...answer }: BrokerAnswer & { id: number }, socket) => {
+      this.#asked.get(id)?.({ ...answer, socket: socket as Socket | undefined });
+      this.#asked.delete(id);
     });
     broker.on('error', () => {});
     broker.on('disconnect', () => {
-      for (const started of this.#starting.values()) started(NO_BROKER);
+      for (const answer of this.#asked.values()) answer({ failure: NO_BROKER });
     });
     broker.unref();
     broker.channel?.unref();
@@ -55,7 +62,25 @@ export class AccountProcesses {
     return new AccountProcesses(broker, limits);
   }
 
-  /** @throws Refusal as the call does, and 503 when the process fails */
+  /** When an account expires, in ms since the epoch. @throws Refusal 503 */
+  async expiryOf(name: string): Promise<number | undefined> {
+    const { expiresAt, failure } = await this.#ask(name);
+    if (failure === undefined) return expiresAt;
+    throw unavailable(`The expiry of the account ${name} cannot be read: ${failure}`);
+  }
+
+  /** Asks the broker to start a process for an Account or, given a name, for its expiry. */
+  async #ask(account: Account | string): Promise<BrokerAnswer> {
+    if (!this.#broker.connected) return { failure: NO_BROKER };
+    const id = ++this.#ids;
+    this.#broker.send({ id, account });
+    return new Promise((resolve) => this.#asked.set(id, resolve));
+  }
+
+  /**
+   * Runs a call in the account's process.
+   * @throws Refusal as the call does, and 503 if the process fails
+   */
   async call(account: Account, call: Call): Promise<unknown> {
     const { accountAnswerMs, accountIdleMs } = this.#limits;
     const key = JSON.stringify(account);
@@ -90,13 +115,10 @@ export class AccountProcesses {
       if (idle === undefined) throw unavailable('Too many users work on files (accountProcesses)');
       this.#end(...idle);
     }
-    const id = ++this.#ids;
-    const started = new Promise<Socket | string>((resolve) => this.#starting.set(id, resolve));
-    this.#broker.send({ id, account });
-    const socket = started.then((socket) => {
-      if (typeof socket === 'string') {
+    const socket = this.#ask(account).then(({ socket, failure = 'it has ended' }) => {
+      if (socket === undefined) {
         this.#end(key, served);
-        throw unavailable(`No process could be started as ${account.name}: ${socket}`);
+        throw unavailable(`No process could be started as ${account.name}: ${failure}`);
       }
       receive<Outcome>(socket, (outcome) => served.waiting.get(outcome.id)?.(outcome));
       return socket.on('error', () => {}).on('close', () => this.#end(key, served));

@@ -1,7 +1,8 @@
 import { execFile } from 'node:child_process';
-import { NbosError } from '../../../core/errors.ts';
+import { NbosError } from '../../core/errors.ts';
 
 const ANSWER_MS = 10_000;
+const DAY_MS = 86_400_000;
 /** The exit status of getent for a name that it does not know. */
 const UNKNOWN = 2;
 
@@ -11,21 +12,27 @@ export interface SystemUser {
   gid: number;
   groups: number[];
   home: string;
+  shell?: string;
+  /** ms since the epoch; left out if the account does not expire, or that is not known */
+  expiresAt?: number | undefined;
 }
 
 /** Users and groups as the system knows them: from its files, LDAP, SSSD or whatever NSS asks. */
 export interface Directory {
-  /** undefined for an unknown name. @throws NbosError account-refused when it cannot be asked */
+  /**
+   * undefined for an unknown name.
+   * @throws NbosError account-refused if the lookup fails
+   */
   user(name: string): Promise<SystemUser | undefined>;
   gidOf(group: string): Promise<number | undefined>;
 }
 
 export const SYSTEM_DIRECTORY: Directory = {
   async user(wanted) {
-    const [name, , uid, gid, , home = ''] = await entryOf('passwd', wanted);
+    const [name, , uid, gid, , home = '', shell = ''] = await entryOf('passwd', wanted);
     if (name === undefined) return undefined;
     const groups = (await outputOf('id', ['-G', '--', name])).split(' ').map(Number);
-    return { name, uid: Number(uid), gid: Number(gid), groups, home };
+    return { name, uid: Number(uid), gid: Number(gid), groups, home, shell };
   },
   async gidOf(group) {
     const [, , gid] = await entryOf('group', group);
@@ -33,8 +40,23 @@ export const SYSTEM_DIRECTORY: Directory = {
   },
 };
 
+/** When an account expires, in ms since the epoch. Only root can read that, in `shadow`. */
+export async function expiryOf(name: string): Promise<number | undefined> {
+  const days = Number((await entryOf('shadow', name))[7] || Number.NaN);
+  return days >= 0 ? days * DAY_MS : undefined;
+}
+
+/** The directory, with the expiry of each user as `expiry` gives it. */
+export function withExpiry(directory: Directory, expiry: typeof expiryOf): Directory {
+  const user: Directory['user'] = async (name) => {
+    const found = await directory.user(name);
+    return found && { ...found, expiresAt: await expiry(found.name) };
+  };
+  return { ...directory, user };
+}
+
 async function entryOf(database: string, name: string): Promise<string[]> {
-  // To getent a number is an id: the user "1000" must not become whoever has that uid.
+  // getent treats a number as an id: the user "1000" must not get the account with that uid.
   if (/^\s*[+-]?\d+$/.test(name)) return [];
   const line = await outputOf('getent', ['--', database, name]);
   return line === '' ? [] : line.split(':');
@@ -56,7 +78,7 @@ function outputOf(program: string, words: string[]): Promise<string> {
   });
 }
 
-/** The same, with each answer kept for `ms`. Failures are not kept. */
+/** Caches a directory's answers for `ms`. Failures are not cached. */
 export function cached(directory: Directory, ms: number): Directory {
   const keep = <T>(ask: (name: string) => Promise<T>) => {
     const answers = new Map<string, Promise<T>>();

@@ -1,0 +1,19 @@
+import { textTable } from '../../traces/files/text-table.ts';
+import { type Arguments, printResult } from '../arguments.ts';
+import { connect } from './inspect/inspect-actions.ts';
+
+/** `nbos config --effective`: what the running gateway uses, and where each value came from. */
+export async function showEffective(given: Arguments): Promise<void> {
+  const report = await connect().settings();
+  const rows = report.settings.map(({ name, from, value }) => [
+    name,
+    from,
+    typeof value === 'string' && value !== '' ? value : JSON.stringify(value),
+  ]);
+  const lines = [
+    textTable(['setting', 'from', 'value'], rows),
+    'Options that are not listed have the values of nbos config --defaults.',
+    ...report.warnings.map((warning) => `warning: ${warning}`),
+  ];
+  printResult(given, lines.join('\n'), report);
+}

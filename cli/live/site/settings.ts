@@ -1,0 +1,235 @@
+import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
+
+/**
+ * The table of all settings of a live system. Flags, the site file, its JSON Schema and the
+ * reference are derived from it. A setting has the name of its flag; in the site file it is written
+ * in camel case, so `tls-cert` is `tlsCert`.
+ */
+
+/** The kinds of settings, and their types. In a site file, paths start at the file's directory. */
+interface Values {
+  text: string;
+  /** text; its flag may also stand alone, which gives '' */
+  optionalText: string;
+  url: string;
+  store: string;
+  path: string;
+  pathOrNone: string;
+  nameOrPath: string;
+  count: number;
+  positive: number;
+  port: number;
+  amount: number;
+  switch: boolean;
+  texts: string[];
+  paths: string[];
+  /** a list that the command line joins by commas */
+  commaList: string[];
+}
+export type Kind = keyof Values;
+
+export interface Setting<K extends Kind = Kind> {
+  readonly kind: K;
+  readonly meaning: string;
+  readonly default?: Values[K];
+  /** Its name in the site file, if not the usual one; false if it is only a flag. */
+  readonly member?: string | false;
+  /**
+   * Its value after it is deleted from the site file. Only settings that grant something have one.
+   * The others are remembered, because a lost line must not switch off TLS or containers.
+   */
+  readonly whenDeleted?: Values[K];
+}
+export type Table = Readonly<Record<string, Setting>>;
+
+function setting<K extends Kind>(
+  kind: K,
+  meaning: string,
+  more: Omit<Setting<NoInfer<K>>, 'kind' | 'meaning'> = {},
+): Setting<K> {
+  return { kind, meaning, ...more };
+}
+
+export const NONE = 'none';
+const FLAG_ONLY = { member: false } as const;
+const REVERTS_TO_NONE = { whenDeleted: NONE };
+const REVERTS_TO_OFF = { whenDeleted: false };
+
+/** For gateways and hosts; at the top level of the site file. */
+export const SHARED = {
+  config: setting('text', 'site file (default for a gateway: the previous one)', FLAG_ONLY),
+  set: setting('texts', 'options as key=value …', FLAG_ONLY),
+  workspace: setting(
+    'path',
+    'directory of notebooks, the same on all machines (default: the current one)',
+  ),
+  store: setting('store', 'state store: file:DIR, s3://, redis://, webhdfs:// or none'),
+  python: setting(
+    'nameOrPath',
+    'Python of kernels that are processes (default: the first with ipykernel)',
+  ),
+  'kernel-env': setting(
+    'texts',
+    "names of variables that kernels get from their agent's environment, or none",
+    { whenDeleted: [NONE] },
+  ),
+};
+
+const { image, pids, shmMb } = STANDARD_DOCKER;
+
+/** For gateways and hosts; the section `docker`. */
+export const DOCKER = {
+  docker: setting(
+    'optionalText',
+    'run kernels in containers; may name the engine (unix:///PATH, tcp://HOST:PORT), or none',
+    { member: 'engine' },
+  ),
+  image: setting('text', 'image of kernels; nbos image build makes the usual one', {
+    default: image,
+  }),
+  network: setting('text', 'Docker network of kernels', { default: NONE, whenDeleted: NONE }),
+  'container-user': setting(
+    'text',
+    "UID:GID of kernels (default: the agent's; 1000:1000 for root)",
+  ),
+  cpus: setting('amount', 'CPUs of a kernel (default: three quarters of its machine)'),
+  'memory-mb': setting('count', 'memory of a kernel, MB (default: half of its machine)'),
+  pids: setting('count', 'processes and threads of a kernel', { default: pids }),
+  'shm-mb': setting('count', 'shared memory of a kernel, MB', { default: shmMb }),
+  'workspace-mount': setting('text', 'nfs:HOST:/PATH or volume:NAME to mount as the workspace'),
+};
+
+const GPU_DEVICE =
+  'GPUs to use: uuids of NVIDIA cards, nvidia for all, or /dev/PATH for pretend ones';
+
+/** For `nbos up` and `nbos gateway`; the section `gateway`. */
+export const GATEWAY = {
+  data: setting('path', 'data directory (default ~/.local/share/nbos)'),
+  host: setting('text', 'address on which users are served; :: for all', { default: '127.0.0.1' }),
+  port: setting(
+    'port',
+    'port on which users are served (default: the previous one, else a free one)',
+  ),
+  url: setting(
+    'url',
+    'where users and new hosts find the gateway; it may have a path',
+    REVERTS_TO_NONE,
+  ),
+  'tls-cert': setting('pathOrNone', 'PEM file of the certificate, or none; needed beyond loopback'),
+  'tls-key': setting('pathOrNone', 'PEM file of its key'),
+  'behind-proxy': setting(
+    'switch',
+    'serve beyond loopback without TLS, which a proxy provides',
+    REVERTS_TO_OFF,
+  ),
+  openid: setting(
+    'pathOrNone',
+    'JSON file that names an OpenID provider for logins, or none',
+    REVERTS_TO_NONE,
+  ),
+  jupyterhub: setting('url', 'URL of a JupyterHub whose tokens are accepted', REVERTS_TO_NONE),
+  'jupyterhub-admins': setting(
+    'switch',
+    "the hub's administrators are administrators here too",
+    REVERTS_TO_OFF,
+  ),
+  policy: setting('nameOrPath', 'name of a policy, or path of a .ts or .js file', {
+    default: 'notebookos',
+  }),
+  replicas: setting(
+    'positive',
+    'replicas of a kernel: 1, 3 or 5 (default 3, on fewer hosts 1)',
+    FLAG_ONLY,
+  ),
+  hosts: setting(
+    'positive',
+    'number of hosts (default 4); with --listen, the most that may join (16)',
+  ),
+  'min-hosts': setting('positive', 'fewest hosts in use, with autoscaling (default: all)'),
+  'gpus-per-host': setting(
+    'count',
+    'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
+  ),
+  'gpu-device': setting('texts', GPU_DEVICE, FLAG_ONLY),
+  'kernel-spec': setting('text', 'kernelspec for clients that name none'),
+  'shared-workspace': setting(
+    'switch',
+    'give every user all of the workspace, not only NAME/ and shared/',
+    REVERTS_TO_OFF,
+  ),
+  'trust-users': setting(
+    'switch',
+    'allow several users although kernels are plain processes',
+    REVERTS_TO_OFF,
+  ),
+  'enable-faults': setting('switch', 'allow nbos fault', REVERTS_TO_OFF),
+  'move-every-cell': setting(
+    'switch',
+    'run each cell on another host than the last, if possible',
+    FLAG_ONLY,
+  ),
+  traces: setting('paths', 'directories whose traces administrators may play as workloads'),
+};
+
+/** For `nbos gateway`, whose hosts may be other machines; also in the section `gateway`. */
+export const CLUSTER = {
+  listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
+  keys: setting('path', 'gateway.keys, if nbos keys made it in another data directory'),
+  'provision-command': setting(
+    'pathOrNone',
+    'program that is run as PATH up HOST and PATH down HOST, or none',
+  ),
+  voters: setting('commaList', '3 or 5 hosts that decide which of two gateways serves, or none'),
+  'other-gateway': setting('url', 'URL of the second gateway, which a standby tells its clients'),
+};
+
+/** For `nbos agent`; the section `agents`. */
+export const AGENT = {
+  host: setting('text', 'id of the host, such as h1 (with --join: that of its keys)', FLAG_ONLY),
+  data: setting(
+    'path',
+    "data directory (default ~/.local/share/nbos); invited hosts ignore the site file's",
+  ),
+  join: setting(
+    'commaList',
+    "HOST:PORT of each gateway's --listen (default in a site file: from gateway.listen and url)",
+  ),
+  keys: setting('path', 'key file of the host, made by nbos keys; invited hosts have their own'),
+  advertise: setting(
+    'text',
+    'ADDRESS[:PORT] at which other hosts reach this one (default: towards --join)',
+    FLAG_ONLY,
+  ),
+  listen: setting(
+    'text',
+    'ADDRESS[:PORT] to listen on for other hosts (default: that of --advertise, any port)',
+  ),
+  'gpus-per-host': setting('count', "simulated GPUs, in place of the host's own"),
+  'gpu-device': setting('texts', GPU_DEVICE),
+  'trust-network': setting('switch', 'let a host join whose kernels are plain processes'),
+};
+
+export const OF_GATEWAY = { ...SHARED, ...DOCKER, ...GATEWAY, ...CLUSTER };
+export const OF_HOST = { ...SHARED, ...DOCKER, ...AGENT };
+
+type All = typeof OF_GATEWAY & typeof OF_HOST;
+export type Name = keyof All;
+
+/** Checked values by name. A setting that nobody gave is left out. */
+export type Settings = { readonly [N in Name]?: Values[All[N]['kind']] | undefined };
+
+/** The name of a setting in its section of the site file; false if it is only a flag. */
+export function memberOf(name: string, { member }: Setting): string | false {
+  return member ?? name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+}
+
+/** The settings whose names pass a test. */
+export function only(settings: Settings, isWanted: (name: Name) => boolean): Settings {
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => isWanted(name as Name)));
+}
+
+/** For a command line that switches containers off: drops the site file's settings for them. */
+export function withoutContainers(settings: Settings): Settings {
+  if (settings.docker === undefined) return settings;
+  return { ...only(settings, (name) => !(name in DOCKER)), docker: NONE };
+}

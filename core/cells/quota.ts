@@ -1,0 +1,71 @@
+import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
+import { markCell, markHost } from '../books/marks.ts';
+import { isUsable } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import { bySubmission } from '../books/wait-queue.ts';
+import type { SessionLimited } from '../events.ts';
+import { noteReason } from './answer.ts';
+import { stopWaiting } from './waiting.ts';
+
+/**
+ * Limits the GPUs that one user's cells hold at the same time. A cell over the limit waits outside
+ * the queue, so it reserves no host, suspends no other cell and causes no scale-out.
+ */
+
+export function setQuota(state: State, { session: id, user, gpuMillis }: SessionLimited): void {
+  const session = state.sessions[id];
+  if (session === undefined) return;
+  session.quota = { user, gpuMillis };
+  state.hasQuotas = true;
+}
+
+/** Sets `isOverQuota` of every cell that asks for GPUs, and moves cells into or out of the queue. */
+export function applyQuotas(state: State): void {
+  const takenByUser = new Map<number, number>();
+  const asking: Execution[] = [];
+  for (const execution of state.executions.slots) {
+    if (execution.state === 'done' || execution.state === 'replying') continue;
+    const session = state.sessions[execution.session]!;
+    const { quota, active } = session;
+    if (quota === undefined || active !== execution.slot) continue;
+    const { host, need } = execution;
+    const canRun = !state.keepsKernels || isUsable(session) || execution.state === 'suspended';
+    if (host !== -1)
+      takenByUser.set(quota.user, (takenByUser.get(quota.user) ?? 0) + need.gpuMillis);
+    else if (canRun && quota.gpuMillis > 0 && need.gpuMillis > 0) asking.push(execution);
+    else setOverQuota(state, execution, false);
+  }
+  for (const execution of asking.sort(byQuotaOrder)) {
+    const { user, gpuMillis: most } = state.sessions[execution.session]!.quota!;
+    const taken = takenByUser.get(user) ?? 0;
+    // A refused cell counts too, so that the user's smaller cells cannot starve it.
+    const wanted = taken + execution.need.gpuMillis;
+    takenByUser.set(user, wanted);
+    // A cell that was accepted before the limit was lowered below its need runs alone.
+    setOverQuota(state, execution, taken > 0 && wanted > most);
+  }
+}
+
+/** Ordinary cells come before background cells, and new cells before suspended ones. */
+function byQuotaOrder(a: Execution, b: Execution): number {
+  const rank = ({ turn, state }: Execution): number =>
+    (turn?.isBackground ? 2 : 0) + (state === 'suspended' ? 1 : 0);
+  return rank(a) - rank(b) || bySubmission(a, b);
+}
+
+function setOverQuota(state: State, execution: Execution, isOver: boolean): void {
+  if (isOver === (execution.isOverQuota === true)) return;
+  execution.isOverQuota = isOver;
+  if (execution.state !== 'suspended') markCell(state, execution.slot);
+  else if (!isOver) markHost(state, execution.ranOn);
+  if (isOver && execution.state === 'gpu-wait') awaitQuota(state, execution);
+}
+
+/** Makes a cell wait until `applyQuotas` marks it again. */
+export function awaitQuota(state: State, execution: Execution): void {
+  if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+  execution.state = 'quota-wait';
+  execution.immediate = false;
+  noteReason(execution, 'waited-for-quota');
+  enterStep(execution, STEP.queue, state.now);
+}

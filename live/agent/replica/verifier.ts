@@ -1,0 +1,302 @@
+import pLimit from 'p-limit';
+import { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
+import { SLOW_BYTES_PER_MS } from '../../limits.ts';
+import type { Delta } from '../../log/entries.ts';
+import { type PinKind, pinsOf } from '../../log/pins.ts';
+import type { DescribeRequest, Verification } from '../../wire/messages.ts';
+import type { CompareOutcome } from '../kernel/runtime.ts';
+import type { Peers } from '../ports.ts';
+import type { Group } from '../raft/group.ts';
+import type { Logger } from '../raft/options.ts';
+import type { Changes } from './changes.ts';
+import type { ReplicaLimits } from './options.ts';
+import type { KernelProcess } from './process.ts';
+import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { Ticks } from './ticks.ts';
+
+export interface VerifierDependencies {
+  readonly kernel: string;
+  readonly process: KernelProcess;
+  readonly table: KernelTable;
+  readonly changes: Changes;
+  readonly group: Group;
+  readonly peers: Peers;
+  readonly ticks: Ticks;
+  readonly limits: ReplicaLimits;
+  readonly log: Logger;
+  now(): number;
+  /** `preparing`: a cell has started here, and its code has not reached the process. */
+  cellPhase(): 'none' | 'preparing' | 'running';
+  /** Creates an unstarted process that is invisible to the gateway and to clients. */
+  makeTemporary(niced: boolean): KernelProcess;
+  onChange(): void;
+}
+
+/** One verification of all pending units. */
+interface Run {
+  /** The executor's process is about to end, and that waits for the result. */
+  isUrgent: boolean;
+  readonly deadline: number;
+  readonly abort: AbortController;
+  /** Rejects when the run is aborted or over. */
+  readonly aborted: Promise<never>;
+  temporary?: KernelProcess;
+}
+
+/** Threads can change a unit while it is compared. After so many rounds it counts as skipped. */
+const MOST_ROUNDS = 3;
+const UNITS_PER_REQUEST = 200;
+const MOST_DOUBLINGS = 4;
+/** How long a standby waits for its log to reach the changes that it is asked about. */
+const CATCH_UP_MS = 5_000;
+/** Each temporary process holds a second copy of a kernel's variables in memory. */
+const temporarySlots = pLimit(2);
+
+/**
+ * Checks that what the executor's process has recorded can be loaded. Another process loads each
+ * unit and describes its copy, and the executor's process compares that with the original. The
+ * helper reports a difference as a pin in its next record.
+ */
+export class Verifier {
+  readonly #of: VerifierDependencies;
+  /** Generation of the process whose changes are tracked, or -1. */
+  #generation = -1;
+  /** ids of units whose latest version is not compared yet, or cannot be compared */
+  readonly #pending = new Set<string>();
+  readonly #skipped = new Set<string>();
+  #problem = '';
+  #run: Run | undefined;
+  #done: Promise<void> = Promise.resolve();
+  #temporaryEnded: Promise<unknown> = Promise.resolve();
+  #changedAt = 0;
+  #nextRunAt = 0;
+  #failures = 0;
+
+  constructor(of: VerifierDependencies) {
+    this.#of = of;
+  }
+
+  /** Undefined if verification is off, as for visiting kernels, which have no idle process. */
+  get status(): Verification | undefined {
+    const { process, table, limits } = this.#of;
+    const { language, visits } = table.log.meta ?? {};
+    if (language !== 'python' || visits || limits.verifyMs === 0 || !process.canVerify)
+      return undefined;
+    const hasPending = this.#pending.size > 0;
+    if (this.hasOriginals) {
+      if (this.problem !== '' || this.#isPinnedBy('unverified', 'unrecorded')) return 'failed';
+      if (hasPending) return 'pending';
+    }
+    return hasPending || this.#skipped.size > 0 ? 'skipped' : 'passed';
+  }
+
+  /** Text for users on why an urgent verification could not finish, or ''. */
+  get problem(): string {
+    return this.#hasWork ? this.#problem : '';
+  }
+
+  /** Whether the present process has made changes of its own, and did not only load them. */
+  get hasOriginals(): boolean {
+    return this.#generation === this.#of.process.generation;
+  }
+
+  get #hasWork(): boolean {
+    return this.hasOriginals && this.#pending.size > 0;
+  }
+
+  #isPinnedBy(...kinds: PinKind[]): boolean {
+    return pinsOf(this.#of.table.log).some(({ kind }) => kinds.includes(kind));
+  }
+
+  /** The log has applied a change that this replica's process made. */
+  recorded({ units: changed, dropped }: Delta, rechecks: readonly string[]): void {
+    const { process, table, limits, now } = this.#of;
+    if (!this.hasOriginals) {
+      for (const id of this.#pending) this.#skipped.add(id);
+      this.#pending.clear();
+      this.#generation = process.generation;
+    }
+    // Comparing a skipped unit again proves nothing: its original may have died with a process.
+    const again = rechecks.filter((id) => !this.#skipped.has(id));
+    const units = [...changed, ...again.flatMap((id) => table.log.units.get(id) ?? [])];
+    if (this.#pending.size === 0) this.#problem = '';
+    for (const id of [...dropped, ...units.map(({ id }) => id)]) {
+      this.#pending.delete(id);
+      this.#skipped.delete(id);
+    }
+    if (this.status === undefined) return;
+    for (const { id, kind, names } of units)
+      if (kind !== 'ambient' && !names.every(isUnnamed)) this.#pending.add(id);
+    this.#changedAt = now();
+    this.#nextRunAt = now() + limits.collectAfterMs;
+  }
+
+  /** Another replica has become the executor, or the kernel was restarted. */
+  forget(): void {
+    this.#generation = -1;
+    this.#pending.clear();
+    this.#skipped.clear();
+  }
+
+  tick(): void {
+    const { now, process, cellPhase, kernel, log } = this.#of;
+    const run = this.#run;
+    if (run !== undefined) {
+      run.temporary?.tick();
+      if (this.#isObsolete(run) || now() > run.deadline) run.abort.abort();
+    } else if (this.#hasWork && now() >= this.#nextRunAt && cellPhase() === 'none') {
+      // While these pins last, the originals differ from what was recorded.
+      if (process.state !== 'ready' || this.#isPinnedBy('activity', 'lag')) return;
+      inBackground(log, 'verification failed', this.#start(false), { kernel });
+    }
+  }
+
+  /** Verifies all pending units now. Never rejects: `status` and `problem` have the result. */
+  async verify(): Promise<void> {
+    if (this.#run !== undefined) {
+      this.#run.isUrgent = true;
+      this.#run.temporary?.prioritize();
+      await this.#done;
+      if (this.problem === '') await this.verify();
+    } else if (this.#hasWork && this.#of.cellPhase() !== 'running') await this.#start(true);
+  }
+
+  /** The standby's part. Undefined when this replica has no process that could load the units. */
+  async describe({ index, ids, isUrgent }: DescribeRequest): Promise<string | undefined> {
+    const { process, table, group, ticks, now } = this.#of;
+    const until = now() + CATCH_UP_MS;
+    while (table.log.applied < index && now() < until) await ticks.wait(0);
+    const { state, isSpared } = process;
+    if (table.log.applied < index || table.log.executor === group.member) return undefined;
+    if (state === 'resting' || state === 'dead') return undefined;
+    return !isUrgent && (isSpared || state === 'starting') ? undefined : process.describe(ids);
+  }
+
+  async stop(): Promise<void> {
+    this.forget();
+    this.#run?.abort.abort();
+    await this.#temporaryEnded;
+  }
+
+  #isObsolete({ isUrgent }: Run): boolean {
+    const phase = this.#of.cellPhase();
+    return !this.hasOriginals || phase === 'running' || (phase === 'preparing' && !isUrgent);
+  }
+
+  #start(isUrgent: boolean): Promise<void> {
+    const { now, limits, table, onChange } = this.#of;
+    const abort = new AbortController();
+    const aborted = new Promise<never>((_, reject) => {
+      abort.signal.onabort = () => reject(new NbosError('kernel-timeout', 'it took too long'));
+    });
+    const deadline = now() + limits.verifyMs + table.log.stateBytes / SLOW_BYTES_PER_MS;
+    const run: Run = { isUrgent, deadline, abort, aborted };
+    this.#run = run;
+    this.#done = Promise.race([this.#verifyAll(run), aborted])
+      .catch((error: Error) => this.#failed(run, error))
+      .finally(() => {
+        abort.abort();
+        this.#run = undefined;
+        onChange();
+      });
+    return this.#done;
+  }
+
+  #failed(run: Run, error: Error): void {
+    const { log, kernel, limits, now } = this.#of;
+    if (this.#isObsolete(run)) return;
+    log.warn({ kernel, err: error }, 'variables could not be verified');
+    this.#nextRunAt = now() + limits.verifyIdleMs * 2 ** Math.min(this.#failures++, MOST_DOUBLINGS);
+    if (run.isUrgent) this.#problem = `its variables could not be verified: ${error.message}`;
+  }
+
+  async #verifyAll(run: Run): Promise<void> {
+    const { changes, table, limits, now } = this.#of;
+    await changes.collect();
+    for (let round = 0; round < MOST_ROUNDS && this.#pending.size > 0; round++) {
+      const versions = new Map([...this.#pending].map((id) => [id, this.#versionOf(id)]));
+      const outcomes = await this.#compareAll(run, versions);
+      if (outcomes === undefined) {
+        this.#nextRunAt = now() + limits.collectEveryMs;
+        return;
+      }
+      // A unit counts as verified only after the pins for its differences are in the log.
+      this.#throwIfOver(run);
+      await changes.collect();
+      this.#throwIfOver(run);
+      for (const [id, outcome] of outcomes) {
+        if (outcome === 'outdated' || versions.get(id) !== this.#versionOf(id)) continue;
+        this.#pending.delete(id);
+        if (outcome === 'skipped' && table.log.units.has(id)) this.#skipped.add(id);
+      }
+    }
+    this.#failures = 0;
+    if (this.#pending.size > 0 && !run.isUrgent) this.#nextRunAt = Number.POSITIVE_INFINITY;
+    else for (const id of [...this.#pending]) this.#pending.delete(id) && this.#skipped.add(id);
+  }
+
+  #versionOf(id: string): number {
+    return this.#of.table.log.units.get(id)?.version ?? -1;
+  }
+
+  #throwIfOver(run: Run): void {
+    if (run.abort.signal.aborted || this.#isObsolete(run) || !this.#of.process.isCurrent)
+      throw new NbosError('change-refused', 'the process is busy, or has ended');
+  }
+
+  /** Undefined when no standby can describe the units, and it is too early for a temporary process. */
+  async #compareAll(run: Run, versions: ReadonlyMap<string, number>) {
+    const outcomes = new Map<string, CompareOutcome>();
+    while (outcomes.size < versions.size) {
+      this.#throwIfOver(run);
+      const batch = [...versions].filter(([id]) => !outcomes.has(id)).slice(0, UNITS_PER_REQUEST);
+      const ids = batch.map(([id]) => id);
+      const copies = await this.#describeElsewhere(run, ids);
+      if (copies === undefined) return undefined;
+      const answer = await this.#of.process.use((runtime) => {
+        this.#throwIfOver(run);
+        return runtime.compare!(copies, Object.fromEntries(batch));
+      });
+      const answered = ids.filter((id) => Object.hasOwn(answer, id));
+      if (answered.length === 0) throw new NbosError('kernel-failed', 'no unit was compared');
+      for (const id of answered) outcomes.set(id, answer[id]!);
+    }
+    return outcomes;
+  }
+
+  async #describeElsewhere(run: Run, ids: readonly string[]): Promise<string | undefined> {
+    const { kernel, group, peers, table, limits, log, now } = this.#of;
+    const standbys = run.temporary ? [] : group.members.filter(({ host }) => host !== peers.host);
+    // Prefer a standby that has loaded the kernel to one that must start or import first.
+    for (const isUrgent of run.isUrgent ? [false, true] : [false])
+      for (const { host } of standbys) {
+        const request = { kernel, index: table.log.changedAt, ids, isUrgent };
+        const copies = await peers
+          .describe(host, request, run.deadline - now())
+          .catch((err) => void log.warn({ kernel, host, err }, 'a standby did not answer'));
+        this.#throwIfOver(run);
+        if (copies !== undefined) return copies;
+      }
+    if (!run.isUrgent && now() - this.#changedAt < limits.verifyIdleMs) return undefined;
+    const copies = await (run.temporary ?? (await this.#startTemporary(run))).describe(ids);
+    if (copies !== undefined) return copies;
+    throw new NbosError('kernel-failed', 'the helper did not start in a second process');
+  }
+
+  /** The process ends with the run. */
+  #startTemporary(run: Run): Promise<KernelProcess> {
+    const { makeTemporary, log, kernel } = this.#of;
+    return new Promise((resolve) => {
+      const held = temporarySlots(async () => {
+        if (run.abort.signal.aborted) return;
+        const process = makeTemporary(!run.isUrgent);
+        run.temporary = process;
+        resolve(process);
+        this.#temporaryEnded = run.aborted.catch(() => process.stop(true));
+        await this.#temporaryEnded;
+      });
+      inBackground(log, 'a temporary process did not end', held, { kernel });
+    });
+  }
+}

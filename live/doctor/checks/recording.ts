@@ -1,0 +1,110 @@
+import { constants } from 'node:fs';
+import { access, mkdtemp } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { containerFactory } from '../../agent/container/containers.ts';
+import { KERNEL_ARGV } from '../../agent/container/names.ts';
+import { accountPlace } from '../../agent/grants/account-place.ts';
+import { KernelFactory } from '../../agent/kernel/processes.ts';
+import { findPython } from '../../agent/kernel/python.ts';
+import { removeTree } from '../../agent/kernel/remove-tree.ts';
+import { argvOf, containerOf } from '../../gateway/grants/environments.ts';
+import type { Account } from '../../grants/grant.ts';
+import type { EnvironmentSettings } from '../../grants/settings.ts';
+import { succeeds } from '../../succeeds.ts';
+import { type Check, ok, problem, problemOf, type Told, warning } from '../finding.ts';
+import { tryRecording } from '../recording-trial.ts';
+import type { Subject } from '../subject.ts';
+import { nearest } from './disk.ts';
+
+/** Stands in for the users of a site with Unix accounts. */
+const NOBODY: Account = {
+  name: 'nobody',
+  uid: 65534,
+  gid: 65534,
+  groups: [],
+  folder: '',
+  home: '',
+};
+const SILENT = { info: () => {}, warn: () => {} };
+
+/** Whether kernels can save their variables: the default kernel, and that of each environment. */
+export const RECORDING: Check = {
+  name: 'recording',
+  after: ['python', 'engine', 'volume', 'image', 'accounts', 'environments'],
+  // Each kernel start has its own, shorter timeout.
+  limitMs: 600_000,
+  applies: () => true,
+  async look(subject) {
+    const parent = await nearest(subject.data);
+    if (!(await succeeds(access(parent, constants.W_OK))))
+      return [
+        warning(
+          `not tried, because this user cannot write in ${parent}`,
+          "Run the doctor as the agent's user, with the agent's --data.",
+        ),
+      ];
+    const environments = subject.grants?.environments ?? {};
+    const told = 'python3' in environments ? [] : [await tryKernel(subject, parent)];
+    for (const [name, environment] of Object.entries(environments)) {
+      // The check of environments has reported a missing image, and the doctor pulls none.
+      if (!(await hasImage(subject, environment))) continue;
+      const one = await tryKernel(subject, parent, environment);
+      told.push({ ...one, found: `${name}: ${one.found}` });
+    }
+    return told;
+  },
+};
+
+async function hasImage({ engine }: Subject, { image }: EnvironmentSettings): Promise<boolean> {
+  if (engine === undefined || image === undefined) return true;
+  return succeeds(engine.ask('the image', (docker) => docker.getImage(image).inspect()));
+}
+
+/** Uses a temporary directory in `parent`, so that the real mounts and permissions apply. */
+async function tryKernel(
+  subject: Subject,
+  parent: string,
+  environment?: EnvironmentSettings,
+): Promise<Told> {
+  const container = environment && containerOf(environment);
+  const rights = {
+    ...(subject.grants?.accounts && { account: NOBODY }),
+    ...(container && { container }),
+  };
+  const argv = environment === undefined ? KERNEL_ARGV : argvOf(environment);
+  const sockets = await mkdtemp(join(subject.env['XDG_RUNTIME_DIR'] || tmpdir(), 'nbos-doctor-'));
+  let data: string | undefined;
+  try {
+    data = await mkdtemp(join(parent, '.nbos-doctor-'));
+    const factory = await factoryOf(subject, join(data, 'host'));
+    const env = environment?.env ?? {};
+    const failure = await tryRecording({ factory, rights, argv, env, data, sockets });
+    if (failure === '') return ok('a variable was recorded in one kernel and loaded in another');
+    return problem(
+      failure,
+      `Notebooks would lose their variables. Check that ${parent} has room for files, and try another Python or image.`,
+    );
+  } catch (error) {
+    return problemOf(error);
+  } finally {
+    await removeTree(sockets);
+    if (data !== undefined) await removeTree(data);
+  }
+}
+
+/** Makes kernels as an agent does, but without the workspace, so that nothing is written there. */
+async function factoryOf(subject: Subject, data: string): Promise<KernelFactory> {
+  const { docker, env: outer, grants } = subject;
+  const common = { workspace: '', quotaBytes: 0, log: SILENT };
+  if (docker !== undefined) {
+    const { engine, image, user, network, cpus, memoryMb, pids, shmMb } = docker;
+    const limits = { cpus, memoryMb, pids, shmMb };
+    const names = { system: 'doctor', host: 'doctor', workspaceMount: '', gpus: undefined };
+    return containerFactory({ ...common, ...names, engine, image, user, network, limits, data });
+  }
+  const cwd = grants?.accounts === undefined ? subject.workspace : '/';
+  const { path: python, userSite } = await findPython({ python: subject.python, outer, cwd });
+  const host = { ...common, outer, python, userSite };
+  return new KernelFactory({ ...host, place: accountPlace(host, data) });
+}

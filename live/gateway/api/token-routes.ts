@@ -1,0 +1,83 @@
+import { z } from 'zod';
+import { type DepartureParts, refuseInheritance, releaseName, removeUser } from '../departures.ts';
+import type { Admission } from '../http/admission.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import type { ApiContext, Route } from '../http/responses.ts';
+import { isVouched } from '../users.ts';
+
+const TOKEN = z.strictObject({
+  name: z.string(),
+  label: z.string().max(64).default(''),
+  admin: z.boolean().default(false),
+});
+export const RELEASE = z.strictObject({ keepFiles: z.boolean().default(false) });
+
+/** The body of a request for a new token. */
+export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
+  return TOKEN.extend({
+    days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
+  });
+}
+
+/** /nbos/tokens and /nbos/sign-out: adding and removing users and tokens. */
+export function tokenRoutes(
+  parts: DepartureParts & { limits: HttpLimits; admission: Admission },
+): Route[] {
+  const { users, limits, files, accounts, admission, dropUser } = parts;
+  const wish = tokenRequest(limits);
+  const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
+  return [
+    {
+      method: 'GET',
+      path: '/nbos/tokens',
+      admin: true,
+      handle: (context) => context.json(users.list()),
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens',
+      admin: true,
+      handle: async (context) => {
+        const { name, admin, days, label } = await readJson(context, wish, limits.bodyBytes);
+        await accounts?.of(users.nameFor(name));
+        await refuseInheritance(parts, users.nameFor(name));
+        const record = await users.add(name, admin, days, label);
+        const folders = await files.welcome({ id: record.name, admin });
+        return context.json({ ...record, ...folders }, 201);
+      },
+    },
+    {
+      method: 'DELETE',
+      path: '/nbos/tokens/:name',
+      admin: true,
+      handle: async (context) => {
+        const { label, keepKernels } = context.req.query();
+        const name = userIn(context);
+        if (label === undefined) await removeUser(parts, name, keepKernels !== undefined);
+        else await users.remove(name, label).then(() => dropUser(name));
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens/:name/release',
+      admin: true,
+      handle: async (context) => {
+        const { keepFiles } = await readJson(context, RELEASE, limits.bodyBytes);
+        await releaseName(parts, userIn(context), keepFiles);
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/sign-out',
+      handle: async (context) => {
+        const [{ id }, label] = [context.get('user'), context.get('label')];
+        if (isVouched({ label })) await users.signOut(id, label).then(() => dropUser(id));
+        context.header('set-cookie', admission.noCookie(context.env.incoming));
+        return context.redirect('/', 303);
+      },
+    },
+  ];
+}

@@ -1,0 +1,110 @@
+import { NbosError } from '../../core/errors.ts';
+import type { AdminService } from './admin.ts';
+import type { UserFiles } from './contents/user-files.ts';
+import type { Accounts } from './grants/accounts.ts';
+import type { Secrets } from './grants/secrets.ts';
+import type { KernelService } from './kernels/service.ts';
+import { noToken, type Users } from './users.ts';
+
+/** Dependencies for removing a user and for releasing the user's name. */
+
+export interface DepartureParts {
+  admin: AdminService;
+  service: KernelService;
+  users: Users;
+  files: UserFiles;
+  accounts?: Accounts | undefined;
+  secrets?: Secrets | undefined;
+  /** Ends the user's open connections. */
+  dropUser: (user: string) => void;
+  /** Resolves when hosts have reported their kernels. @throws Refusal 503 */
+  whenReady: () => Promise<void>;
+}
+
+/**
+ * Removes a user's tokens, logins, secrets and kernels. The name is blocked first, so a removal
+ * that fails halfway lets nobody in and can be repeated. Variables are retained as after any
+ * shutdown.
+ * @throws NbosError user-unknown, request-invalid for the first admin
+ */
+export async function removeUser(
+  parts: DepartureParts,
+  name: string,
+  keepsKernels: boolean,
+): Promise<void> {
+  const { admin, users, secrets } = parts;
+  const hasRemains = admin.kernelsOf(name).length > 0 || (secrets?.list(name).length ?? 0) > 0;
+  // Versions before 0.3.0 kept no record of removed users, except for their usage.
+  const wasUser =
+    users.known(name) !== undefined ||
+    admin.usageBetween('1970', '9999').some(({ user }) => user === name);
+  if (!hasRemains && (users.hasLeft(name) || !wasUser)) throw noToken(name);
+  await endAll(parts, name, keepsKernels);
+}
+
+async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean): Promise<void> {
+  const { admin, service, users, accounts, secrets, dropUser, whenReady } = parts;
+  // NAME and NAME@domain are still two users if `accounts.domain` was set after startup.
+  const names = users.twins().find((pair) => pair.includes(name)) ?? [name];
+  for (const each of names) {
+    await users.close(each, keepsKernels);
+    dropUser(each);
+    await secrets?.remove(each);
+  }
+  if (keepsKernels) return;
+  for (const each of names) accounts?.forget(each);
+  await whenReady();
+  const kernels = names.flatMap((each) => admin.kernelsOf(each));
+  await Promise.all(kernels.map((kernel) => service.remove(kernel)));
+  for (const each of names) await admin.endDetached(each);
+}
+
+/**
+ * Removes a user and frees the name. Unless `keepsFiles`, its next owner inherits nothing.
+ * @throws NbosError user-unknown, change-refused while the user's directory has files
+ */
+export async function releaseName(
+  parts: DepartureParts,
+  name: string,
+  keepsFiles: boolean,
+): Promise<void> {
+  const { admin, users, files, secrets } = parts;
+  if (users.known(name) === undefined)
+    throw new NbosError('user-unknown', `${name} is no user, and no removed user either`);
+  const hasFiles = keepsFiles ? false : await files.hasOwnFiles(name);
+  if (hasFiles !== false)
+    throw new NbosError(
+      'change-refused',
+      hasFiles
+        ? `the directory of ${name} has files, which the next owner of the name would get`
+        : `the gateway cannot check that the directory of ${name} is empty`,
+      'Move that directory away first, or add --keep-files to pass it on as it is.',
+    );
+  await endAll(parts, name, false);
+  secrets?.names.forget(name);
+  if (!keepsFiles) {
+    admin.deleteRetained(name);
+    const limits = { kernels: null, gpus: null, gpuHours: null, stateMb: null };
+    admin.setQuota(name, { ...limits, weight: null, priority: null });
+  }
+  await users.release(name);
+}
+
+/**
+ * Refuses a token for a removed user's name while that user's kernels, secrets or files may remain:
+ * the gateway cannot tell whether the token is for the same person.
+ * @throws NbosError user-exists
+ */
+export async function refuseInheritance(parts: DepartureParts, name: string): Promise<void> {
+  const { admin, users, files, secrets, whenReady } = parts;
+  if (!users.hasLeft(name)) return;
+  await whenReady();
+  const kernels = admin.kernelsOf(name).length + admin.retainedOf(name).length;
+  const hasSecrets = (secrets?.list(name).length ?? 0) > 0;
+  if (kernels === 0 && !hasSecrets && (await files.hasOwnFiles(name)) === false) return;
+  throw new NbosError(
+    'user-exists',
+    `${name} was removed, and may have left files or variables`,
+    `For another person, run nbos token release ${name} first. For the same, add --keep-files there.`,
+  );
+}

@@ -1,0 +1,76 @@
+import { z } from 'zod';
+import { NbosError } from '../../core/errors.ts';
+
+/**
+ * What the gateway remembers about users apart from their tokens. It outlives a user's removal,
+ * because names and email addresses are given to other people in time.
+ */
+
+/** A person's stable id at an identity provider. Some providers issue ids per client. */
+const SUBJECT = z.object({ issuer: z.string(), client: z.string(), id: z.string() });
+export type Subject = z.infer<typeof SUBJECT>;
+
+export const KNOWN_USER = z.object({
+  name: z.string(),
+  /** The provider accounts that have logged in as this user. */
+  logins: z.array(SUBJECT),
+  /** No login is accepted while this is set. With `keptKernels`, a token was being replaced. */
+  removed: z.object({ at: z.string(), keptKernels: z.boolean() }).optional(),
+});
+export type KnownUser = z.infer<typeof KNOWN_USER>;
+
+/** The list with one user added or changed. */
+export function withUser(
+  people: readonly KnownUser[],
+  name: string,
+  change: (user: KnownUser) => KnownUser,
+): KnownUser[] {
+  const known = people.find((each) => each.name === name);
+  return [...people.filter((each) => each !== known), change(known ?? { name, logins: [] })];
+}
+
+/**
+ * The list after a login as `user`.
+ * @throws NbosError request-invalid if the user was removed, or the name is another account's
+ */
+export function withLogin(
+  people: readonly KnownUser[],
+  user: string,
+  subject: Subject | undefined,
+): KnownUser[] {
+  const isOfProvider = ({ issuer, client }: Subject): boolean =>
+    issuer === subject?.issuer && client === subject.client;
+  const isThisAccount = (login: Subject): boolean =>
+    isOfProvider(login) && login.id === subject?.id;
+  // A removed person must not come back under a new address either.
+  const gone = people.find(
+    ({ name, logins, removed }) => removed && (name === user || logins.some(isThisAccount)),
+  );
+  if (gone?.removed !== undefined)
+    throw refused(`${gone.name} was removed on ${gone.removed.at.slice(0, 10)}`, gone.name);
+  return withUser(people, user, (known) => {
+    if (subject === undefined) return known;
+    const earlier = known.logins.filter(isOfProvider);
+    if (earlier.some(isThisAccount)) return known;
+    if (earlier.length > 0)
+      throw refused(`the name ${user} belongs to another account of this provider`, user);
+    return { ...known, logins: [...known.logins, subject] };
+  });
+}
+
+function refused(message: string, user: string): NbosError {
+  const hint = `An administrator can open the name again: nbos token release ${user}`;
+  return new NbosError('request-invalid', message, hint);
+}
+
+/** The list in which `from` has become part of `to`. The user stays removed only if both were. */
+export function withMerged(people: readonly KnownUser[], from: string, to: string): KnownUser[] {
+  const other = people.find(({ name }) => name === from);
+  if (other === undefined) return [...people];
+  const rest = people.filter((each) => each !== other);
+  return withUser(rest, to, ({ logins, removed }) => ({
+    name: to,
+    logins: [...logins, ...other.logins],
+    removed: other.removed && removed,
+  }));
+}

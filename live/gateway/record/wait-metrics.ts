@@ -1,0 +1,27 @@
+import type { Registry } from 'prom-client';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { collectedBy } from './collected.ts';
+
+const REASONS = ['earlier-cell', 'no-majority', 'start-failed', 'starting', 'scheduler'] as const;
+type Reason = (typeof REASONS)[number];
+
+/** Counts every cell that has not started, whatever it waits for. */
+export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): void {
+  const metric = ['nbos_cells_pending', 'Cells that have not started, by reason'] as const;
+  collectedBy(registry, 'reason', metric, () => [
+    ...REASONS.map((reason) => [reason, 0] as const),
+    ...[...kernels].flatMap((kernel) =>
+      kernel.waiting().map((_, at) => [reasonOf(kernel, at), 1] as const),
+    ),
+  ]);
+}
+
+/** `at`: the cell's position among the kernel's waiting cells. */
+function reasonOf(kernel: LiveKernel, at: number): Reason {
+  if (at > 0 || kernel.running !== undefined) return 'earlier-cell';
+  if (kernel.lostQuorum) return 'no-majority';
+  if (kernel.front() !== undefined) return 'scheduler';
+  if (kernel.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
+  // A visiting kernel gets a process only after the scheduler has placed its cell.
+  return kernel.visits ? 'scheduler' : 'starting';
+}

@@ -1,0 +1,91 @@
+import type { Delta } from './entries.ts';
+
+/** A pin is a reason to keep a kernel's process: a new process would lack something. */
+
+const PIN_KINDS = [
+  /** Another process could not load a variable, or its copy differs from the original. */
+  'unverified',
+  /** The helper could not record what a cell changed. */
+  'unrecorded',
+  /** Saving the GPU state of the last cells was postponed. The agent can save it on demand. */
+  'lag',
+  /** Threads, child processes or callbacks are running. */
+  'activity',
+  /** An open widget has callbacks in this process. */
+  'widget',
+  /** A variable cannot be saved. */
+  'value',
+  /** A tensor is saved without its autograd graph. */
+  'graph',
+] as const;
+
+export type PinKind = (typeof PIN_KINDS)[number];
+
+export interface Pin {
+  readonly kind: PinKind;
+  /** Text for users. Code must use `kind`. */
+  readonly reason: string;
+}
+
+/** Pins as stored and sent. Release 0.2 reads only `pinned`, so the kinds are a parallel array. */
+export interface PinFields {
+  readonly pinned: readonly string[];
+  readonly pinKinds?: readonly string[] | undefined;
+}
+
+type Held = PinFields & Pick<Delta, 'unreplicated'>;
+
+export function pinsOf({ pinned, pinKinds }: PinFields): Pin[] {
+  return pinned.map((reason, at) => {
+    const given = pinKinds?.[at] ?? kindOfOldPin(reason);
+    return { kind: PIN_KINDS.find((kind) => kind === given) ?? 'value', reason };
+  });
+}
+
+export function pinFieldsOf(pins: readonly Pin[]): PinFields {
+  const pinned = pins.map(({ reason }) => reason);
+  return pins.length === 0 ? { pinned } : { pinned, pinKinds: pins.map(({ kind }) => kind) };
+}
+
+/** Picks the pins out of a larger object. */
+export function pinFields({ pinned, pinKinds = [] }: PinFields): PinFields {
+  return pinKinds.length === 0 ? { pinned } : { pinned, pinKinds };
+}
+
+const LAG_PREFIX = 'the saved state lags: ';
+
+/** Logs and agents of 0.2 give no kinds, only these wordings. */
+function kindOfOldPin(reason: string): PinKind {
+  if (reason.startsWith(LAG_PREFIX)) return 'lag';
+  if (reason.startsWith('what the last cell changed could not be read')) return 'unrecorded';
+  return /^[^:]+: graph of a tensor[^;]*$/.test(reason) ? 'graph' : 'value';
+}
+
+/** The reason of the first pin of that kind, or ''. */
+export function pinReason(state: PinFields, wanted: PinKind): string {
+  return pinsOf(state).find(({ kind }) => kind === wanted)?.reason ?? '';
+}
+
+/** The cells whose changes are not saved yet, such as "cells 5 to 7", or ''. */
+export function lagOf(state: PinFields): string {
+  return pinReason(state, 'lag').replace(LAG_PREFIX, '');
+}
+
+/** Describes the first thing that would be lost if the process ended, or returns ''. */
+export function heldBy(state: Held): string {
+  const held = state.unreplicated.find(({ isGone }) => !isGone);
+  return (
+    pinsOf(state).find(({ kind }) => kind !== 'lag')?.reason ??
+    (held === undefined ? '' : `${held.name}: ${held.reason}`)
+  );
+}
+
+/** Whether nothing but autograd graphs would be lost with a kernel's process. */
+export function holdsOnlyGraphs(state: Held): boolean {
+  return (
+    pinsOf(state).every(({ kind }) => kind === 'graph') &&
+    state.unreplicated.every(
+      ({ name, reason, isGone }) => isGone || state.pinned.includes(`${name}: ${reason}`),
+    )
+  );
+}

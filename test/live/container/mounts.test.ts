@@ -1,0 +1,124 @@
+import { execFileSync } from 'node:child_process';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { datasetMountsOf } from '../../../live/agent/container/dataset-mounts.ts';
+import { workspaceMountOf, writerOf } from '../../../live/agent/container/workspace-mount.ts';
+import { testWithPart } from '../../skip.ts';
+import { eventually } from '../wire/eventually.ts';
+
+const MS = 60_000;
+const missingRoot = process.getuid?.() === 0 ? '' : 'directories of several owners need root';
+const top = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-mounts-')));
+const workspace = join(top, 'work');
+test.after(() => rmSync(top, { recursive: true }));
+
+function folder(name: string, uid = 0, mode = 0o755): string {
+  const path = join(top, name);
+  mkdirSync(path, { recursive: true });
+  chownSync(path, uid, uid);
+  chmodSync(path, mode);
+  return path;
+}
+
+function link(name: string, target: string): string {
+  symlinkSync(target, join(top, name));
+  return join(top, name);
+}
+
+/** What the engine is told to mount for the last path, or the refusal. The others are writable. */
+async function outcome(paths: readonly string[], ms = MS): Promise<string> {
+  const all = paths.map((path, at) => ({ name: `d${at}`, path, writable: at < paths.length - 1 }));
+  return datasetMountsOf(all, { workspace, hidden: [join(top, 'keys')] }, ms).then(
+    (mounts) => mounts.at(-1)!.Source,
+    (error: Error) => error.message,
+  );
+}
+
+testWithPart(test, missingRoot, 'a data set that users can redirect is refused', async () => {
+  folder('work');
+  folder('work/shared', 1000);
+  folder('work/open', 0, 0o775);
+  folder('steward', 1001);
+  const cache = folder('cache', 1000);
+  const cases: [paths: string[], through: string][] = [
+    [[folder('work/shared/set')], 'work/shared/set'],
+    [[folder('work/shared/deep/set')], 'work/shared/deep'],
+    [[join(top, 'work/shared/not-yet')], 'work/shared/not-yet'],
+    [[link('work/shared/up', '..')], 'work/shared/up'],
+    [[folder('work/open/set')], 'work/open/set'],
+    [[link('alias', 'work/shared/set')], 'work/shared/set'],
+    [[link('steward/latest', workspace)], 'steward/latest'],
+    [[cache, folder('cache/models')], 'cache/models'],
+  ];
+  for (const [paths, through] of cases)
+    assert.match(await outcome(paths), `through ${join(top, through)}, which users can replace`);
+  assert.match(await outcome([link('to-keys', folder('keys'))]), /keeps secrets/);
+  assert.match(await outcome([link('circle', 'circle')]), /more than 40 links/);
+});
+
+testWithPart(test, missingRoot, 'other data sets are mounted by their real paths', async () => {
+  for (const path of [folder('steward/set', 1001), folder('work/sets/a', 1000), `${top}/missing`])
+    assert.is(await outcome([path]), path);
+  assert.is(await outcome([`${link('sets', 'steward')}/set`]), join(top, 'steward/set'));
+});
+
+testWithPart(test, missingRoot, 'a silent path fails its users, and is asked once', async () => {
+  // Stands in for a file server: `stat` of its paths blocks until the test writes to the pipe.
+  const [bin, pipe, calls] = [folder('bin'), join(top, 'pipe'), join(top, 'calls')];
+  execFileSync('mkfifo', [pipe]);
+  writeFileSync(calls, '');
+  const { PATH } = process.env;
+  const blocks = `case "$*" in *silent*) echo >>${calls}; read _ <${pipe};; esac`;
+  writeFileSync(join(bin, 'stat'), `#!/bin/sh\n${blocks}\nPATH='${PATH}' exec stat "$@"\n`, {
+    mode: 0o755,
+  });
+  const [silent, other] = [folder('work/silent'), folder('other')];
+  const host = { workspace, workspaceMount: '', system: 's' };
+  const home = (): Promise<string> =>
+    workspaceMountOf(host, [silent], 1_000).then(
+      ([mount]) => mount!.Source,
+      (error: Error) => error.message,
+    );
+  process.env['PATH'] = `${bin}:${PATH}`;
+  try {
+    const many = await Promise.all(Array.from({ length: 8 }, home));
+    for (const said of [...many, await home()]) assert.match(said, `${silent} did not answer`);
+    assert.is(await outcome([other]), other);
+    await eventually(() => readFileSync(calls, 'utf8') !== '');
+    assert.is(readFileSync(calls, 'utf8'), '\n');
+    assert.match(await outcome([silent], 100), `${silent} did not answer`);
+  } finally {
+    process.env['PATH'] = PATH;
+    // Opened for reading too, so that this never blocks.
+    writeFileSync(pipe, '\n\n', { flag: 'r+' });
+  }
+  let said = '';
+  await eventually(() => {
+    void home().then((now) => (said = now));
+    return said === silent;
+  });
+});
+
+testWithPart(test, missingRoot, "kernels run as the gateway's user in its folders", async () => {
+  const [usual, gateway] = [1000, 998].map((uid) => ({ uid, gid: uid }));
+  const writer = (path: string) => writerOf(path, usual!, gateway, MS);
+  assert.equal(await writer(folder('work/ann', 998)), gateway);
+  assert.equal(await writer(folder('work/bob', 1000)), usual);
+  assert.equal(await writer(folder('work/eve', 1005)), usual);
+  assert.equal(await writer(folder('work/joe', 998, 0o775)), usual);
+});
+
+test.run();

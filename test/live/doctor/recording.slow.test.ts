@@ -1,0 +1,49 @@
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { Finding } from '../../../live/doctor/finding.ts';
+import { testWithPart } from '../../skip.ts';
+import { runNbos } from '../commands/run-nbos.ts';
+import { MISSING_PYTHON, PYTHON } from '../kernel/kernel-kit.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
+test.after(() => rmSync(folder, { recursive: true, force: true }));
+
+/** The settings of an environment whose kernels run this code when they start. */
+function startingWith(code: string) {
+  const home = mkdtempSync(join(folder, 'ipython-'));
+  const startup = join(home, 'profile_default', 'startup');
+  mkdirSync(startup, { recursive: true });
+  writeFileSync(join(startup, 'site.py'), code);
+  return { python: PYTHON.path, env: { IPYTHONDIR: home } };
+}
+
+testWithPart(test, MISSING_PYTHON, 'the doctor fails for kernels that cannot record', async () => {
+  const [data, workspace] = [join(folder, 'data'), join(folder, 'workspace')];
+  for (const each of [data, workspace]) mkdirSync(each);
+  const environments = {
+    full: startingWith(
+      'import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))',
+    ),
+    broken: startingWith('import sys; sys.modules["pickle"] = None'),
+  };
+  const site = join(folder, 'site.json');
+  writeFileSync(site, JSON.stringify({ workspace, environments }));
+  const words = ['doctor', '--json', '--config', site, '--data', data, '--python', PYTHON.path];
+  const { status, stdout } = await runNbos(words, process.env);
+  const findings = (JSON.parse(stdout) as Finding[]).filter(({ check }) => check === 'recording');
+  assert.equal(
+    findings.map(({ level }) => level),
+    ['ok', 'problem', 'problem'],
+    stdout,
+  );
+  assert.match(findings[1]!.found, /^full: a kernel cannot record .*File too large/);
+  assert.match(findings[2]!.found, /^broken: a kernel cannot record variables: .*pickle/);
+  assert.match(findings[2]!.todo, data);
+  assert.is(status, 1);
+  assert.equal([readdirSync(data), readdirSync(workspace)], [[], []]);
+});
+
+test.run();

@@ -1,0 +1,48 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { startTime } from '../../../live/agent/kernel/os-process.ts';
+import { testWithPart } from '../../skip.ts';
+import { NotebookClient } from './notebook-client.ts';
+import { missingKernel } from './parts.ts';
+import { PATIENT, System } from './system.ts';
+
+const DAEMON = `import subprocess
+print(int(subprocess.check_output('setsid sleep 600 >/dev/null 2>&1 & echo $!', shell=True)))`;
+const missing = missingKernel || (process.platform === 'linux' ? '' : 'there is no /proc');
+
+testWithPart(test, missing, 'a daemon outlives its kernel, and ends with its user', async () => {
+  const system = await System.up(['--hosts', '1', '--replicas', '1', '--trust-users', ...PATIENT]);
+  const runs = async (pid: number): Promise<boolean> => (await startTime(pid)) !== '';
+  const daemons: number[] = [];
+  try {
+    for (const name of ['ann', 'bob']) {
+      const body = JSON.stringify({ name });
+      const { token } = await system.json<{ token: string }>('/nbos/tokens', {
+        method: 'POST',
+        body,
+      });
+      const headers = { authorization: `token ${token}` };
+      const made = await fetch(`${system.url}/api/kernels`, {
+        method: 'POST',
+        headers,
+        body: '{}',
+      });
+      const { id } = (await made.json()) as { id: string };
+      const client = await NotebookClient.open(system.url, token, id);
+      daemons.push(Number.parseInt((await client.run(DAEMON)).text, 10));
+      client.close(true);
+      const { pid } = (await system.kernel(id)).replicas[0]!;
+      await system.json(`/api/kernels/${id}/restart`, { method: 'POST' });
+      await system.until('its process has ended', async () => !(await runs(pid)));
+    }
+    assert.equal(await Promise.all(daemons.map(runs)), [true, true]);
+    await system.json('/nbos/tokens/ann', { method: 'DELETE' });
+    await system.until("ann's daemon has ended", async () => !(await runs(daemons[0]!)));
+    assert.ok(await runs(daemons[1]!));
+  } finally {
+    for (const pid of daemons) if (await runs(pid)) system.kill(pid);
+    assert.equal(await system.stop(), []);
+  }
+});
+
+test.run();

@@ -1,0 +1,44 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { heldBy, holdsOnlyGraphs, lagOf, pinsOf } from '../../../live/log/pins.ts';
+import { savingStatus } from '../../../live/saving-status.ts';
+import type { StateReport } from '../../../live/wire/messages.ts';
+
+const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
+
+test('the kind decides, whatever the reason says', () => {
+  const state = { pinned: ['the saved state lags: a file'], pinKinds: ['value'], unreplicated: [] };
+  assert.equal([lagOf(state), heldBy(state)], ['', state.pinned[0]]);
+  assert.ok(holdsOnlyGraphs({ ...state, pinKinds: ['graph'] }));
+  assert.is(pinsOf({ ...state, pinKinds: ['of a later release'] })[0]!.kind, 'value');
+});
+
+test('pins that release 0.2 wrote get their kinds', () => {
+  const pinned = [
+    'the saved state lags: cells 5 to 7',
+    'what the last cell changed could not be read: no helper',
+    `loss: ${GRAPH}`,
+    `both: ${GRAPH}; open file`,
+  ];
+  const kinds = pinsOf({ pinned }).map(({ kind }) => kind);
+  assert.equal(kinds, ['lag', 'unrecorded', 'graph', 'value']);
+  assert.is(lagOf({ pinned }), 'cells 5 to 7');
+});
+
+test('only verified variables count as saved, and the worst state wins', () => {
+  const stateOf = (fields: Partial<StateReport>, language = 'python') =>
+    savingStatus(language, { unreplicated: [], pinned: [], stateBytes: 1, ...fields }).state;
+  const pinnedBy = (...pinKinds: string[]) =>
+    stateOf({ pinned: pinKinds, pinKinds, verification: 'passed' });
+  assert.is(pinnedBy(), 'saved');
+  assert.is(stateOf({ verification: 'pending' }), 'verifying');
+  assert.is(stateOf({ verification: 'skipped' }), 'unverified');
+  assert.is(stateOf({}), 'unverified');
+  assert.is(stateOf({}, 'R'), 'unsupported');
+  assert.is(pinnedBy('lag'), 'lagging');
+  assert.is(pinnedBy('lag', 'activity'), 'pinned');
+  assert.is(pinnedBy('activity', 'unverified'), 'failed');
+  assert.is(pinnedBy('unverified', 'unrecorded'), 'not-saved');
+});
+
+test.run();

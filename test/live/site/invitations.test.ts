@@ -1,0 +1,80 @@
+import { X509Certificate } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
+import { Enrolment } from '../../../live/gateway/hosts/enrolment.ts';
+import { invitationSecret, pinOf } from '../../../live/wire/invitation.ts';
+import { InvitationList } from '../../../live/wire/invitation-list.ts';
+import { AllowList, newKeyPair, revoke } from '../../../live/wire/keys.ts';
+import { testWithPart } from '../../skip.ts';
+import { served } from '../gateway/http-server.ts';
+import { errorOf } from '../wire/eventually.ts';
+import { NO_OPENSSL, writeCertificate } from './kit.ts';
+
+const top = mkdtempSync(join(tmpdir(), 'nbos-invitations-'));
+test.after(() => rmSync(top, { recursive: true }));
+
+function gatewayIn(name: string) {
+  const [keysFolder, keys] = [join(top, name), newKeyPair()];
+  const [allowed, list] = [new AllowList(keysFolder), new InvitationList(keysFolder)];
+  const log = pino({ level: 'silent' });
+  const enrolment = new Enrolment({ keysFolder, keys, allowed, most: 9, site: () => ({}), log });
+  const invite = async (hours: number) => {
+    const endsAt = Date.now() + hours * 3_600_000;
+    const secret = invitationSecret(keys, endsAt);
+    return { secret, id: await list.add(secret, endsAt) };
+  };
+  return { keysFolder, enrolment, list, invite };
+}
+
+function certificateIn(name: string) {
+  mkdirSync(join(top, name));
+  writeCertificate(join(top, name), '127.0.0.1');
+  const read = (file: string): string => readFileSync(join(top, name, file), 'utf8');
+  return { cert: read('cert.pem'), key: read('key.pem') };
+}
+
+test('an invitation can be withdrawn, and brings no revoked host back', async () => {
+  const { keysFolder, enrolment, list, invite } = gatewayIn('listing');
+  const joins = (host: string, { secret }: { secret: string }, key = newKeyPair().publicKey) =>
+    enrolment.answer({ host, key, secret });
+  const [first, second] = [await invite(1), await invite(2), await invite(-1)];
+  assert.equal((await list.valid()).map(({ id }) => id).sort(), [first.id, second.id].sort());
+  const { publicKey } = newKeyPair();
+  const { ticket } = await joins('h1', first, publicKey);
+  await list.withdraw(first.id);
+  assert.match((await errorOf(joins('h2', first))).message, /was withdrawn/);
+  assert.is((await errorOf(list.withdraw('../allowed/h1'))).code, 'usage');
+  await joins('h1', { secret: ticket }, publicKey);
+
+  await joins('h2', second);
+  await revoke(keysFolder, 'h2');
+  for (const id of ['h2', 'renamed'])
+    assert.match((await errorOf(joins(id, second))).message, /revocation of a host/);
+  await joins('h2', await invite(3));
+});
+
+testWithPart(test, NO_OPENSSL, "a host follows its gateway's new certificate only", async () => {
+  const [old, renewed] = [certificateIn('old'), certificateIn('renewed')];
+  const { enrolment, invite } = gatewayIn('renewing');
+  const http = await served({ tls: old, enrolment });
+  const other = await served({ tls: renewed, enrolment: gatewayIn('other').enrolment });
+  try {
+    const key = newKeyPair().publicKey;
+    const first = { url: http.server.url, pin: pinOf(new X509Certificate(old.cert)) };
+    const { ticket } = await askToJoin({ ...first, ...(await invite(1)) }, 'h1', key);
+    const way = { ...first, secret: ticket };
+    http.server.useCertificate(renewed);
+    assert.match((await errorOf(askToJoin(way, 'h1', key))).message, /does not trust/);
+    assert.is((await askToJoin(await withPresentPin(way, 'h1', key), 'h1', key)).ticket, ticket);
+    assert.is((await withPresentPin({ ...way, url: other.server.url }, 'h1', key)).pin, first.pin);
+  } finally {
+    await Promise.all([http.stop(), other.stop()]);
+  }
+});
+
+test.run();

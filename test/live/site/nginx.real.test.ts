@@ -1,0 +1,88 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import { request } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { freePort } from '../../../live/wire/free-port.ts';
+import { testWithPart } from '../../skip.ts';
+import { missingKernel } from '../e2e/parts.ts';
+import { PATIENT, System } from '../e2e/system.ts';
+import { runProgram } from '../stacks/python.ts';
+import { blocksOfManual, NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
+
+const NGINX = '/usr/sbin/nginx';
+const missingNginx = existsSync(NGINX) ? '' : 'nginx is not installed (Debian: nginx-light)';
+const LOCATION = blocksOfManual('Behind a proxy')[1]!;
+
+/** One process with all its files in `folder`. */
+function startNginx(folder: string, port: number, gateway: string) {
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
+  writeFileSync(
+    join(folder, 'nginx.conf'),
+    `daemon off; master_process off; pid nginx.pid; user root; events {}
+    http {
+      access_log off;
+      ${temporary.map((name) => `${name}_temp_path ${name};`).join(' ')}
+      server {
+        listen 127.0.0.1:${port} ssl; ssl_certificate cert.pem; ssl_certificate_key key.pem;
+        ${LOCATION.replace('http://127.0.0.1:8888', gateway)}
+      }
+    }`,
+  );
+  const words = ['-p', folder, '-c', 'nginx.conf', '-e', 'stderr'];
+  return spawn(NGINX, words, { stdio: ['ignore', 'ignore', 'inherit'] });
+}
+
+testWithPart(
+  test,
+  missingNginx || NO_OPENSSL || missingKernel,
+  "the manual's nginx configuration passes cells, large notebooks and the dashboard's cookie",
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nbos-nginx-'));
+    const workspace = join(folder, 'workspace');
+    mkdirSync(workspace);
+    writeCertificate(folder, '127.0.0.1');
+    const certificate = join(folder, 'cert.pem');
+    const port = await freePort();
+    const url = `https://127.0.0.1:${port}/notebooks`;
+    const system = await System.up([
+      ...['--hosts', '1', '--replicas', '1', '--workspace', workspace, ...PATIENT],
+      ...['--behind-proxy', '--url', url],
+    ]);
+    const nginx = startNginx(folder, port, new URL(system.url).origin);
+    const ask = async (method: string, path: string, body?: object): Promise<IncomingMessage> => {
+      const headers = path.includes('?token=')
+        ? { 'sec-fetch-mode': 'navigate' }
+        : { authorization: `token ${system.token}` };
+      const asked = request(url + path, { method, headers, ca: readFileSync(certificate) });
+      const [response] = await once(asked.end(JSON.stringify(body)), 'response');
+      return response.resume();
+    };
+    try {
+      await system.until('nginx serves', async () => (await ask('GET', '/api')).statusCode === 200);
+      const env = { NODE_EXTRA_CA_CERTS: certificate, NBOS_URL: url, NBOS_TOKEN: system.token };
+      const cell = await runProgram(process.execPath, [RUN_CELL, 'print(6 * 7)'], { env });
+      assert.match(cell.output, / 42\n$/);
+
+      // As large as the gateway takes by default.
+      const data = Buffer.alloc(47 << 20, 'x');
+      const file = { type: 'file', format: 'base64', content: data.toString('base64') };
+      assert.is((await ask('PUT', '/api/contents/large.bin', file)).statusCode, 201);
+      assert.ok(readFileSync(join(workspace, 'large.bin')).equals(data));
+
+      const cookie = String((await ask('GET', `/?token=${system.token}`)).headers['set-cookie']);
+      assert.match(cookie, /; Path=\/notebooks/);
+      assert.match(cookie, /; Secure/);
+    } finally {
+      nginx.kill('SIGKILL');
+      assert.equal(await system.stop(), []);
+      rmSync(folder, { recursive: true, force: true });
+    }
+  },
+);
+
+test.run();
