@@ -19,6 +19,8 @@ interface KernelKeeper extends Keeper {
   readonly kernel: string;
   /** tensors and caches on all its cards, without the contexts */
   usedMb: number;
+  /** `cards` come from a poll, which cannot tell the kernel's process from its children. */
+  isObserved: boolean;
 }
 
 export type { WayOut };
@@ -237,10 +239,34 @@ export class HostGpus {
   }
 
   #residents(id: number): string[] {
-    const found: string[] = [];
-    for (const [kernel, { cards, isParked }] of this.#keepers)
-      if (!isParked && cards.includes(id)) found.push(kernel);
-    return found;
+    return [...this.#keepers.keys()].filter((kernel) => this.occupiedBy(kernel).includes(id));
+  }
+
+  /**
+   * The devices on which the kernel's process has memory. A parked process with a lease is about to
+   * be restored, so it already occupies all its devices, including those that it has not leased.
+   */
+  occupiedBy(kernel: string): readonly number[] {
+    const keeper = this.#keepers.get(kernel);
+    if (!keeper?.isParked) return keeper?.cards ?? [];
+    const leased = this.#leasedTo(kernel);
+    return leased.length === 0 ? [] : this.#target(keeper, leased);
+  }
+
+  /**
+   * The devices on which the kernel's processes may have memory that nobody has reported yet: a cell
+   * can start CUDA at any moment, and a restore may be under way.
+   */
+  possiblyUsedBy(kernel: string): number[] {
+    const latest = this.#had.get(kernel)?.latest ?? [];
+    return [...latest, ...(this.#keepers.get(kernel)?.cards ?? [])].filter((id) =>
+      [...this.#leasing(id), ...this.#residents(id)].every((each) => each === kernel),
+    );
+  }
+
+  #leasedTo(kernel: string): readonly number[] {
+    const isOwn = (each: Lease): boolean => each.kernel === kernel && each.devices.length > 0;
+    return [...this.#leases.values()].findLast(isOwn)?.devices ?? [];
   }
 
   #leasing(id: number): string[] {
@@ -379,10 +405,14 @@ export class HostGpus {
   }
 
   /** CUDA has started in the kernel's process with these devices visible. */
-  bind(kernel: string, devices: readonly number[]): void {
-    if (this.#keepers.has(kernel) || devices.length === 0) return;
+  bind(kernel: string, devices: readonly number[], isObserved = false): void {
+    if (devices.length === 0) return;
+    const known = this.#keepers.get(kernel);
+    if (known?.isObserved && !isObserved) Object.assign(known, { cards: [...devices], isObserved });
+    if (known !== undefined) return;
     const facts = { isParked: false, usedMb: 0, keptMb: 0, canPark: false, canRestart: true };
-    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn: ++this.#turns });
+    const turn = ++this.#turns;
+    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, isObserved });
     this.describe(kernel, {});
   }
 
@@ -410,20 +440,28 @@ export class HostGpus {
     this.#note(kernel, { process: 'restored' });
   }
 
+  /** A child process had bound the kernel to devices, and has left them. */
+  vacated(kernel: string): void {
+    this.#keepers.delete(kernel);
+    this.#wanted.delete(kernel);
+  }
+
   /** The kernel's process has ended, and its memory is free. Leases stay as they are. */
   unbind(kernel: string): void {
     this.#keepers.delete(kernel);
     this.#had.delete(kernel);
+    // The lease belongs to the cell, so the next process may use its devices.
+    this.#remember(kernel, this.#leasedTo(kernel));
     if (this.#gaveWay(kernel, 'restarts')) this.#note(kernel, { process: 'rebuilt' });
   }
 
   /** Forgets a kernel that has left this host, including its leases. */
   forget(kernel: string): void {
+    for (const [key, lease] of this.#leases) if (lease.kernel === kernel) this.#leases.delete(key);
     this.unbind(kernel);
     this.withdraw(kernel);
     this.#work.delete(kernel);
     this.#suspended.delete(kernel);
-    for (const [key, lease] of this.#leases) if (lease.kernel === kernel) this.#leases.delete(key);
   }
 
   /**
@@ -436,7 +474,11 @@ export class HostGpus {
     const never = used.filter((id) => had?.all.has(id) !== true);
     const fair = used.filter((id) => !never.includes(id));
     const latest = had?.latest ?? [];
-    this.bind(kernel, fair.every((id) => latest.includes(id)) && fair.length > 0 ? latest : fair);
+    const isLatest = fair.length > 0 && fair.every((id) => latest.includes(id));
+    this.bind(kernel, isLatest ? latest : fair, true);
+    const keeper = this.#keepers.get(kernel);
+    // A child process may still be on a device of an earlier lease.
+    if (keeper?.isParked === false) keeper.cards = [...new Set([...keeper.cards, ...fair])];
     const holders = this.holders();
     const lost = (id: number): boolean =>
       holders[id] !== undefined && !this.#leasing(id).includes(kernel);

@@ -53,6 +53,8 @@ export interface KernelDevices {
   dropWish(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
+  /** For a process without CUDA: frees its GPUs if a poll has found no child process on them. */
+  vacate(): void;
   /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
   unbind(ended?: Promise<unknown>): void;
   /** Call on each tick with the kernel's pid, or 0. Returns each DeviceClaim once. */
@@ -80,6 +82,10 @@ export class DeviceGuard {
   readonly #visits = new Set<{ kernel: string; ids: readonly number[] }>();
   /** Counts parkings and suspensions, so that a poll that overlapped one is discarded as stale. */
   #changes = 0;
+  /** Leases that ended during the current poll, whose answer may still show their use. */
+  #released: { kernel: string; ids: readonly number[] }[] | undefined;
+  /** Kernels that a poll after their last lease found on no GPU. */
+  readonly #unused = new Set<string>();
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
@@ -124,8 +130,12 @@ export class DeviceGuard {
     };
     const unbind = (ended?: Promise<unknown>): void => {
       this.#freed.expect(resident(), ended);
+      this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
       gpus.unbind(kernel);
       this.#claims.delete(kernel);
+      // A poll that is under way describes the old process, and must not count against the next.
+      this.#pids.delete(kernel);
+      this.#unused.delete(kernel);
     };
     return {
       copyMb: this.#copyMb,
@@ -139,13 +149,16 @@ export class DeviceGuard {
       pairs: (ids) => this.#pairs(gpus.keptBy(kernel)?.cards ?? [], ids),
       fits: (ids) => {
         const { keptMb = 0, cards = ids } = gpus.keptBy(kernel) ?? {};
-        return this.#freed.hasRoom(ids, keptMb / cards.length);
+        return this.#freed.hasRoom(cards.length > ids.length ? cards : ids, keptMb / cards.length);
       },
       release: (cell) => {
         this.#idleSince.delete(kernel);
         this.#memory.delete(kernel);
         gpus.withdraw(kernel);
-        this.#close(kernel, gpus.release(kernel, cell));
+        const ids = gpus.release(kernel, cell);
+        if (ids.length > 0) this.#unused.delete(kernel);
+        this.#released?.push({ kernel, ids });
+        this.#close(kernel, ids);
       },
       roomToSuspendMb: (cell) => gpus.roomToSuspendMb(kernel, cell),
       suspend: (cell, usedMb) => {
@@ -178,6 +191,9 @@ export class DeviceGuard {
         this.#changes++;
       },
       restored: (ids) => gpus.restored(kernel, ids),
+      vacate: () => {
+        if (this.#unused.has(kernel)) gpus.vacated(kernel);
+      },
       unbind,
       watch: (pid, now) => this.#watch(kernel, pid, now),
       idleMs: () => {
@@ -252,7 +268,8 @@ export class DeviceGuard {
     const holders = this.gpus.holders();
     const isAlone = (id: number): boolean => holders[id] === kernel;
     const { state = 'parked', keptMb = 0 } = this.gpus.keptBy(kernel) ?? {};
-    await this.#freed.wait(ids, isAlone, state === 'parked' ? 0 : keptMb);
+    const needed = new Set([...ids, ...this.gpus.occupiedBy(kernel)]);
+    await this.#freed.wait([...needed], isAlone, state === 'parked' ? 0 : keptMb);
     await this.#access?.lease({ id: kernel, pid }, ids);
   }
 
@@ -278,8 +295,6 @@ export class DeviceGuard {
     this.gpus.forget(kernel);
     this.#denied.delete(kernel);
     this.#memory.delete(kernel);
-    this.#claims.delete(kernel);
-    this.#pids.delete(kernel);
   }
 
   /** Called on every replica's tick. Starts a poll when one is due and none is running. */
@@ -327,13 +342,20 @@ export class DeviceGuard {
     if (users.length === 0) return;
     if (this.gpus.holders().some((kernel) => kernel !== undefined)) await this.#lookAtWork();
     const changes = this.#changes;
-    const used = await this.#access?.usedBy(users);
+    const released: { kernel: string; ids: readonly number[] }[] = [];
+    this.#released = released;
+    const used = await this.#access?.usedBy(users).finally(() => {
+      this.#released = undefined;
+    });
     if (changes !== this.#changes) return;
     for (const [index, { id, pid }] of users.entries()) {
-      const ids = used?.[index] ?? [];
       // The paused workers of a suspended cell still have the device files that they inherited.
-      if (ids.length > 0 && this.#pids.get(id) === pid && !this.gpus.isSuspended(id))
-        this.#judge(id, ids);
+      if (this.#pids.get(id) !== pid || this.gpus.isSuspended(id)) continue;
+      const stale = released.flatMap(({ kernel, ids }) => (kernel === id ? ids : []));
+      const ids = (used?.[index] ?? []).filter((each) => !stale.includes(each));
+      if (ids.length > 0) this.#judge(id, ids);
+      if (ids.length + stale.length > 0) this.#unused.delete(id);
+      else this.#unused.add(id);
     }
   }
 

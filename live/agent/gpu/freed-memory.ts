@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
+import { isOverWithin } from '../../within.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { GpuAccess } from './access.ts';
 
@@ -13,6 +14,8 @@ export class FreedMemory {
   readonly #limits: Limits;
   /** by device: resolves when the process that was on it has ended or is parked */
   readonly #leaving = new Map<number, Promise<unknown>>();
+  /** by device: resolves when the processes that may have used it have ended */
+  readonly #exits = new Map<number, Promise<unknown>>();
   /** Lowest memory use seen on each device: the baseline of a display or the driver itself. */
   readonly #emptyMb: number[] = [];
   #first: Promise<unknown> | undefined;
@@ -27,6 +30,16 @@ export class FreedMemory {
       this.#leaving.set(id, Promise.allSettled([this.#leaving.get(id), ended]));
   }
 
+  /** For a process that may not have used the devices: leases wait for its exit, not for memory. */
+  expectExit(devices: readonly number[], ended?: Promise<unknown>): void {
+    for (const id of devices) {
+      const exit = Promise.allSettled([this.#exits.get(id), ended]).then(() => {
+        if (this.#exits.get(id) === exit) this.#exits.delete(id);
+      });
+      this.#exits.set(id, exit);
+    }
+  }
+
   /**
    * Waits until the devices are free. Checks memory only where the kernel `isAlone`, allowing for
    * its `ownMb`.
@@ -38,9 +51,11 @@ export class FreedMemory {
     const { gpuFreeMs, gpuContextMb } = this.#limits;
     const until = performance.now() + gpuFreeMs;
     for (const id of devices) {
+      const exit = this.#exits.get(id);
+      if (exit !== undefined && !(await isOverWithin(exit, gpuFreeMs))) this.#exits.delete(id);
       const leaving = this.#leaving.get(id);
       if (leaving === undefined) continue;
-      await Promise.race([leaving, sleep(gpuFreeMs, undefined, { ref: false })]);
+      await isOverWithin(leaving, gpuFreeMs);
       const excessMb = async (): Promise<number> =>
         ((await this.#read())[id] ?? 0) - (this.#emptyMb[id] ?? 0) - ownMb;
       let excess = isAlone(id) ? await excessMb() : 0;

@@ -93,6 +93,7 @@ export class CardKeeper {
     this.describe(blockedMs);
     if (blockedMs !== undefined || this.#work !== undefined || process.state !== 'ready') return;
     const { state, unsaved } = process.cuda;
+    if (state === 'off' || state === 'doubtful') devices.vacate();
     const isDue = now() >= Math.max(this.#idleSince + limits.saveIdleMs, this.#failedUntil);
     if (state === 'broken') this.replace('a CUDA error between cells made it unusable');
     else if (devices.wayOut() !== undefined) this.#begin(this.#giveWay());

@@ -192,8 +192,10 @@ export class CardLease {
     if (devices.open === undefined) return true;
     for (const until = now() + limits.devicesMs; !this.#isOver; ) {
       try {
-        await devices.open(process.pid, ids);
-        return true;
+        const { generation, pid, state } = process;
+        await devices.open(pid, ids);
+        const wasUp = state === 'ready' || state === 'behind';
+        if (wasUp && generation === process.generation) return true;
       } catch (error) {
         log.warn({ kernel, err: error }, 'devices were not opened');
       }

@@ -37,6 +37,8 @@ export type ProcessEvent =
   | { type: 'saved'; delta: Delta }
   /** The process is usable for the first time since its start. */
   | { type: 'ready' }
+  /** The process is being killed; `ended` resolves when it is gone. */
+  | { type: 'discarded' }
   /** The process has died, and a replacement will be started. */
   | { type: 'died'; exit: string }
   /** Starting has failed `maxStarts` times in a row. Retries continue with backoff. */
@@ -90,7 +92,7 @@ export class KernelProcess {
   /** loads in a row that timed out */
   #timeouts = 0;
   #ending: Promise<void> = Promise.resolve();
-  #killed: Promise<void> | undefined;
+  #killed: Promise<void> = Promise.resolve();
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
   #lent: Lent | undefined;
@@ -297,10 +299,12 @@ export class KernelProcess {
   #discard(exit: string): ProcessEnded {
     const runtime = this.#life?.runtime;
     const ended = this.#leave(exit);
-    if (runtime !== undefined)
-      this.#killed = runtime
-        .stop(true)
-        .catch((error: unknown) => this.#warn(error, 'a kernel process did not end'));
+    const killed = runtime
+      ?.stop(true)
+      .catch((error: unknown) => this.#warn(error, 'a kernel process did not end'));
+    // An earlier process may still be exiting.
+    this.#killed = this.#killed.then(() => killed);
+    this.#of.tell({ type: 'discarded' });
     return ended;
   }
 

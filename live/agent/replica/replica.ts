@@ -158,6 +158,9 @@ export class KernelReplica implements Replica, GroupMachine {
         tell({ t: 'replica-ready', kernel, member, pid: this.#process.pid });
         this.#reporter.tellState();
         break;
+      case 'discarded':
+        this.#options.devices.unbind(this.#process.ended);
+        break;
       case 'died':
         tell({ t: 'process-died', kernel, member, exit: event.exit });
         break;

@@ -167,7 +167,10 @@ export class Suspension {
   async #restore(held: Held, ids?: readonly number[]): Promise<void> {
     const { process, devices, keeper } = this.#of;
     const { generation } = process;
-    const { state, reason } = await held.letGo(keeper.parkLimitMs);
+    const { state, reason } = await devices
+      // The driver reopens all GPUs of the process, including those that this cell has not leased.
+      .visit(process.pid, () => held.letGo(keeper.parkLimitMs), true)
+      .catch(({ message }: Error) => ({ state: 'failed', reason: message }));
     if (generation !== process.generation) return;
     if (state === 'failed') process.crash(`it could not be restored after a suspension: ${reason}`);
     else if (held.isParked && ids !== undefined) devices.restored(ids);

@@ -1,0 +1,190 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pino } from 'pino';
+import seedrandom from 'seedrandom';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
+import type { LogEntry } from '../../../live/log/entries.ts';
+import { FIRST_SEED, seedCount } from '../../seeds.ts';
+import { inVirtualTime } from '../../virtual-time.ts';
+import { decisionOf, nextEpoch, notices } from './driver.ts';
+import { FakeGpus, GPUS, GpuProcess } from './fake-gpus.ts';
+import { type Host, startOf, submitOf, World } from './world.ts';
+
+const SEEDS = seedCount(150);
+const KERNELS = ['a', 'b', 'c', 'd'];
+const CELLS = 8;
+const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'cuda;managed', 'cuda;assert'];
+const CRASH = 'signal 9';
+/** Virtual time after which a cell counts as never answered. */
+const LIMIT_MS = 400_000;
+/** The situations that the seeds have reached. */
+const seen = new Set<string>();
+
+/** One host with the real lease guard, and a scheduler that only counts free GPUs. */
+class Storm {
+  readonly history: string[] = [];
+  readonly random: () => number;
+  readonly machine: FakeGpus;
+  readonly guard: DeviceGuard;
+  readonly free = new Set(GPUS);
+
+  constructor(seed: number) {
+    this.random = seedrandom(String(seed));
+    this.machine = new FakeGpus(this.random, seen);
+    const limits = { parkedMb: this.pick([2_000, 100_000, 100_000]), gpuLookMs: 300 };
+    this.guard = new DeviceGuard(GPUS.length, this.machine, pino({ level: 'silent' }), limits);
+  }
+
+  pick<Item>(items: readonly Item[]): Item {
+    return items[Math.floor(this.random() * items.length)]!;
+  }
+
+  check(): void {
+    if (this.machine.violations.length > 0) throw new Error(this.machine.violations[0]);
+    for (const gpu of GPUS) {
+      const holders = new Set(this.guard.gpus.cellsOn(gpu).map(({ kernel }) => kernel));
+      assert.ok(holders.size <= 1, `GPU ${gpu} has two holders`);
+    }
+  }
+
+  async until(what: string, holds: () => boolean): Promise<void> {
+    for (this.check(); !holds(); this.check()) {
+      assert.ok(performance.now() < LIMIT_MS, `never: ${what}`);
+      await sleep(50);
+    }
+  }
+
+  async book(count: number): Promise<number[]> {
+    let booked: number[] = [];
+    await this.until('GPUs are free', () => {
+      booked = [...this.free].slice(0, count).sort();
+      return booked.length === count && booked.every((gpu) => this.free.delete(gpu));
+    });
+    return booked;
+  }
+}
+
+/** A kernel whose cells obey their leases, and are disturbed at random moments. */
+class Notebook {
+  readonly #storm: Storm;
+  readonly #name: string;
+  readonly #world = new World({ seed: 1, hosts: 1 });
+  readonly #host: Host = this.#world.hosts[0]!;
+  #attempt = 0;
+  #booked: number[] = [];
+  /** The value that `x` must have. */
+  #ended = 0;
+
+  constructor(storm: Storm, name: string) {
+    this.#storm = storm;
+    this.#name = name;
+    // All kernels and the guard share the clock of `inVirtualTime`.
+    Object.defineProperty(this.#world, 'now', { get: () => performance.now() });
+    this.#world.after = (ms, call) => void setTimeout(call, ms);
+    this.#world.onTold = (_, notice) => {
+      if (notice.t === 'process-died' && notice.exit !== CRASH)
+        storm.machine.violations.push(`${name} was killed: ${notice.exit}`);
+    };
+    this.#host.devices = storm.guard.devicesOf(name);
+    this.#host.makePython = (python) => {
+      this.#say(`starts process ${python.pid}`);
+      new GpuProcess(storm.machine, python);
+      return python;
+    };
+  }
+
+  #say(text: string): void {
+    this.#storm.history.push(`${performance.now()} ${this.#name} ${text}`);
+  }
+
+  async live(): Promise<void> {
+    const storm = this.#storm;
+    await this.#host.start();
+    const replica = this.#host.replica!;
+    for (let cell = 0; cell < CELLS; cell++) {
+      await sleep(storm.pick([1, 200, 3_000]));
+      const code = `x+=1;${storm.pick(WORDS)};sleep ${storm.pick([5, 500, 4_000])}`;
+      const gpus = storm.pick([0, 1, 1, 1, 2]);
+      while (!(await this.#try(cell, code, gpus))) await sleep(storm.random() * 1_000);
+      if (storm.random() < 0.05) await replica.rest(true);
+    }
+    replica.wake();
+    await storm.until('the process is ready', () => replica.position().process === 'ready');
+    assert.is(this.#host.python!.vars.get('x') ?? 0, this.#ended, 'a variable was lost');
+    this.#say('stops');
+    await replica.stop('purge');
+  }
+
+  /** False if the host yields the cell. */
+  async #try(cell: number, code: string, gpus: number): Promise<boolean> {
+    const [storm, world, replica] = [this.#storm, this.#world, this.#host.replica!];
+    const attempt = ++this.#attempt;
+    this.#booked = await storm.book(gpus);
+    this.#say(`runs ${code} on [${this.#booked}]`);
+    const start = { ...startOf(cell, attempt, nextEpoch(), 1), devices: this.#booked };
+    await replica.propose([submitOf(cell, code), start as LogEntry]);
+    let isReset = false;
+    const hasYielded = () => notices(world, 'yielded').at(-1)?.[1].attempt === attempt;
+    const isOver = () => isReset || hasYielded() || decisionOf(world, cell) !== undefined;
+    const suspended = gpus > 0 && storm.random() < 0.4 ? this.#suspend(isOver) : undefined;
+    const fault = storm.random();
+    if (fault < 0.2) {
+      await sleep(storm.random() * storm.pick([100, 3_000]));
+      this.#say(fault < 0.1 ? 'crashes' : fault < 0.15 ? 'is interrupted' : 'is restarted');
+      if (fault < 0.1) this.#host.python!.die(CRASH);
+      else if (fault < 0.15) await replica.interrupt();
+      else {
+        await replica.propose([{ v: 1, type: 'reset', epoch: nextEpoch() }]);
+        isReset = true;
+      }
+    }
+    await Promise.all([storm.until(`${this.#name} gets its answer`, isOver), suspended]);
+    this.#release();
+    const outcome = isReset ? 'reset' : (decisionOf(world, cell)?.type ?? 'yield');
+    this.#say(outcome);
+    seen.add(outcome);
+    this.#ended = isReset ? 0 : this.#ended + Number(outcome === 'end');
+    return outcome !== 'yield';
+  }
+
+  async #suspend(isOver: () => boolean): Promise<void> {
+    const [storm, replica, gpus] = [this.#storm, this.#host.replica!, this.#booked.length];
+    await sleep(storm.random() * 1_500);
+    this.#say('is asked to suspend');
+    const answer = await replica.suspend(this.#attempt, Number.MAX_SAFE_INTEGER);
+    this.#say(JSON.stringify(answer));
+    if ('refused' in answer) return;
+    this.#release();
+    await sleep(storm.random() * 5_000);
+    if (isOver()) return;
+    this.#booked = await storm.book(gpus);
+    this.#say('is asked to resume');
+    if ((await replica.resume(this.#attempt)).isResumed) seen.add('resumed');
+  }
+
+  #release(): void {
+    for (const gpu of this.#booked) this.#storm.free.add(gpu);
+    this.#booked = [];
+  }
+}
+
+test('kernels share two GPUs through parking, suspension, restarts and crashes', async () => {
+  const failures: string[] = [];
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
+    const storm = new Storm(seed);
+    await inVirtualTime(async () => {
+      await Promise.all(KERNELS.map((name) => new Notebook(storm, name).live()));
+      storm.check();
+      assert.equal([...storm.machine.processes.keys()], [], 'a process outlives its kernel');
+    }).catch(({ message }: Error) => {
+      if (SEEDS === 1) console.log(storm.history.join('\n'));
+      failures.push(`NBOS_SEED=${seed} npm test -- gpu-storm: ${message}`);
+    });
+  }
+  assert.is(failures.length, 0, failures.join('\n'));
+  const wanted = ['abort', 'parked', 'replaced under a lease', 'reset', 'restored', 'resumed'];
+  if (SEEDS > 1) for (const each of wanted) assert.ok(seen.has(each), `no seed reaches: ${each}`);
+});
+
+test.run();
