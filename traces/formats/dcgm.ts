@@ -4,85 +4,199 @@ import { NameList } from '../native/interning.ts';
 import { type Json, memberAt } from '../tables/json.ts';
 import { streamJsonLists } from '../tables/json-stream.ts';
 import { badMember, MS_PER_S } from './fields.ts';
+import { migShare, noteGpuName } from './gpu-names.ts';
+import type { ImportContext } from './importer.ts';
 import { Samples } from './samples.ts';
 
-/**
- * The importer reads GPU utilisation from the result of a Prometheus range query for this metric.
- */
+/** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 
 const METRIC = 'DCGM_FI_DEV_GPU_UTIL';
+/** DCGM measures MIG slices only with this metric, which runs from 0 to 1. */
+const MIG_METRIC = 'DCGM_FI_PROF_GR_ENGINE_ACTIVE';
 const MOST_NAMES = 0xffff;
 const MOST_SECONDS = 1e11;
 /** Prometheus renames the exporter's `pod` label where it adds one of its own. */
 const OWNER_LABELS = ['username', 'user', 'exported_pod', 'pod'];
+const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 
 export interface Utilisation {
   readonly samples: Samples;
   /** the pod or user names that `samples.pod` indexes; 0 is an unassigned GPU */
   readonly owners: readonly string[];
+  /** by owner: the positions of its samples in order of time, without duplicates */
+  readonly orders: Uint32Array[];
+  /** by sample: the part of a card that its owner has; below 1 for MIG and time slicing */
+  readonly shares: Float64Array;
+}
+
+/** A card, or a MIG slice of a card. */
+interface Device {
+  /** its part of a card */
+  readonly size: number;
+  /** false if the query removed the labels that tell the cards of different hosts apart */
+  readonly isIdentified: boolean;
+  readonly where: string;
+  isMeasured: boolean;
 }
 
 /**
- * Reads one Prometheus response, or several concatenated ones.
+ * Reads the file of --gpu-metrics: one Prometheus response, or several concatenated ones.
  * @throws NbosError file-corrupt, trace-bad-header, trace-bad-value, trace-empty
  */
-export async function readUtilisation(path: string): Promise<Utilisation> {
+export async function readUtilisation(context: ImportContext): Promise<Utilisation> {
+  const { notes, options } = context;
+  const path = options.gpuMetrics;
   const samples = new Samples();
   const owners = new NameList('pods', 0xffffffff);
   const gpus = new NameList('GPUs', MOST_NAMES);
+  const devices = new Map<number, Device>();
   const onElement = (series: Json, position: number): void => {
     const where = `${path}: data.result[${position}]`;
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
-    if (![METRIC, ''].includes(label('__name__')))
-      badMember(`${where}.metric.__name__`, label('__name__'), METRIC);
+    if (![METRIC, MIG_METRIC, ''].includes(label('__name__')))
+      badMember(`${where}.metric.__name__`, label('__name__'), `${METRIC} or ${MIG_METRIC}`);
+    for (const name of Object.keys(series['metric'] ?? {}))
+      if (/gpu|(^|_)(mig|mps)(_|$)/i.test(name) && !GPU_LABELS.includes(name))
+        noteGpuName(notes, 'label-ignored', name, where);
     const owner = owners.numberOf(OWNER_LABELS.map(label).find(Boolean) ?? '');
-    const gpu = gpus.numberOf(['Hostname', 'UUID', 'gpu', 'GPU_I_ID'].map(label).join('/'));
-    const { values } = series;
-    if (!Array.isArray(values)) badMember(`${where}.values`, values, 'the samples of query_range');
-    for (const [index, sample] of values.entries()) {
-      const [seconds = -1, percent = -1] = Array.isArray(sample) ? sample.map(Number) : [];
-      if (!(seconds >= 0 && seconds < MOST_SECONDS && percent >= 0 && percent <= 100))
-        badMember(
-          `${where}.values[${index}]`,
-          sample,
-          'a time in seconds and a value from 0 to 100',
-        );
+    const gpu = gpus.numberOf(
+      ['Hostname', 'UUID', 'gpu', 'GPU_I_ID', 'GPU_I_PROFILE'].map(label).join('/'),
+    );
+    const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
+    const size = migShare(slice);
+    if (slice !== '') noteGpuName(notes, size ? 'gpu-mig' : 'gpu-share-unknown', slice, where);
+    const isIdentified = Boolean(label('UUID') || (label('Hostname') && label('gpu')));
+    const device = devices.get(gpu) ?? { size: size ?? 1, isIdentified, where, isMeasured: !slice };
+    devices.set(gpu, device);
+    const isRatio = label('__name__') === MIG_METRIC;
+    readValues(context, series['values'], where, isRatio ? 1 : 100, (timeMs, percent) => {
+      device.isMeasured ||= isRatio || percent > 0;
       samples.pod.push(owner);
-      samples.timeMs.push(Math.round(seconds * MS_PER_S));
+      samples.timeMs.push(timeMs);
       samples.gpu.push(gpu);
       samples.value.push(percent);
-    }
+    });
   };
-  const rest = await streamJsonLists(path, { list: 'data.result', many: true, onElement });
-  if (rest['status'] === 'error')
-    throw new NbosError('file-corrupt', `${path}: Prometheus refused a query: ${rest['error']}`);
+  let responses = 0;
+  const onDocument = (response: unknown): void =>
+    checkResponse(context, response, `${path}: response ${++responses}`);
+  await streamJsonLists(path, { list: 'data.result', many: true, onElement, onDocument });
   if (samples.pod.length === 0)
     throw new NbosError('trace-empty', `${path} has no samples`, `Check the query for ${METRIC}.`);
-  return { samples, owners: owners.names };
+  const message = `MIG slices that look idle because ${METRIC} does not measure them; append a query for ${MIG_METRIC}`;
+  for (const { isMeasured, where } of devices.values())
+    if (!isMeasured) notes.add('mig-unmeasured', message, where);
+  const orders = samples.byPod(owners.names.length).map((order) => samples.distinct(order));
+  return {
+    samples,
+    owners: owners.names,
+    orders,
+    shares: sharesOf(context, samples, orders, devices),
+  };
 }
 
-/** The suffix of a hashed pod name. */
-const HASHED = /---[0-9a-f]{8}$/;
+/** Reads the samples of one series. `full` is the metric's value for a fully busy GPU. */
+function readValues(
+  { notes, options }: ImportContext,
+  values: unknown,
+  where: string,
+  full: number,
+  onSample: (timeMs: number, percent: number) => void,
+): void {
+  if (!Array.isArray(values)) badMember(`${where}.values`, values, 'the samples of query_range');
+  const expected = `a time in seconds and a value from 0 to ${full}`;
+  for (const [index, sample] of values.entries()) {
+    const [seconds = -1, value = -1] = Array.isArray(sample) ? sample.map(Number) : [];
+    if (seconds >= 0 && seconds < MOST_SECONDS && value >= 0 && value <= full) {
+      onSample(Math.round(seconds * MS_PER_S), value * (100 / full));
+      continue;
+    }
+    const place = `${where}.values[${index}]`;
+    if (options.badRows !== 'drop') badMember(place, sample, expected);
+    // The fault list would weigh each sample as a whole lost job.
+    notes.add('samples-dropped', `left out: samples that are not ${expected}`, place);
+  }
+}
+
+function checkResponse({ notes, options }: ImportContext, response: unknown, where: string): void {
+  const quoted = (name: string): string =>
+    JSON.stringify(memberAt(response, [name]) ?? '').slice(0, 200);
+  if (memberAt(response, ['warnings', '0']) !== undefined)
+    notes.add('query-warnings', `Prometheus warned: ${quoted('warnings')}`, where);
+  if (memberAt(response, ['status']) !== 'error') return;
+  const message = `Prometheus refused a query: ${quoted('error')}`;
+  if (options.badRows !== 'drop')
+    throw new NbosError(
+      'file-corrupt',
+      `${where}: ${message}`,
+      'Fetch the metrics again, or go on without that period with --bad-rows drop.',
+    );
+  notes.add('query-failed', message, where);
+}
+
+/**
+ * Divides each device equally among the owners that have a sample of it at the same time. Under
+ * time slicing the exporter repeats the whole card's value for each pod.
+ */
+function sharesOf(
+  { notes }: ImportContext,
+  samples: Samples,
+  orders: readonly Uint32Array[],
+  devices: ReadonlyMap<number, Device>,
+): Float64Array {
+  const [time, gpu] = [samples.timeMs.data, samples.gpu.data];
+  const shares = new Float64Array(samples.gpu.length).map((_, i) => devices.get(gpu[i]!)!.size);
+  const owned = new Map<number, number[]>(Array.from(devices.keys(), (device) => [device, []]));
+  for (const order of orders.slice(1)) for (const i of order) owned.get(gpu[i]!)!.push(i);
+  const message =
+    'samples of GPUs that several pods share: each pod is given an equal part of the use';
+  for (const [device, { isIdentified, where }] of devices) {
+    if (!isIdentified) continue;
+    const sharers = new Map<number, number>();
+    for (const i of owned.get(device)!) sharers.set(time[i]!, (sharers.get(time[i]!) ?? 0) + 1);
+    for (const i of owned.get(device)!) {
+      const count = sharers.get(time[i]!)!;
+      shares[i]! /= count;
+      if (count > 1) notes.add('gpu-shared', message, where);
+    }
+  }
+  return shares;
+}
+
+/** A part of a pod name that KubeSpawner shortened and hashed. Only the hash identifies it. */
+const HASHED_PART = /(?<=^jupyter-|--)[a-z0-9]+(?:-[a-z0-9]+)*(---[0-9a-f]{8})(?=--|$)/g;
+const LAST_HASH = /---[0-9a-f]{8}$/;
+
+function hashOf(name: string, second?: string): string {
+  const hash = createHash('sha256').update(name);
+  if (second !== undefined) hash.update(Buffer.of(0xff)).update(second);
+  return `---${hash.digest('hex').slice(0, 8)}`;
+}
+
+function escaped(name: string): string {
+  return name.replace(/[^a-z0-9]/gu, (letter) =>
+    Array.from(Buffer.from(letter), (byte) => `-${byte.toString(16)}`).join(''),
+  );
+}
 
 /**
  * Returns a function that finds the owner index of a user's server, by pod name or user name.
- * KubeSpawner escapes characters that are illegal in pod names; from version 7 on it adds a hash.
+ * KubeSpawner escapes characters that are illegal in pod names. From version 7 on it hashes the
+ * user's name and the server's name instead: separately, or together if the result is too long.
  */
 export function ownerFinder(
   owners: readonly string[],
 ): (user: string, server: string) => number | undefined {
-  const numbers = new Map(owners.map((owner, at) => [HASHED.exec(owner)?.[0] ?? owner, at]));
+  const numbers = new Map<string, number>();
+  for (const [at, owner] of owners.entries()) {
+    numbers.set(owner.replace(HASHED_PART, '$1'), at);
+    numbers.set(LAST_HASH.exec(owner)?.[0] ?? owner, at);
+  }
+  const spellings = (name: string): string[] => [hashOf(name), name, escaped(name)];
   return (user, server) => {
-    const names = server === '' ? [user] : [user, server];
-    const escaped = names.map((name) =>
-      name.replace(/[^a-z0-9]/gu, (letter) =>
-        Array.from(Buffer.from(letter), (byte) => `-${byte.toString(16)}`).join(''),
-      ),
-    );
-    const hash = createHash('sha256').update(user);
-    if (server !== '') hash.update(Buffer.of(0xff)).update(server);
-    const pods = [names, escaped].map((parts) => `jupyter-${parts.join('--')}`);
-    const keys = [`---${hash.digest('hex').slice(0, 8)}`, ...pods, user];
+    const endings = server === '' ? [''] : spellings(server).map((name) => `--${name}`);
+    const pods = spellings(user).flatMap((name) => endings.map((end) => `jupyter-${name}${end}`));
+    const keys = [hashOf(user, server), ...pods, user, ...(server === '' ? [hashOf(user)] : [])];
     return keys.map((key) => numbers.get(key)).find((number) => number !== undefined);
   };
 }

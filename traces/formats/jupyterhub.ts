@@ -18,6 +18,8 @@ const MINUTE_MS = 60_000;
 const CELL_STREAM = 0x68756273;
 /** Above this many server-hours, the estimated cells would not fit into memory. */
 const MOST_ESTIMATED_HOURS = 1e7;
+/** More missing samples in a row suggest a lost query or an outage of the exporter. */
+const GAP_SAMPLES = 5;
 
 interface ServerEvent {
   readonly atMs: number;
@@ -161,8 +163,7 @@ async function addMeasured(
   visits: readonly Visit[],
 ): Promise<void> {
   const { notes, options } = context;
-  const { samples, owners } = await readUtilisation(options.gpuMetrics);
-  const orders = samples.byPod(owners.length).map((order) => samples.distinct(order));
+  const { samples, owners, orders, shares } = await readUtilisation(context);
   const intervalMs = intervalOf({ ...context, path: options.gpuMetrics }, samples, orders);
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
   const fromMs = time.reduce((a, b) => Math.min(a, b));
@@ -192,7 +193,14 @@ async function addMeasured(
       endMs: Math.min(endMs, time[own.at(-1)!]! + intervalMs),
     };
     const span = { ...visit, ...(visit.isCut ? seen : { startMs, endMs }) };
-    addSampledSession(builder, options, { samples, own, intervalMs }, span);
+    const gapMs = GAP_SAMPLES * intervalMs;
+    if (own.some((i, at) => at > 0 && time[i]! - time[own[at - 1]!]! > gapMs))
+      notes.add(
+        'metrics-gap',
+        'servers with a gap in their samples, which is taken as idle',
+        place,
+      );
+    addSampledSession(builder, options, { samples, own, intervalMs, shares }, span);
   }
   if (builder.sessionCount === 0)
     throw new NbosError(
@@ -206,7 +214,7 @@ async function addMeasured(
     const busy = order.filter(
       (i) => isUsed[i] === 0 && samples.value.data[i]! > options.rawThresholdPct,
     );
-    strays += busy.length;
+    for (const i of busy) strays += shares[i]!;
     if (busy.length > 0)
       notes.add('work-of-others', 'GPU use outside the servers of the log', `"${owners[owner]}"`);
   }

@@ -1,5 +1,7 @@
 import type { Header } from '../tables/header.ts';
 import { type Json, memberAt } from '../tables/json.ts';
+import { MOST_GPUS } from './fields.ts';
+import { type GpuRemark, migShare, noteGpuName } from './gpu-names.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { type Head, headOf } from './jobs/headers.ts';
 import { importJobs } from './jobs/importer.ts';
@@ -7,9 +9,11 @@ import type { JobFormat } from './jobs/known.ts';
 import { quantityOf } from './jobs/values.ts';
 
 const BYTES_PER_MB = 1e6;
-/** An NVIDIA GPU with MIG has seven compute slices. */
-const MIG_SLICES = 7;
-const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu(\.shared)?|gpu\.intel\.com\/(i915|xe))$/;
+const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu|gpu\.intel\.com\/(i915|xe))$/;
+/** A resource that is named after its card, such as nvidia.com/a100 or nvidia.com/rtx-3090. */
+const GPU_MODEL =
+  /^(nvidia|amd)\.com\/(.*[-_])?(([abhklptv]|g[abhpv]|mi)\d+[a-z]?([-_]|$)|rtx|gtx|tesla|titan|quadro)/i;
+const STANDARD_RESOURCE = /^(cpu|memory|ephemeral-storage|hugepages-.*)$/;
 
 function at(value: unknown, path: string): unknown {
   return memberAt(value, path.split('.'));
@@ -25,21 +29,55 @@ function sorted(times: readonly unknown[]): string[] {
   return times.filter((time) => typeof time === 'string').sort();
 }
 
-/** The weighted sum of a pod's resource requests; undefined if no container has such a resource. */
-function sumOf(pod: Json, weightOf: (resource: string) => number): number | undefined {
+/** A container's requests by resource. A missing request defaults to the limit. */
+function requestsOf(container: unknown): [resource: string, amount: number][] {
+  const [limits, requests] = ['limits', 'requests'].map((of) => at(container, `resources.${of}`));
+  const all = Object.entries({ ...(limits as Json), ...(requests as Json) });
+  return all.map(([name, amount]) => [name, quantityOf(String(amount))]);
+}
+
+/** The weighted sum of the containers' requests; undefined if none has such a resource. */
+function sumOf(
+  containers: readonly unknown[],
+  weightOf: (resource: string) => number,
+): number | undefined {
   let sum: number | undefined;
-  for (const container of listAt(pod, 'spec.containers')) {
-    // A missing request defaults to the limit.
-    const [limits, requests] = ['limits', 'requests'].map((of) => at(container, `resources.${of}`));
-    for (const [name, amount] of Object.entries({ ...(limits as Json), ...(requests as Json) }))
-      if (weightOf(name) > 0) sum = (sum ?? 0) + weightOf(name) * quantityOf(String(amount));
-  }
+  for (const [name, amount] of containers.flatMap(requestsOf))
+    if (weightOf(name) > 0) sum = (sum ?? 0) + weightOf(name) * amount;
   return sum;
 }
 
-function gpusOf(resource: string): number {
-  const slices = /^nvidia\.com\/mig-(\d)g\./.exec(resource)?.[1];
-  return slices === undefined ? Number(WHOLE_GPU.test(resource)) : Number(slices) / MIG_SLICES;
+/** The GPUs in one unit of a resource, and the warning that this reading needs. */
+function meaningOf(resource: string): { gpus: number; remark?: GpuRemark } {
+  if (STANDARD_RESOURCE.test(resource)) return { gpus: 0 };
+  if (WHOLE_GPU.test(resource)) return { gpus: 1 };
+  const slice = migShare(resource);
+  if (slice !== undefined) return { gpus: slice, remark: 'gpu-mig' };
+  const card = resource.replace(/\.shared$/, '');
+  if (!WHOLE_GPU.test(card) && !GPU_MODEL.test(card))
+    return { gpus: 0, remark: 'resource-ignored' };
+  return { gpus: 1, remark: card === resource ? 'gpu-by-model' : 'gpu-share-unknown' };
+}
+
+/** A pod holds the GPUs of its containers and sidecars, or of an init container that needs more. */
+function gpusOf(pod: Json): number {
+  const inits = listAt(pod, 'spec.initContainers');
+  const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
+  const phases = [[...listAt(pod, 'spec.containers'), ...sidecars], ...inits.map((init) => [init])];
+  return phases.reduce(
+    (most, phase) => Math.max(most, sumOf(phase, (name) => meaningOf(name).gpus) ?? 0),
+    0,
+  );
+}
+
+/** The names of all resources that a pod asks for, separated by spaces. */
+function resourcesOf(pod: Json): string {
+  const containers = [...listAt(pod, 'spec.containers'), ...listAt(pod, 'spec.initContainers')];
+  const names = containers
+    .flatMap(requestsOf)
+    .flatMap(([name, amount]) => (amount === 0 ? [] : name));
+  if (listAt(pod, 'spec.resourceClaims').length > 0) names.push('spec.resourceClaims');
+  return [...new Set(names)].join(' ');
 }
 
 function startOf(pod: Json): unknown {
@@ -49,6 +87,9 @@ function startOf(pod: Json): unknown {
       at(status, `${state}.startedAt`),
     ),
   );
+  // A status shows only the last two runs, but the pod holds its GPUs through all restarts.
+  if (listAt(pod, 'status.containerStatuses').some((each) => Number(at(each, 'restartCount')) > 0))
+    starts.push(at(pod, 'status.startTime'));
   // A container that was lost with its node has no start time, or one in 1970.
   const created = String(at(pod, 'metadata.creationTimestamp'));
   const [first] = sorted(starts).filter((time) => time >= created);
@@ -73,9 +114,11 @@ const COLUMNS: Readonly<Record<string, (pod: Json) => unknown>> = {
   creationTimestamp: (pod) => at(pod, 'metadata.creationTimestamp'),
   startedAt: startOf,
   finishedAt: endOf,
-  gpus: (pod) => sumOf(pod, gpusOf) ?? 0,
-  cpu: (pod) => sumOf(pod, (name) => Number(name === 'cpu')),
-  memory: (pod) => sumOf(pod, (name) => Number(name === 'memory') / BYTES_PER_MB),
+  gpus: gpusOf,
+  resources: resourcesOf,
+  cpu: (pod) => sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'cpu')),
+  memory: (pod) =>
+    sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'memory') / BYTES_PER_MB),
   priority: (pod) => at(pod, 'spec.priority'),
 };
 
@@ -95,6 +138,16 @@ const PODS: JobFormat = {
   mayLack: true,
   hasOpenEnds: true,
   mayRepeat: true,
+  gpusOf(_header, positionOf, { notes }) {
+    const [gpus, resources] = [positionOf('gpus'), positionOf('resources')];
+    return (row) => {
+      for (const name of row.text(resources).split(' ').filter(Boolean)) {
+        const { remark } = meaningOf(name);
+        if (remark !== undefined) noteGpuName(notes, remark, name, row.where(resources));
+      }
+      return row.number(gpus, 0, MOST_GPUS);
+    };
+  },
 };
 
 function isPodList({ headers: [header] }: Head): boolean {

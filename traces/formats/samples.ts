@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
 import { floats, shorts, words } from '../files/growable.ts';
 import type { SessionInput, TraceBuilder } from '../native/build.ts';
@@ -32,12 +32,17 @@ export class Samples {
     });
   }
 
-  /** Removes consecutive duplicates from sample positions that are sorted by time and GPU. */
+  /** Keeps the highest sample of each time and GPU, of positions that are sorted by both. */
   distinct(order: Uint32Array): Uint32Array {
-    const [time, gpu] = [this.timeMs.data, this.gpu.data];
-    return order.filter(
-      (i, at) => time[i] !== time[order[at - 1]!] || gpu[i] !== gpu[order[at - 1]!],
-    );
+    const [time, gpu, value] = [this.timeMs.data, this.gpu.data, this.value.data];
+    const kept = new Uint32Array(order.length);
+    let count = 0;
+    for (const i of order) {
+      const last = kept[count - 1]!;
+      if (count === 0 || time[i] !== time[last] || gpu[i] !== gpu[last]) kept[count++] = i;
+      else if (value[i]! > value[last]!) kept[count - 1] = i;
+    }
+    return kept.subarray(0, count);
   }
 
   /** The positions in `order`, which is sorted by time, whose samples lie in [fromMs, toMs). */
@@ -97,6 +102,15 @@ export interface Sampled {
   /** positions of the session's GPU samples, in order of time */
   readonly own: Uint32Array;
   readonly intervalMs: number;
+  /** by sample: the part of a card that the session has; default: all of it */
+  readonly shares?: Float64Array;
+}
+
+/** The request for these parts of cards. A request above one GPU is for whole GPUs. */
+function shapeOf(parts: Iterable<number>): ResourceVector {
+  const gpus = [...parts].reduce((sum, part) => sum + part, 0);
+  const millis = Math.floor(gpus * 1_000 + 1e-6);
+  return vectorForGpus(millis > 1_000 ? Math.round(gpus) * 1_000 : millis);
 }
 
 /**
@@ -106,17 +120,19 @@ export interface Sampled {
 export function addSampledSession(
   builder: TraceBuilder,
   options: ImportOptions,
-  { samples, own, intervalMs }: Sampled,
+  { samples, own, intervalMs, shares }: Sampled,
   span: Omit<SessionInput, 'shape'>,
 ): void {
   const { timeMs, gpu, value } = samples;
-  const seen = new Set<number>();
-  for (const i of own) seen.add(gpu.data[i]!);
-  const session = builder.addSession({ ...span, shape: vectorForGpus(seen.size * 1_000) });
+  const seen = new Map<number, number>();
+  for (const i of own)
+    seen.set(gpu.data[i]!, Math.max(seen.get(gpu.data[i]!) ?? 0, shares?.[i] ?? 1));
+  const session = builder.addSession({ ...span, shape: shapeOf(seen.values()) });
   const bridge = (options.rawBridgeSamples + 1.5) * intervalMs;
   let submitMs = -1;
   let lastActive = -1;
-  let busy = new Set<number>();
+  /** by GPU: the cell's busy samples, and the sum of their shares */
+  const busy = new Map<number, { samples: number; shares: number }>();
   let sum = 0;
   let count = 0;
   const close = (endMs: number): void => {
@@ -124,11 +140,11 @@ export function addSampledSession(
       session,
       submitMs,
       durationMs: Math.min(endMs, span.endMs) - submitMs,
-      shape: vectorForGpus(busy.size * 1_000),
+      shape: shapeOf(Array.from(busy.values(), (use) => use.shares / use.samples)),
       utilizationPct: Math.round(sum / count),
     });
     submitMs = -1;
-    busy = new Set();
+    busy.clear();
     sum = count = 0;
   };
   /** time of the first sample after the last active one; the cell ends there if the gap is long */
@@ -145,7 +161,10 @@ export function addSampledSession(
     if (submitMs < 0) submitMs = time;
     lastActive = time;
     firstIdle = -1;
-    busy.add(gpu.data[i]!);
+    const use = busy.get(gpu.data[i]!) ?? { samples: 0, shares: 0 };
+    use.samples++;
+    use.shares += shares?.[i] ?? 1;
+    busy.set(gpu.data[i]!, use);
     sum += value.data[i]!;
     count++;
   }

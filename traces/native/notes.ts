@@ -2,6 +2,8 @@ import { shortNumber } from '../files/text-table.ts';
 import type { ImportNote, Trace } from './trace.ts';
 
 const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
+/** From this many notes on, further names share one note. */
+const MOST_NOTES = 50;
 
 /** The ways in which import can change work, and whether each removes it from the trace. */
 const CHANGES = {
@@ -51,6 +53,7 @@ type Note = Omit<ImportNote, 'code' | 'count'> & { count: number };
 
 /** Counts what an importer dropped, changed or found odd; one note for each code. */
 export class NoteList {
+  /** by code, which `addForName` follows with a space and the name */
   readonly #notes = new Map<string, Note>();
   /** by code, until `weigh` has turned them into shares */
   readonly #changes = new Map<string, ChangedWork>();
@@ -60,6 +63,20 @@ export class NoteList {
     const note = this.#notes.get(code);
     if (note === undefined) this.#notes.set(code, { message, count, first });
     else note.count += count;
+  }
+
+  /** Like `add`, with a separate note for each name. The message follows the name. */
+  addForName(code: string, name: string, message: string, first: string): void {
+    const shown = JSON.stringify(name.slice(0, 80));
+    const hasRoom = this.#notes.size < MOST_NOTES || this.#notes.has(`${code} ${shown}`);
+    const subject = hasRoom ? shown : 'a further name';
+    this.add(`${code} ${subject}`, `${subject} ${message}`, first);
+  }
+
+  /** Adds the messages and counts of another list. */
+  addAll(other: NoteList): void {
+    for (const [key, { message, first, count }] of other.#notes)
+      this.add(key, message, first, count);
   }
 
   /** Records an assumption about the whole file. */
@@ -121,7 +138,9 @@ export class NoteList {
 
   /** Notes about work come first, the largest share at the top. */
   list(): ImportNote[] {
-    return byShare(Array.from(this.#notes, ([code, note]) => ({ code, ...note })));
+    return byShare(
+      Array.from(this.#notes, ([key, note]) => ({ code: key.split(' ')[0]!, ...note })),
+    );
   }
 }
 

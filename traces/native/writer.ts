@@ -205,7 +205,7 @@ function writeCells(trace: Trace, csv: CsvWriter): void {
 function cellsBySubmission({ sessions, cells }: Trace): Uint32Array {
   const { ids, firstCell, count } = sessions;
   const order = new Uint32Array(cells.count);
-  if (count === cells.count) {
+  if (count === cells.count && firstCell.every((first, s) => first === s)) {
     // With one cell per session, the cells may already be in order.
     let c = 0;
     while (c < count && (c === 0 || isBefore(c - 1, c))) order[c] = c++;

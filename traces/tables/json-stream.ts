@@ -24,6 +24,8 @@ export interface JsonLists {
   /** the file may hold several documents, one after the other */
   readonly many?: boolean;
   readonly onElement: (element: Json, position: number, list: string) => void;
+  /** receives each document at its end, with its streamed lists left empty */
+  readonly onDocument?: (document: unknown) => void;
   readonly onProgress?: OnProgress | undefined;
 }
 
@@ -154,6 +156,7 @@ class Splitter {
       throw corrupt(this.#path, 'not JSON: more text follows its end');
     this.#document = this.#parse(this.#outside, 'outside the array');
     this.#outside = '';
+    this.#lists.onDocument?.(this.#document);
   }
 
   /** Handles a comma or closing bracket that may end an element or the list. */

@@ -40,6 +40,8 @@ export class Jobs {
   /** in ms, or in the table's own unit until `settleUnits` has run */
   readonly submit = floats();
   readonly duration = floats();
+  /** jobs whose empty run time was taken from start and end, and so has the unit of `submit` */
+  readonly timedByEnds = new Set<number>();
   readonly users = new Names('users', 0xffffffff);
   /** the table's own notebook sessions */
   readonly sessions = new Names('sessions', 0xffffffff);

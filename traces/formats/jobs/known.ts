@@ -15,6 +15,10 @@ export interface JobFormat {
    * jobs without an end outlived the log, and jobs without a start predate it; both are cut to it
    */
   readonly hasOpenEnds?: boolean;
+  /** timestamps are in seconds, unless they are times since 1970 in a finer unit */
+  readonly prefersSeconds?: boolean;
+  /** the column of a job's time limit in seconds, which stands in for an unknown run time */
+  readonly timeLimit?: string;
   /** a job that was started again has a row for each attempt, all with its id */
   readonly mayRepeat?: boolean;
   /** reads the GPUs of a row, where no single column holds them */
@@ -207,12 +211,13 @@ export const JOB_FORMATS = {
     columns: {
       id: 'id_job',
       user: 'id_user',
-      submit: 'time_submit:s',
-      start: 'time_start:s',
-      end: 'time_end:s',
+      submit: 'time_submit',
+      start: 'time_start',
+      end: 'time_end',
       gpus: 'tres_alloc:tres',
       priority: 'priority',
     },
+    prefersSeconds: true,
     mayLack: true,
     hasOpenEnds: true,
     mayRepeat: true,
@@ -227,6 +232,7 @@ export const JOB_FORMATS = {
       duration: 'run:s',
       gpus: 'processors',
     },
+    timeLimit: 'requested_time',
     mayLack: true,
     bare: {
       row: /^\s*(-?[\d.]+[\s,;|]+){17}-?[\d.]+\s*$/,

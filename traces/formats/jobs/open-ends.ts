@@ -14,6 +14,8 @@ export class OpenEnds {
   readonly #outliving: number[] = [];
   /** sums over the skipped jobs: of GPUs, GPUs × start, and GPUs × run time */
   readonly #lost = { gpuMillis: 0, starts: 0, runs: 0 };
+  /** GPUs of the skipped jobs that are taken to run as long as the average job */
+  #untimedGpuMillis = 0;
 
   /** Records that job number `job` lies only partly within the log. */
   keep(job: number): void {
@@ -35,6 +37,12 @@ export class OpenEnds {
     }
   }
 
+  /** Records a skipped job whose run time is unknown. `limit` is NaN if that is unknown too. */
+  leaveOutUntimed(gpuMillis: number, limit: number): void {
+    if (limit > 0) this.#lost.runs += gpuMillis * limit;
+    else this.#untimedGpuMillis += gpuMillis;
+  }
+
   /** Ends the unfinished jobs at the end of the log. */
   close({ duration }: Jobs): void {
     for (const job of this.#outliving) duration.data[job] = this.latest - duration.data[job]!;
@@ -44,7 +52,10 @@ export class OpenEnds {
   report(notes: NoteList, { duration, shape, shapes }: Jobs, reading: Reading): void {
     const { gpuMillis, starts, runs } = this.#lost;
     const unended = Math.max(0, gpuMillis * this.latest - starts) * reading.submitMs;
-    notes.concerns('jobs-without-times', 'dropped', unended + runs * reading.durationMs);
+    let untimed = 0;
+    for (let job = 0; this.#untimedGpuMillis > 0 && job < duration.length; job++)
+      untimed += (this.#untimedGpuMillis * duration.data[job]!) / duration.length;
+    notes.concerns('jobs-without-times', 'dropped', unended + untimed + runs * reading.durationMs);
     let partial = 0;
     for (const job of this.#partial)
       partial += shapes.shapes[shape.data[job]!]!.gpuMillis * duration.data[job]!;

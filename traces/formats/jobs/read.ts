@@ -1,14 +1,17 @@
 import { vectorForGpus } from '../../../core/books/resources.ts';
 import { SeenOnce } from '../../native/interning.ts';
+import { NoteList } from '../../native/notes.ts';
+import { FaultList } from '../../tables/faults.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
 import { type DateOrder, unorderedDate } from '../../tables/times.ts';
-import { gpuMillisOf, MOST_GPUS, noteEncoding } from '../fields.ts';
+import { gpuMillisOf, MOST_GPUS, MS_PER_S, noteEncoding } from '../fields.ts';
 import type { ImportContext } from '../importer.ts';
 import type { Field, FieldColumns } from './columns.ts';
 import { Jobs, type Names } from './jobs.ts';
 import type { JobFormat } from './known.ts';
 import { OpenEnds } from './open-ends.ts';
+import { epochUnit } from './readings.ts';
 import { isMissing, TimeColumn } from './times.ts';
 import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
@@ -35,17 +38,43 @@ export async function readJobs(
   found: FieldColumns,
   header: Header,
 ): Promise<TableOfJobs> {
-  const { path, notes, onProgress, faults } = context;
+  const { path, notes, onProgress } = context;
   const order = await dateOrderOf(path, (found.submit ?? found.start)![0]!.column, header);
-  const reader = new JobReader(context, format, found, header, order);
-  const columns = { required: reader.columns.names, header };
-  const table = await readTable(path, columns, (row) => reader.read(row), { onProgress, faults });
-  noteEncoding(table, notes);
-  const read = reader.table();
+  const pass = async (faults: FaultList, isDated: boolean): Promise<[TableOfJobs, NoteList]> => {
+    const own = new NoteList();
+    const reader = new JobReader({ ...context, notes: own }, format, found, header, {
+      order,
+      isDated,
+    });
+    const columns = { required: reader.columns.names, header };
+    const table = await readTable(path, columns, (row) => reader.read(row), { onProgress, faults });
+    noteEncoding(table, own);
+    return [reader.table(), own];
+  };
+  let [read, noted] = await pass(context.faults, false);
+  // Only the whole table shows that 0 means "no time". The first pass has counted the bad rows.
+  if (hasZeroAmongDates(read, format)) [read, noted] = await pass(new FaultList(true), true);
+  notes.addAll(noted);
   const free = read.jobs.gpuTypes.clear((name) => name.includes('|'));
   const message = 'placed on any type of GPU: jobs that name several types to choose from';
   if (free > 0) notes.add('gpu-type-alternatives', message, path, free);
   return read;
+}
+
+/** Whether some jobs were submitted at time 0, and all others decades after 1970. */
+function hasZeroAmongDates({ jobs, submit }: TableOfJobs, format: JobFormat): boolean {
+  let [first, last, zeroes] = [Number.POSITIVE_INFINITY, 0, 0];
+  for (let job = 0; job < jobs.count; job++) {
+    const at = jobs.submit.data[job]!;
+    if (at === 0) zeroes++;
+    else if (at < first) first = at;
+    if (at > last) last = at;
+  }
+  const unitMs = epochUnit(first);
+  if (zeroes === 0 || unitMs === undefined) return false;
+  if (!submit.isOpen) return unitMs === 1;
+  // Offsets in a fine unit can be as large as dates, but they do not lie close together.
+  return format.prefersSeconds === true || (jobs.count - zeroes > 1 && last - first < first / 4);
 }
 
 /** Infers from a column's values whether dates such as 01/02/2024 have the day first. */
@@ -81,6 +110,11 @@ class JobReader {
   readonly #duration: TimeColumn | undefined;
   /** position of the end column if run times are given too; an empty end means still running */
   readonly #endGiven: number | undefined;
+  /** the end column if starts and run times are given too; it replaces an empty run time */
+  readonly #spareEnd: TimeColumn | undefined;
+  readonly #timeLimit: number | undefined;
+  /** whether times are known to count from 1970, so that 0 means "none" */
+  readonly #isDated: boolean;
   readonly #deadline: TimeColumn | undefined;
   readonly #priority: number | undefined;
   readonly #gpus: Pick<AmountColumns, 'read' | 'where'> | undefined;
@@ -106,8 +140,9 @@ class JobReader {
     format: JobFormat,
     found: FieldColumns,
     header: Header,
-    order: DateOrder | undefined,
+    { order, isDated }: { readonly order: DateOrder | undefined; readonly isDated: boolean },
   ) {
+    this.#isDated = isDated;
     const { columns } = this;
     this.#context = context;
     this.#format = format;
@@ -124,9 +159,9 @@ class JobReader {
       };
       return new TimeColumn(columns.positionOf(factor), { ...factor, unit }, kind);
     };
-    const gpuIds = context.options.gpuTres.split(',').filter(Boolean);
+    const tres = { ids: context.options.gpuTres.split(',').filter(Boolean), notes: context.notes };
     const amount = (field: Field, mayLack: boolean): AmountColumns | undefined =>
-      found[field] && new AmountColumns(columns, field, found[field], mayLack, gpuIds);
+      found[field] && new AmountColumns(columns, field, found[field], mayLack, tres);
     this.#submit = time('submit');
     this.#start = time('start');
     this.#duration = time('duration');
@@ -134,10 +169,13 @@ class JobReader {
     const [end] = found.end ?? [];
     if (this.#duration !== undefined && format.mayLack === true && end !== undefined)
       this.#endGiven = columns.positionOf(end);
+    this.#spareEnd = this.#duration && this.#start && time('end');
+    if (format.timeLimit !== undefined && columnIn(header.names, format.timeLimit) >= 0)
+      this.#timeLimit = columns.positionOf({ column: format.timeLimit });
     this.#deadline = time('deadline');
     this.#priority = found.priority && columns.positionOf(found.priority[0]!);
     const gpus = amount('gpus', format.mayLack === true);
-    const own = format.gpusOf?.(header, (column) => columns.positionOf({ column }), gpuIds);
+    const own = format.gpusOf?.(header, (column) => columns.positionOf({ column }), tres);
     this.#gpus = own === undefined ? gpus : { read: own, where: (row) => gpus!.where(row) };
     this.#cpus = amount('cpus', true);
     this.#memory = amount('memory', true);
@@ -165,13 +203,21 @@ class JobReader {
     this.#lastId = name;
     let start = this.#start?.read(row);
     let submit = this.#submit?.read(row) ?? start!;
-    const isOlder = format.hasOpenEnds === true && Number.isNaN(submit);
+    if (this.#isDated && !submit) {
+      submit = start = start || Number.NaN;
+      if (submit > 0)
+        this.#note(row, 'submit-assumed', 'jobs without a submit time: their start is taken');
+    }
+    const isOlder = format.hasOpenEnds === true && !this.#isDated && Number.isNaN(submit);
     if (isOlder) submit = start = start || 0;
     else if (start === 0 && submit >= SURELY_A_DATE) start = Number.NaN;
     if (start! < submit) row.fail(this.#start!.c, `a time not before ${this.#submit!.name}`);
     const shape = this.#shapeOf(row);
     const began = start ?? submit;
-    const duration = this.#durationOf(row, began);
+    const isTimedByEnds = this.#hasOnlyEnd(row);
+    const duration = isTimedByEnds
+      ? this.#timeUntil(this.#spareEnd!, row, began)
+      : this.#durationOf(row, began);
     const priority = this.#priority === undefined ? 0 : this.#priorityOf(row, this.#priority);
     const deadline = this.#deadline?.read(row);
     const openEnds = this.#openEnds;
@@ -181,7 +227,7 @@ class JobReader {
     const outlives = format.hasOpenEnds === true && began >= 0 && Number.isNaN(duration);
     if (never || !(outlives || submit + duration + began >= 0)) {
       this.#note(row, 'jobs-without-times', 'jobs that never started or never ended');
-      openEnds.leaveOut(this.#gpuMillis, began, duration);
+      this.#leaveOut(row, began, duration);
       return;
     }
     const id = this.#id === undefined ? '' : this.#distinctId(row, name, began);
@@ -195,6 +241,10 @@ class JobReader {
       );
       if (outlives) openEnds.keepToEnd(jobs.count);
       else openEnds.keep(jobs.count);
+    }
+    if (isTimedByEnds) {
+      this.#note(row, 'durations-from-ends', 'jobs without a run time: taken from start to end');
+      jobs.timedByEnds.add(jobs.count);
     }
     if (this.#id !== undefined) jobs.ids.push(id);
     jobs.submit.push(submit);
@@ -211,6 +261,24 @@ class JobReader {
 
   #note(row: TableRow, code: string, message: string): void {
     this.#context.notes.at(code, message, row, this.#id?.c ?? 0);
+  }
+
+  #hasOnlyEnd(row: TableRow): boolean {
+    const end = this.#spareEnd;
+    return (
+      end !== undefined && isMissing(row.text(this.#duration!.c)) && !isMissing(row.text(end.c))
+    );
+  }
+
+  /** Only an empty end says that a job still ran when the log ended; an empty run time does not. */
+  #leaveOut(row: TableRow, began: number, duration: number): void {
+    const hasEnds = this.#end !== undefined || this.#endGiven !== undefined;
+    if (hasEnds || !Number.isNaN(duration)) {
+      this.#openEnds.leaveOut(this.#gpuMillis, began, duration);
+      return;
+    }
+    const limitS = this.#timeLimit === undefined ? Number.NaN : row.numberOrNaN(this.#timeLimit);
+    this.#openEnds.leaveOutUntimed(this.#gpuMillis, limitS * MS_PER_S);
   }
 
   #isRunning(row: TableRow, submit: number): boolean {
@@ -263,10 +331,13 @@ class JobReader {
       return (hours * HOUR_MS * MILLIS) / Math.max(MILLIS, this.#gpuMillis);
     }
     if (this.#duration !== undefined) return this.#duration.read(row);
-    const end = this.#end!.read(row);
+    return this.#timeUntil(this.#end!, row, start);
+  }
+
+  #timeUntil(column: TimeColumn, row: TableRow, start: number): number {
+    const end = column.read(row);
     if (end === 0 && (start >= SURELY_A_DATE || Number.isNaN(start))) return Number.NaN;
-    if (end < start)
-      row.fail(this.#end!.c, `a time not before ${(this.#start ?? this.#submit)!.name}`);
+    if (end < start) row.fail(column.c, `a time not before ${(this.#start ?? this.#submit)!.name}`);
     return end - start;
   }
 

@@ -40,6 +40,8 @@ export interface Known {
   readonly durationMs: number | 'same' | undefined;
   /** submit times are epoch timestamps in ms or finer; run times are then usually in ms too */
   readonly isFine: boolean;
+  /** the unit in which the file writes its submit times, if they are numbers of a known unit */
+  readonly stampMs: number | undefined;
 }
 
 /** The unit in ms of an epoch timestamp; undefined for an offset from the start of the log. */
@@ -67,6 +69,9 @@ export function plausibleReadings(figures: Figures, known: Known): Reading[] {
   const [likeliest = all[0]!, ...others] = possible;
   const isDoubtful = figures.count >= TELLING_COUNT && !isOrdinary(figures, likeliest);
   const rivals = others.filter((other) => {
+    // Run times may well have the unit of the timestamps beside them, however light the load is.
+    if (other.durationMs === known.stampMs && figures.median * other.durationMs >= SECOND_MS)
+      return true;
     const isAlike = known.submitMs !== undefined || other.submitMs === other.durationMs;
     return (isAlike || isDoubtful) && isOrdinary(figures, other);
   });

@@ -1,6 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
+import type { NoteList } from '../../native/notes.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
+import { type GpuRemark, migShare, noteGpuName } from '../gpu-names.ts';
+import { isMissing } from './times.ts';
 
 /** Quirks of Slurm's accounting data: unquoted fields, job steps and resource (TRES) lists. */
 
@@ -54,27 +57,51 @@ const FIRST_SITE_ID = 1001;
 const GPU_ENTRY = new RegExp(
   `^(?:PER_\\w+:)?(?:gres[/:])?(?:gpu|${GPU_HASH})(:(?!\\d+(?:\\(|$))[^=:(]+)?(?:[=:](\\d+))?(?:\\(.*)?$`,
 );
+/** Entries that request no device. Slurm derives gpumem and gpuutil from a job's GPUs. */
+const OTHER_ENTRY =
+  /^((cpu|mem|node|billing|energy|vmem|pages|fs|ic|bb|license|gres\/gpu(mem|util))([/=:]|$))|[=:]0$/;
+
+export interface TresContext {
+  /** the numbers that stand for GPUs in Slurm's database */
+  readonly ids: readonly string[];
+  readonly notes: NoteList;
+}
 
 /**
  * Counts the GPUs in a resource list: `cpu=8,gres/gpu=2,gres/gpu:a100=2`, `gpu:v100:2`, a bare
  * `gpu`, `1=8,1002=2` with the GPUs' `ids`, or the list of `sacct --json`. Typed entries repeat the
- * untyped total, so they count only without it. NaN for a list of numeric ids if `ids` is empty.
+ * untyped total, so they are not added to it. NaN for a list of numeric ids if `ids` is empty.
+ * `remarks` receives the names of MIG slices and of entries that are not understood.
  */
-export function tresGpus(text: string, ids: readonly string[] = []): number {
-  let typed = 0;
-  for (const entry of text.startsWith('[') ? entriesOfJson(text) : text.split(',')) {
-    const numbered = /^\s*(\d+)=(\d+)\s*$/.exec(entry);
-    if (numbered !== null) {
-      if (ids.length === 0 && Number(numbered[1]) >= FIRST_SITE_ID) return Number.NaN;
-      if (ids.includes(numbered[1]!)) typed += Number(numbered[2]);
+function tresGpus(text: string, ids: readonly string[], remarks: Map<string, GpuRemark>): number {
+  let total: number | undefined;
+  let [typed, typedGpus] = [0, 0];
+  for (const raw of text.startsWith('[')
+    ? entriesOfJson(text)
+    : text.replace(/\([^()]*\)/g, '').split(',')) {
+    const entry = raw.trim();
+    const [, id, amount] = /^(\d+)=(\d+)$/.exec(entry) ?? [];
+    if (id !== undefined) {
+      if (ids.includes(id)) total = (total ?? 0) + Number(amount);
+      else if (Number(id) < FIRST_SITE_ID) continue;
+      else if (ids.length === 0) return Number.NaN;
+      else if (Number(amount) > 0) remarks.set(`TRES ${id}`, 'resource-ignored');
       continue;
     }
-    const match = GPU_ENTRY.exec(entry.trim());
-    if (match === null) continue;
-    if (match[1] === undefined) return Number(match[2] ?? 1);
-    typed += Number(match[2] ?? 1);
+    const [isGpu, type, count = 1] = GPU_ENTRY.exec(entry) ?? [];
+    if (isGpu === undefined) {
+      if (!OTHER_ENTRY.test(entry) && !isMissing(entry))
+        remarks.set(entry.replace(/[=:][\d.]+[KMGT]?$/, ''), 'resource-ignored');
+    } else if (type === undefined) total ??= Number(count);
+    else {
+      const slice = migShare(type);
+      if (slice !== undefined) remarks.set(`gpu${type}`, 'gpu-mig');
+      typed += Number(count);
+      typedGpus += Number(count) * (slice ?? 1);
+    }
   }
-  return typed;
+  // The untyped total counts each MIG slice as a whole GPU.
+  return typedGpus + Math.max(0, (total ?? 0) - typed);
 }
 
 function entriesOfJson(text: string): string[] {
@@ -82,17 +109,27 @@ function entriesOfJson(text: string): string[] {
     const list = JSON.parse(text) as { type: string; name: string; count: number }[];
     return list.map(({ type, name, count }) => `${type}/${name}=${count}`);
   } catch {
-    return [];
+    return [text];
   }
 }
 
 /**
- * `tresGpus` for a table field.
+ * `tresGpus` for a table field. `noted` holds the names that other fields of the row warned of.
  * @throws NbosError usage if the GPU's numeric resource id is unknown
  */
-export function rowTresGpus(row: TableRow, c: number, ids: readonly string[]): number {
+export function rowTresGpus(
+  row: TableRow,
+  c: number,
+  { ids, notes }: TresContext,
+  noted: string[] = [],
+): number {
   const text = row.text(c);
-  const gpus = tresGpus(text, ids);
+  const remarks = new Map<string, GpuRemark>();
+  const gpus = tresGpus(text, ids, remarks);
+  for (const [name, remark] of remarks) {
+    if (!noted.includes(name)) noteGpuName(notes, remark, name, row.where(c));
+    noted.push(name);
+  }
   if (!Number.isNaN(gpus)) return gpus;
   const seen = [...text.matchAll(/(\d{4,})=/g)].map(([, id]) => `--gpu-tres ${id}`);
   throw new NbosError(
@@ -109,7 +146,7 @@ export const SACCT_GPU_COLUMNS = ['AllocTRES', 'ReqTRES', 'AllocGRES', 'ReqGRES'
 export function sacctGpus(
   { names }: Header,
   positionOf: (column: string) => number,
-  ids: readonly string[],
+  context: TresContext,
 ): (row: TableRow) => number {
   const there = (...wanted: readonly string[]): string[] =>
     wanted.flatMap((name) => names[columnIn(names, name)] ?? []);
@@ -121,8 +158,9 @@ export function sacctGpus(
     ? there('NNodes', 'AllocNodes', 'ReqNodes').map(positionOf)
     : [];
   return (row) => {
+    const noted: string[] = [];
     for (const { c, isPerNode } of sources) {
-      const gpus = rowTresGpus(row, c, ids);
+      const gpus = rowTresGpus(row, c, context, noted);
       if (gpus === 0) continue;
       const isTotal = !isPerNode || nodes === undefined || row.text(c).startsWith('PER_JOB');
       return isTotal ? gpus : gpus * Math.max(1, row.integer(nodes));

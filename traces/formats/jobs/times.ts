@@ -72,6 +72,11 @@ export class TimeColumn {
     return this.#isText === false && this.#unitMs === undefined;
   }
 
+  /** ms per unit, if the values are numbers and the column names their unit. */
+  get namedUnitMs(): number | undefined {
+    return this.#isText === false ? this.#unitMs : undefined;
+  }
+
   /** Describes how the values are interpreted, for a note; '' if they are self-explanatory. */
   meaning(openUnitMs: number): string {
     if (this.isOpen) return `is taken as ${UNIT_NAMES.get(openUnitMs)}`;

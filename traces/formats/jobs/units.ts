@@ -51,8 +51,10 @@ export async function settleUnits(
   const { jobs, submit, duration, allZero } = table;
   const told = TOLD_UNITS[context.options.timeUnit];
   const isOurs = told === undefined && allZero;
-  const common = told ?? (isOurs ? MINUTE_MS : undefined);
   const figures = figuresOf(jobs);
+  const preferred =
+    format.prefersSeconds && epochUnit(figures.first) === undefined ? SECOND_MS : undefined;
+  const common = told ?? (isOurs ? MINUTE_MS : preferred);
   const isSerial = submit.isOpen && common === undefined && areSerialDates(figures);
   const reading = await readingOf(context, table, figures, common, isSerial);
   scale(jobs, reading, isSerial ? SERIAL_1970 : 0);
@@ -67,7 +69,8 @@ export async function settleUnits(
       ];
     });
   const why = isOurs ? `, because ${format.minutesWhenZero!.join(' and ')} are always 0` : '';
-  const other = format.minutesWhenZero ? '--time-unit' : 'a unit in --columns';
+  const other =
+    format.minutesWhenZero || format.prefersSeconds ? '--time-unit' : 'a unit in --columns';
   const isGuess = told === undefined && columns.some(({ isOpen }) => isOpen);
   const said = sentence(readings);
   if (said !== '')
@@ -100,7 +103,8 @@ async function readingOf(
   let durationMs: number | 'same' | undefined = duration === undefined ? 'same' : 1;
   if (duration?.isOpen) durationMs = common ?? (await unitByEnds(path, header, duration.name));
   const isFine = since1970 !== undefined && since1970 < SECOND_MS;
-  const readings = plausibleReadings(figures, { submitMs, durationMs, isFine });
+  const stampMs = since1970 ?? submit.namedUnitMs;
+  const readings = plausibleReadings(figures, { submitMs, durationMs, isFine, stampMs });
   if (readings.length === 1) return readings[0]!;
   const open = [
     submitMs === undefined ? submit : undefined,
@@ -117,7 +121,7 @@ async function readingOf(
   );
 }
 
-function figuresOf({ submit, duration, count }: Jobs): Figures {
+function figuresOf({ submit, duration, count, timedByEnds }: Jobs): Figures {
   let [first, last, sum] = [Number.POSITIVE_INFINITY, 0, 0];
   let hasFractions = false;
   for (let job = 0; job < count; job++) {
@@ -125,13 +129,13 @@ function figuresOf({ submit, duration, count }: Jobs): Figures {
     if (at < first) first = at;
     if (at > last) last = at;
     hasFractions ||= at !== Math.floor(at);
-    sum += duration.data[job]!;
+    if (!timedByEnds.has(job)) sum += duration.data[job]!;
   }
   const step = Math.ceil(count / SAMPLED_JOBS);
   const sample = Float64Array.from(
     { length: count === 0 ? 0 : Math.ceil(count / step) },
     (_, at) => duration.data[at * step]!,
-  );
+  ).filter((_, at) => !timedByEnds.has(at * step));
   const median = sample.sort()[(sample.length - 1) >> 1] ?? 0;
   return { count, first, span: Math.max(0, last - first), median, sum, hasFractions };
 }
@@ -179,10 +183,11 @@ function sentence(readings: readonly (readonly [name: string, meaning: string])[
 }
 
 function scale(jobs: Jobs, { submitMs, durationMs }: Reading, origin: number): void {
-  const { submit, duration, dueIn, count } = jobs;
+  const { submit, duration, dueIn, count, timedByEnds } = jobs;
   for (let job = 0; job < count; job++) {
     submit.data[job] = Math.round((submit.data[job]! - origin) * submitMs);
-    duration.data[job] = Math.round(duration.data[job]! * durationMs);
+    const unitMs = timedByEnds.has(job) ? submitMs : durationMs;
+    duration.data[job] = Math.round(duration.data[job]! * unitMs);
   }
   for (const [job, due] of dueIn.entries()) if (due !== -1) dueIn[job] = Math.round(due * submitMs);
 }

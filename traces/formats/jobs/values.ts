@@ -2,7 +2,7 @@ import type { NameList } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { MOST_GPUS } from '../fields.ts';
 import { type Factor, FIELDS, type Field } from './columns.ts';
-import { rowTresGpus } from './slurm.ts';
+import { rowTresGpus, type TresContext } from './slurm.ts';
 import { isMissing } from './times.ts';
 
 const MOST_AMOUNT = 1e12;
@@ -24,14 +24,14 @@ export class AmountColumns {
   readonly #mayLack: boolean;
   readonly #field: Field;
   readonly #most: number;
-  readonly #gpuIds: readonly string[];
+  readonly #tres: TresContext;
 
   constructor(
     columns: ColumnList,
     field: Field,
     factors: readonly Factor[],
     mayLack: boolean,
-    gpuIds: readonly string[],
+    tres: TresContext,
   ) {
     const units: Readonly<Record<string, number>> = FIELDS[field].units;
     this.#factors = factors.map((factor) => ({
@@ -41,14 +41,14 @@ export class AmountColumns {
     this.#mayLack = mayLack;
     this.#field = field;
     this.#most = field === 'gpus' ? MOST_GPUS : MOST_AMOUNT;
-    this.#gpuIds = gpuIds;
+    this.#tres = tres;
   }
 
   /** NaN for an empty field where these are allowed. @throws RowFault trace-bad-value */
   read(row: TableRow): number {
     let product = 1;
     for (const { c, scale } of this.#factors) {
-      let value = scale === 0 ? rowTresGpus(row, c, this.#gpuIds) : row.numberOrNaN(c) * scale;
+      let value = scale === 0 ? rowTresGpus(row, c, this.#tres) : row.numberOrNaN(c) * scale;
       if (Number.isNaN(value)) value = this.#withSuffix(row.text(c));
       if (!(value >= 0 && value <= this.#most)) {
         // kubectl prints <none> for a resource that a pod does not ask for.

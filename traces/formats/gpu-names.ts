@@ -1,0 +1,33 @@
+import type { NoteList } from '../native/notes.ts';
+
+/** Interprets the names that Slurm, Kubernetes and DCGM give to GPUs and to parts of GPUs. */
+
+const MIG_PROFILE = /(?:^|[^a-z\d])(?:([1-7])c\.)?([1-7])g\.(\d+)gb/i;
+/** The A30 has four slices. No card with seven slices has this much memory in each. */
+const A30_GB_PER_SLICE = 6;
+
+/**
+ * The part of a card that a MIG profile such as `a100_1g.10gb` stands for, or undefined for other
+ * names. Rounded down to thousandths, so that all slices of a card fit on one simulated GPU.
+ */
+export function migShare(name: string): number | undefined {
+  const [, compute, slices, gb] = MIG_PROFILE.exec(name) ?? [];
+  if (slices === undefined) return undefined;
+  const perCard = Number(gb) === A30_GB_PER_SLICE * Number(slices) ? 4 : 7;
+  return Math.floor((1_000 * Number(compute ?? slices)) / perCard) / 1_000;
+}
+
+const REMARKS = {
+  'gpu-mig': 'is a MIG slice, and counts as its part of a GPU',
+  'gpu-by-model': 'is taken as a model of GPU, and counts as a whole GPU',
+  'gpu-share-unknown': 'is a share of unknown size, and counts as a whole GPU',
+  'resource-ignored': 'is not understood, and does not count as a GPU',
+  'label-ignored': 'is a label that is not understood, and is ignored',
+} as const;
+
+export type GpuRemark = keyof typeof REMARKS;
+
+/** Warns of how a resource or label was read. Each name gets its own count of rows. */
+export function noteGpuName(notes: NoteList, code: GpuRemark, name: string, where: string): void {
+  notes.addForName(code, name, REMARKS[code], where);
+}
