@@ -4,6 +4,7 @@ import { NbosError } from '../core/errors.ts';
 import { REPORTS, type ReportName } from '../core/record/columns.ts';
 import { IDEAL } from '../sim/chance/ideal.ts';
 import { DEFAULT_REPORTS } from '../sim/record/output.ts';
+import { SCENARIOS, type ScenarioName } from '../sim/scenarios.ts';
 import {
   type Arguments,
   commaList,
@@ -28,6 +29,10 @@ export const RUN_FLAGS: OptionTable = {
     choices: ['closed', 'open'],
   }),
   until: duration('until', 'cut the run at this moment, such as 17.5h'),
+  scenario: word(
+    'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
+    { choices: Object.keys(SCENARIOS) },
+  ),
   config: word('JSON file of options'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   reports: word('reports to write, such as summary,sessions; default all but events'),
@@ -43,14 +48,16 @@ const FLAG_OPTIONS = {
   oversize: 'oversize',
 } as const;
 
-/** The layers over the policy's defaults: `--ideal`, `--config`, `--set`, then other flags. */
+/** Layers over the policy's defaults: `--scenario`, `--ideal`, `--config`, `--set`, other flags. */
 export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
   const { parseConfig, parseSettings, readConfigFile } = await import('../traces/files/config.ts');
   const file = textOf(given, 'config');
+  const scenario = textOf(given, 'scenario') as ScenarioName | undefined;
   const flags: Record<string, unknown> = {};
   for (const [name, option] of Object.entries(FLAG_OPTIONS))
     if (given[name] !== undefined) flags[option] = given[name];
   return [
+    ...(scenario === undefined ? [] : [SCENARIOS[scenario]]),
     ...(isSet(given, 'ideal') ? [IDEAL] : []),
     ...(file === undefined ? [] : [readConfigFile(file)]),
     parseSettings(wordsOf(given, 'set')),

@@ -2,8 +2,10 @@
 // The library entry point of the package: load traces, simulate and compare policies, and report.
 export type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 export { type ErrorCode, NbosError } from '../core/errors.ts';
+export { POLICIES } from '../core/policies/index.ts';
 export type { Policy } from '../core/policies/policy.ts';
 export type { ReportName } from '../core/record/columns.ts';
+export { SCENARIOS } from '../sim/scenarios.ts';
 export type { RunResult, RunTimings } from '../sim/simulate.ts';
 export {
   type LoadedTrace,

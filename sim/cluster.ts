@@ -50,6 +50,10 @@ export class SimCluster {
   private readonly datasetReady = new Map<number, number>();
   /** by host: when its network link finishes the state transfers in progress */
   private readonly linkFreeAt = new Map<number, number>();
+  /** by session: whether the policy left the state of its last cell unwritten */
+  private readonly isUnsaved: Uint8Array;
+  /** by session: when the checkpoint after its latest idle timeout is written; 0 for none */
+  readonly checkpointedAt: Float64Array;
   private readonly hasFaults: boolean;
   private readonly renews: boolean;
 
@@ -71,6 +75,8 @@ export class SimCluster {
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
     this.lastExecutor = new Int32Array(trace.sessions.count).fill(-1);
     this.startedFor = new Int32Array(trace.sessions.count).fill(-1);
+    this.isUnsaved = new Uint8Array(trace.sessions.count);
+    this.checkpointedAt = new Float64Array(trace.sessions.count);
     this.renews = config.renewalMs.length > 0;
     this.hasFaults = config.containerFailureShare > 0 || config.yieldShare > 0;
   }
@@ -83,7 +89,7 @@ export class SimCluster {
         break;
       case 'set-timer':
         this.heap.push(
-          effect.at,
+          effect.timer === 'reclaim' ? this.reclaimAt(effect.key, effect.at) : effect.at,
           effect.timer === 'scaling' ? PRIORITY.scaling : PRIORITY.timer,
           KIND.timer,
           TIMER_KINDS.indexOf(effect.timer),
@@ -126,12 +132,25 @@ export class SimCluster {
       case 'reply':
         this.workDone[effect.session] = 0;
         break;
-      default: // stopping containers, checkpoints and facts take no simulated time
+      default: // stopping containers and facts take no time; `reclaimAt` charges for checkpoints
     }
   }
 
   private push(at: number, kind: number, a: number, b = 0): void {
     this.heap.push(at, PRIORITY.outcome, kind, a, b);
+  }
+
+  /**
+   * Delays an idle timeout by the time to write the kernel's checkpoint, because core frees the GPUs
+   * as soon as the timer fires. A cell that arrives during the write finds its kernel running.
+   */
+  private reclaimAt(session: number, idleAt: number): number {
+    if (!this.config.reclaimKeepsState || this.isUnsaved[session] === 0) return idleAt;
+    const cell = this.lastCell[session]!;
+    const copiedAt = idleAt + this.latencies.deviceUnloadMs(this.traits.model(session, cell));
+    const writtenAt = copiedAt + this.writeMs({ session, cell, attempt: 0 }, copiedAt);
+    this.checkpointedAt[session] = writtenAt;
+    return writtenAt;
   }
 
   private provision({ host }: ProvisionHost, now: number): void {
@@ -293,7 +312,7 @@ export class SimCluster {
     this.push(run.releaseAt, KIND.released, execution, run.ticket);
   }
 
-  private writeMs(run: Run, at: number): number {
+  private writeMs(run: Pick<Run, 'session' | 'cell' | 'attempt'>, at: number): number {
     const bytes = this.traits.stateBytes(run.session, run.cell);
     const waits = this.faults.storeServesAtMs(at) - at;
     return waits + this.latencies.stateWriteMs(bytes, run.session, run.cell, run.attempt);
@@ -313,6 +332,7 @@ export class SimCluster {
   released(execution: number, run: Run, now: number): void {
     const { session, cell, attempt } = run;
     this.lastCell[session] = cell;
+    this.isUnsaved[session] = Number(run.writeState === 'none');
     run.keeps = run.staysOnCards ? this.cards.released(run, now) : undefined;
     if (this.renews) this.leftAt.set(run.container, now);
     run.commitMs = this.config.releaseAfter === 'commit' ? 0 : this.smallCommitMs(run);

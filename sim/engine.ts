@@ -154,6 +154,8 @@ export class Engine {
         this.dispatch({ kind: 'container-started', at, container: a });
         break;
       case KIND.timer:
+        // The timeout of an earlier cell must not stop a kernel that still writes its checkpoint.
+        if (TIMER_KINDS[a] === 'reclaim' && at < this.cluster.checkpointedAt[b]!) return;
         this.dispatch({ kind: 'timer', at, timer: TIMER_KINDS[a]!, key: b });
         break;
       case KIND.replicaJoined: {

@@ -160,7 +160,10 @@ const POLICY = z.strictObject({
   suspends: yesNo.optional(),
 });
 
-/** Checks a value against the Policy interface; `where` names its file in errors. */
+/** The names that were always built in. Users' files may have taken any later name before. */
+const RESERVED_NAMES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
+
+/** Checks the default export of a policy file; `where` names the file in errors. */
 export function checkPolicy(value: unknown, where: string): Policy {
   if (typeof value !== 'object' || value === null)
     throw new NbosError(
@@ -168,6 +171,27 @@ export function checkPolicy(value: unknown, where: string): Policy {
       `${where}: its default export is not a policy`,
       'End the file with `export default { name: …, … } satisfies Policy`.',
     );
+  const policy = checkMembers(value, where);
+  if (RESERVED_NAMES.includes(policy.name) && POLICIES[policy.name] !== policy)
+    throw new NbosError(
+      'policy-invalid',
+      `${where}: name: "${policy.name}" is a built-in policy; choose another name`,
+    );
+  return policy;
+}
+
+/** Checks and guards a script's policy object like a file's, except that no name is reserved. */
+export function adoptPolicy(value: unknown): Policy {
+  if (typeof value !== 'object' || value === null)
+    throw new NbosError(
+      'policy-invalid',
+      `policy: found ${String(value)}; expected a name, a path or a policy object`,
+    );
+  const where = `policy ${(value as Partial<Policy>).name ?? 'without a name'}`;
+  return guardPolicy(checkMembers(value, where), where);
+}
+
+function checkMembers(value: object, where: string): Policy {
   const result = POLICY.safeParse(value);
   if (!result.success) {
     const issue = result.error.issues[0]!;
@@ -207,11 +231,6 @@ function impossibleTrait(policy: Policy): string | undefined {
 }
 
 function contradiction(policy: Policy): string | undefined {
-  // Files written for 0.1.0 may have taken these names before they were built in.
-  const isTaken =
-    Object.hasOwn(POLICIES, policy.name) && !['culling', 'ahead', 'fair'].includes(policy.name);
-  if (isTaken && POLICIES[policy.name] !== policy)
-    return `name: "${policy.name}" is a built-in policy; choose another name`;
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))
     return 'everyMs and onTimer: one is of no use without the other';
   if (policy.suspends === true && policy.onTimer === undefined)

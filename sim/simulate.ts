@@ -70,9 +70,13 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);
+  const speeds = hostTypesOf(config).flatMap(({ gpus, speed }) => (gpus > 0 ? speed : []));
+  const fastest = speeds.some((speed) => speed !== 1)
+    ? oracleOf(trace, Math.max(...speeds))
+    : undefined;
   const output = new Output(options);
   try {
-    const targets = output.open(config, oracle, traceEndMs);
+    const targets = output.open(config, fastest ?? oracle, traceEndMs);
     const { counts } = options;
     const recorder = new Recorder(trace, config, traceEndMs, { ...targets, counts });
     const engine = new Engine(trace, policy, config, recorder, {
@@ -91,7 +95,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
     for (const warning of late) options.onWarning?.(warning);
     warnings.push(...late);
     const submitted = engine.workload.submitted;
-    const basis = { trace, policy, config, oracle, recorder, traceEndMs, submitted };
+    const basis = { trace, policy, config, oracle, fastest, recorder, traceEndMs, submitted };
     const summary = summarize({ ...basis, state, endMs });
     output.close({ trace, recorder, state, endMs }, summary);
     const done = { events: engine.events, effects: engine.effects };

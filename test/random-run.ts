@@ -49,7 +49,11 @@ export class Dice {
  */
 export function randomRun(seed: number): RandomRun {
   const dice = new Dice(seed);
-  const policy = dice.of([...Object.values(POLICIES).filter((each) => each !== fair), RESTLESS]);
+  // Reservation with the drawn options of reclamation covers culling-saved.
+  const drawn = Object.values(POLICIES).filter(
+    (each) => each !== fair && each.name !== 'culling-saved',
+  );
+  const policy = dice.of([...drawn, RESTLESS]);
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
   const hostTypes = randomHostTypes(dice, replicas);
   const faulty = dice.chance(60);

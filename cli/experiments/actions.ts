@@ -18,6 +18,7 @@ import {
 } from '../../experiments/run/deprecated.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
+import type { ScenarioName } from '../../sim/scenarios.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
 import {
@@ -122,6 +123,7 @@ function plainComparison({ policies, runs, ...compared }: ComparedPolicies): unk
 function studyFor(given: Arguments): Study {
   return findStudy(demandedText(given, 'file'), {
     trace: textOf(given, 'trace'),
+    scenario: textOf(given, 'scenario') as ScenarioName | undefined,
     seeds: numberOf(given, 'seeds'),
   });
 }
@@ -232,7 +234,7 @@ export async function demonstrate(given: Arguments): Promise<void> {
   printResult(
     given,
     `${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells in ` +
-      `${shortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs\n\n` +
+      `${shortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs (scenario paper)\n\n` +
       `${comparisonText(withoutDeprecatedMeasures(compared))}\n${seconds} s; CSV files and figures: ${report}\n` +
       `policies there are: ${names}; your own trace: npx nbos simulate --trace PATH`,
     { out, ...(plainComparison(compared) as object) },

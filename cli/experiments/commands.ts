@@ -31,7 +31,8 @@ function run(action: Action): (given: Arguments) => Promise<void> {
 const EXPERIMENT: OptionTable = {
   file: {
     type: 'string',
-    describe: 'experiment file (JSON), or paper, frontier, models, sensitivity, scale, faults',
+    describe:
+      'experiment file (JSON), or scenarios, paper, frontier, models, sensitivity, scale, faults',
     demandOption: true,
   },
 };
@@ -40,6 +41,9 @@ const EXPERIMENT: OptionTable = {
 const STUDY: OptionTable = {
   trace: word('workload of a built-in experiment but scale (default: a synthetic one)'),
   seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
+  scenario: word('scenario of the experiment frontier (default paper)', {
+    choices: ['paper', 'cloud'],
+  }),
 };
 
 const NAMES: OptionTable = {
@@ -110,7 +114,7 @@ export function addExperimentCommands(program: Program): void {
   addCommand(
     program,
     'demo',
-    'synthesise a 17.5-hour workload and compare five policies on it (npm start)',
+    'synthesise a 17.5-hour workload and compare six policies on it (npm start)',
     {
       seed: count('seed', 0, 'seed of the workload and of every draw', { default: '1' }),
       out: word('folder of results, replaced', { default: 'results/demo' }),

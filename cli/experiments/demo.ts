@@ -25,9 +25,9 @@ export interface Demo {
 
 const HOSTS = 30;
 const GPUS_PER_HOST = 8;
-const POLICY_NAMES = ['reservation', 'notebookos', 'batch-fcfs', 'lcp', 'culling'];
+const POLICY_NAMES = ['reservation', 'notebookos', 'batch-fcfs', 'lcp', 'culling', 'culling-saved'];
 
-/** Synthesises the workload of a working day, compares five policies on it and draws the report. */
+/** Synthesises the workload of a working day, compares six policies on it and draws the report. */
 export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo> {
   const trace = synthesizeDemo({ seed, capacityGpus: HOSTS * GPUS_PER_HOST });
   makeFolder(out);

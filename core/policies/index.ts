@@ -1,6 +1,7 @@
 import { ahead } from './ahead.ts';
 import { batchFcfs } from './batch-fcfs.ts';
 import { culling } from './culling.ts';
+import { cullingSaved } from './culling-saved.ts';
 import { fair } from './fair.ts';
 import { gandiva } from './gandiva.ts';
 import { lcp } from './lcp.ts';
@@ -18,4 +19,5 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [culling.name]: culling,
   [ahead.name]: ahead,
   [fair.name]: fair,
+  [cullingSaved.name]: cullingSaved,
 };

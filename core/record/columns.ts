@@ -221,7 +221,7 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     'GPUs that hosts have given away, to reservations and running cells, x time, until done_ms',
   ),
   number('bound_gpu_hours', 'GPUs that running cells hold x time, until done_ms'),
-  number('busy_gpu_hours', 'GPUs x run time of the cells: the work that was done'),
+  number('busy_gpu_hours', 'GPUs x run time of the cells, at the speed at which they ran'),
   number('demanded_gpu_hours', 'GPUs of open sessions x time, until done_ms'),
   number(
     'oracle_gpu_hours',
@@ -229,7 +229,7 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
   ),
   number(
     'oracle_host_gpu_hours',
-    'the same with every cell at its trace time, rounded up to whole hosts at each moment',
+    'the same with every cell at its trace time on the fastest type of host, rounded up to whole hosts at each moment',
   ),
   number('trace_end_provisioned_gpu_hours', 'as provisioned_gpu_hours, until trace_end_ms'),
   number('trace_end_busy_gpu_hours', 'as busy_gpu_hours, until trace_end_ms'),
@@ -275,7 +275,7 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
   ),
   number('margin', '(revenue - cost) / revenue'),
   ...[
-    number('waited_hours', 'interactivity delays of all cells, added up'),
+    number('waited_hours', 'start_wait_hours + suspended_hours'),
     number(
       'worst_user_waited_hours',
       'the same of the user who waited most; without users, of a session',
@@ -304,6 +304,18 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     integer('rebuilt_cells', 'cells that began in a process rebuilt from saved state'),
     integer('own_card_waits', 'cells that waited for the cards that their process is bound to'),
     integer('suspensions', 'times that a running cell was suspended in place for another'),
+    number('start_wait_hours', 'interactivity delays of all cells, added up'),
+    number('suspended_hours', 'time that cells were suspended after their start, added up'),
+    number(
+      'worst_user_start_wait_hours',
+      'the part of worst_user_waited_hours before cells started',
+    ),
+    number('worst_user_suspended_hours', 'the part of worst_user_waited_hours in suspension'),
+    number(
+      'work_gpu_hours',
+      'the work that was done: as busy_gpu_hours, with run times at speed 1',
+    ),
+    number('trace_end_work_gpu_hours', 'as work_gpu_hours, until trace_end_ms'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

@@ -8,6 +8,7 @@ import { frontierStudy } from './frontier.ts';
 import { modelStudy } from './models.ts';
 import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
+import { scenarioStudy } from './scenarios.ts';
 import { sensitivityStudy } from './sensitivity.ts';
 import { type Study, studyOf } from './study.ts';
 import type { StudyOptions } from './workloads.ts';
@@ -20,6 +21,7 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   faults: faultStudy,
   models: modelStudy,
   frontier: frontierStudy,
+  scenarios: scenarioStudy,
 };
 
 /**
@@ -27,6 +29,12 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
  * neither, `usage` for options that a file does not accept, and the errors of `readExperiment`.
  */
 export function findStudy(nameOrFile: string, options: StudyOptions = {}): Study {
+  if (options.scenario !== undefined && nameOrFile !== 'frontier')
+    throw new NbosError(
+      'usage',
+      `${nameOrFile}: --scenario belongs to the experiment frontier`,
+      'Leave it out.',
+    );
   const make = Object.hasOwn(STUDIES, nameOrFile) ? STUDIES[nameOrFile] : undefined;
   if (make !== undefined) {
     const { trace } = options;

@@ -1,25 +1,18 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { summaryValue } from '../../sim/record/measures.ts';
-import { readReport } from '../../traces/files/run-folder.ts';
+import { SCENARIOS } from '../../sim/scenarios.ts';
 import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 import { durationLabel, frontierFigure, unbeaten } from '../figures/index.ts';
-import { describe, type Matrix, type PolicyEntry } from '../matrix/matrix.ts';
+import { describe, type PolicyEntry } from '../matrix/matrix.ts';
 import { comparisonsOf, type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { ResultRow } from '../run/result.ts';
 import type { Study } from './study.ts';
+import { delaysAfterWarmup, sumAfterWarmup, WARMUP, WARMUP_MS, withWarmup } from './warm-up.ts';
 import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './workloads.ts';
 
 const SEEDS = 5;
 const MINUTE_MS = 60_000;
-/**
- * Warm-up period, excluded from all measures. A workload opens all its notebooks at once on a cold
- * cluster, so the first cells wait for hosts, and culling holds GPUs for notebooks that it would
- * have stopped long ago.
- */
-const WARMUP_MS = 180 * MINUTE_MS;
-const WARMUP = 'warm-up';
 
 /** Every combination of one choice from each list. */
 function product(...lists: (readonly PartialConfig[])[]): PartialConfig[] {
@@ -31,14 +24,16 @@ function product(...lists: (readonly PartialConfig[])[]): PartialConfig[] {
 
 const BUFFERS = [0, 1, 2, 3, 5].map((bufferHosts) => ({ bufferHosts }));
 const HEADROOMS = [1, 1.2].map((factor) => ({ scaleOutFactor: factor, scaleInFactor: factor }));
+const CULLING = product(
+  [10, 30, 120].map((minutes) => ({ reclaimAfterMs: minutes * MINUTE_MS })),
+  BUFFERS,
+);
 
 /** The options by which each policy trades GPU-hours for delay. Its defaults are run as well. */
 export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
   reservation: [],
-  culling: product(
-    [10, 30, 120].map((minutes) => ({ reclaimAfterMs: minutes * MINUTE_MS })),
-    BUFFERS,
-  ),
+  culling: CULLING,
+  'culling-saved': CULLING,
   'batch-fcfs': [1, 30].map((minutes) => ({ emptyHostHoldMs: minutes * MINUTE_MS })),
   lcp: product(
     HEADROOMS,
@@ -55,22 +50,19 @@ export function frontierStudy(options: StudyOptions = {}): Study {
       (config): PolicyEntry => ({ label: `${policy} ${describe(config)}`.trim(), policy, config }),
     ),
   );
-  const whole: Matrix = {
-    name: 'frontier',
-    traces: [excerpt(options)],
-    policies,
-    clusters: [CLUSTER],
-    options: [{ label: '', config: { warmupMs: WARMUP_MS } }],
-    seeds: seedsUpTo(options.seeds ?? SEEDS),
-    resample: true,
-    cells: 'all',
-  };
-  const cut = [{ label: '', config: { untilMs: WARMUP_MS } }];
+  const { scenario = 'paper' } = options;
   return {
     name: 'frontier',
-    title: 'GPU-hours against delay',
-    matrices: [whole, { ...whole, name: WARMUP, options: cut, cells: 'none' }],
-    command: commandOf('frontier', options),
+    title: `GPU-hours against delay in the scenario ${scenario}`,
+    matrices: withWarmup({
+      name: 'frontier',
+      traces: [excerpt(options)],
+      policies,
+      clusters: [{ ...CLUSTER, config: { ...CLUSTER.config, ...SCENARIOS[scenario] } }],
+      seeds: seedsUpTo(options.seeds ?? SEEDS),
+      resample: true,
+    }),
+    command: `${commandOf('frontier', options)} --scenario ${scenario}`,
     conclude,
   };
 }
@@ -78,17 +70,12 @@ export function frontierStudy(options: StudyOptions = {}): Study {
 /** Sums are means over seeds; delays are those of the cells of all seeds together. */
 async function measure({ rows }: Group, warmups: Group) {
   const after = (column: string): number =>
-    rows.reduce((sum, { summary }, seed) => {
-      const before = summaryValue(warmups.rows[seed]!.summary, column);
-      return sum + (summaryValue(summary, column) - before) / rows.length;
-    }, 0);
+    rows.reduce(
+      (sum, row, seed) => sum + sumAfterWarmup(row, warmups.rows[seed]!, column) / rows.length,
+      0,
+    );
   const all: number[] = [];
-  for (const { folder } of rows) {
-    const cells = await readReport(folder, 'cells.csv', ['status', 'warmup', 'delay_ms']);
-    const [status, isWarmup] = [cells.texts('status'), cells.numbers('warmup')];
-    for (const [at, ms] of cells.numbers('delay_ms').entries())
-      if (status[at] === 'completed' && isWarmup[at] === 0) all.push(ms);
-  }
+  for (const row of rows) for (const ms of await delaysAfterWarmup(row)) all.push(ms);
   const delays = Float64Array.from(all).sort();
   const { policy, config } = rows[0]!.policy;
   const options = describe(config);

@@ -1,6 +1,7 @@
 import { measureNamed, shownValue } from '../../sim/record/measures.ts';
+import { modelsOf } from '../../sim/scenarios.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import type { Matrix, OptionSet } from '../matrix/matrix.ts';
+import type { Matrix } from '../matrix/matrix.ts';
 import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
@@ -18,13 +19,6 @@ import {
 const SIZES_GB = [0.5, 5, 30] as const;
 const SEEDS = 5;
 
-/** Every notebook has a model of this size, and no other large state. */
-function sized(gb: number): OptionSet {
-  const mb = 1000 * gb;
-  const config = { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0 };
-  return { label: `${gb} GB`, config };
-}
-
 /** The `models` study: savings and delays of each policy, by the size of users' models. */
 export function modelStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
@@ -36,7 +30,7 @@ export function modelStudy(options: StudyOptions = {}): Study {
       ...policies('ahead', 'lcp'),
     ],
     clusters: [CLUSTER],
-    options: SIZES_GB.map(sized),
+    options: SIZES_GB.map((gb) => ({ label: `${gb} GB`, config: modelsOf(gb) })),
     seeds: seedsUpTo(options.seeds ?? SEEDS),
     resample: true,
     cells: 'none',

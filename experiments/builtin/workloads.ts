@@ -1,4 +1,5 @@
 import { basename } from 'node:path';
+import type { ScenarioName } from '../../sim/scenarios.ts';
 import type { OptionSet, PolicyEntry, TraceEntry } from '../matrix/matrix.ts';
 import type { TraceChanges, TraceSpec } from '../matrix/trace-source.ts';
 
@@ -7,6 +8,8 @@ export interface StudyOptions {
   readonly trace?: string | undefined;
   /** seeds of the parts that draw workloads; each study has its own default */
   readonly seeds?: number | undefined;
+  /** only for the study `frontier` */
+  readonly scenario?: ScenarioName | undefined;
 }
 
 /** The paper's cluster: 30 hosts of 8 GPUs, and a workload that reserves at most 95 % of them. */

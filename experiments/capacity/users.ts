@@ -42,7 +42,6 @@ export interface UsersPlan {
 }
 
 const WEEK_MS = 604_800_000;
-const HOUR_MS = 3_600_000;
 /** No workload gets more cells than about this, so that a search ends within minutes. */
 const MOST_CELLS = 500_000;
 const MOST_USERS = 10_000;
@@ -102,7 +101,7 @@ async function crowdOf(name: string, users: number, options: UsersOptions): Prom
   const mean = (measure: (summary: Summary) => unknown): number =>
     summaries.reduce((sum, each) => sum + Number(measure(each)), 0) / seeds;
   const userWeeks = (users * options.trace.endMs) / WEEK_MS;
-  const waitHoursAWeek = mean(waitedHours) / userWeeks;
+  const waitHoursAWeek = mean((each) => each['waited_hours']) / userWeeks;
   const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
   const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
   return {
@@ -112,8 +111,4 @@ async function crowdOf(name: string, users: number, options: UsersOptions): Prom
     delayP99Ms: mean((each) => each['delay_p99_ms']),
     utilization: mean((each) => each['utilization']),
   };
-}
-
-function waitedHours({ waited_hours, suspended_mean_ms, completed }: Summary): number {
-  return Number(waited_hours) + (Number(suspended_mean_ms) * Number(completed)) / HOUR_MS;
 }

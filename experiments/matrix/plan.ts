@@ -3,8 +3,12 @@ import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
-import { configFor, type ResolvedPolicy, resolvePolicy } from '../../sim/policy-file.ts';
-import { guardPolicy } from '../../sim/policy-guard.ts';
+import {
+  adoptPolicy,
+  configFor,
+  type ResolvedPolicy,
+  resolvePolicy,
+} from '../../sim/policy-file.ts';
 import { codeVersion } from './code-version.ts';
 import { type Matrix, type MatrixPoint, pointCount, pointsOf } from './matrix.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
@@ -63,7 +67,7 @@ let atHand = 0;
  */
 async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   if (typeof policy === 'string') return resolvePolicy(policy);
-  const guarded = guardPolicy(policy, `policy ${policy.name}`);
+  const guarded = adoptPolicy(policy);
   return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}`, file: '' };
 }
 

@@ -1,5 +1,10 @@
 import { unitOf } from '../../core/record/columns.ts';
-import { type Measure, measureNamed, summaryValue } from '../../sim/record/measures.ts';
+import {
+  type Measure,
+  measureNamed,
+  summaryValue,
+  workGpuHours,
+} from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { ComparedMeasure } from './comparison.ts';
 import { bootstrapInterval, tInterval } from './statistics.ts';
@@ -88,8 +93,8 @@ export function measuredAgainstReservation(
     summariesOf(wanted).map((summary, seed) => measure.of(summary, reserved[seed]));
   const [values, first] = [valuesOf(policy), valuesOf(runs[0]!.policy)];
   const differs = (summary: Summary, seed: number): boolean => {
-    const work = summaryValue(reserved[seed], 'busy_gpu_hours');
-    return Math.abs(summaryValue(summary, 'busy_gpu_hours') - work) > SAME_WORK * work;
+    const work = workGpuHours(reserved[seed]);
+    return Math.abs(workGpuHours(summary) - work) > SAME_WORK * work;
   };
   return {
     t: tInterval(values),

@@ -6,10 +6,12 @@ import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
+import { firstRunIn } from '../run/mark.ts';
 import type { ResultRow } from '../run/result.ts';
 import { comparePolicies } from './conclude.ts';
 import { type ComparisonIndex, readComparisonIndex } from './deprecated-files.ts';
 import { readPanels, writePage } from './files.ts';
+import { outdatedRemarks } from './outdated.ts';
 import { sameWorkNote } from './overview.ts';
 import { type ReportIndex, readReportIndex } from './report-index.ts';
 import { loadRun } from './run-data.ts';
@@ -89,7 +91,11 @@ async function writeRunsReport(
   return writePage(folder, {
     title: `${rows.map(({ policy }) => policy.label).join(', ')} on ${trace.label}`,
     verdicts,
-    remarks: [...(comparison?.remarks ?? []), ...withVersionRemark(remarks, rows)],
+    remarks: [
+      ...(await outdatedRemarks(rows.map((row) => row.folder))),
+      ...(comparison?.remarks ?? []),
+      ...withVersionRemark(remarks, rows),
+    ],
     tables: tables.filter(({ isForPeople }) => isForPeople),
     figures,
     settings: [
@@ -120,10 +126,12 @@ function withVersionRemark(
   ];
 }
 
-function rewriteIndexed(folder: string, report: ReportIndex): string[] {
+async function rewriteIndexed(folder: string, report: ReportIndex): Promise<string[]> {
   const figures = report.figures.map((figure): Figure => {
     const panels = readPanels(folder, figure.name);
     return { ...figure, draw: () => panels };
   });
-  return writePage(folder, { ...report, figures });
+  // One build performs all runs of an experiment, so the first run stands for the others.
+  const remarks = [...(await outdatedRemarks(firstRunIn(folder))), ...report.remarks];
+  return writePage(folder, { ...report, figures, remarks });
 }

@@ -21,6 +21,17 @@ export function writeMark(out: string, mark: Mark): void {
   writeWholeFile(join(out, MARK), `${text}\n`);
 }
 
+/** The folder of the first run of the experiment in `out`, or nothing if no mark names it. */
+export function firstRunIn(out: string): string[] {
+  const path = join(out, MARK);
+  if (!existsSync(path)) return [];
+  const { runs } = readVersioned(path, MARK_FORMAT, {
+    hint: 'Move it away, or run the experiment again.',
+    hasShape: (stored) => Array.isArray(stored['runs']),
+  });
+  return (runs as string[]).slice(0, 1).map((key) => join(out, 'runs', String(key)));
+}
+
 /**
  * Checks that `writeMark` may overwrite the folder's experiment.json and, with `resume`, that the
  * same build began the same experiment there.

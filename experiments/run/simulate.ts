@@ -1,7 +1,6 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
-import { guardPolicy } from '../../sim/policy-guard.ts';
+import { adoptPolicy, configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import {
   type RunResult,
   type SimulateOptions,
@@ -22,8 +21,6 @@ export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'confi
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
   const { policy: given, config, ...rest } = request;
   const policy =
-    typeof given === 'string'
-      ? (await resolvePolicy(given)).policy
-      : guardPolicy(given, `policy ${given.name}`);
+    typeof given === 'string' ? (await resolvePolicy(given)).policy : adoptPolicy(given);
   return simulateRun({ ...rest, policy, config: configFor(policy, config ?? {}) });
 }

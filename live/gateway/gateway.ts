@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import { Registry } from 'prom-client';
 import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { cullingSaved } from '../../core/policies/culling-saved.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { inBackground } from '../background.ts';
 import { consistentLimits } from '../options.ts';
@@ -372,7 +373,9 @@ function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }:
 export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): void {
   const what =
     policy.suspends === true ? 'suspends cells' : 'stops kernels without their variables';
-  if (policy.suspends === true || policy.defaults.reclaimKeepsState === false)
+  // Only the simulator writes the checkpoint on which culling-saved relies.
+  const losesState = policy.defaults.reclaimKeepsState === false || policy === cullingSaved;
+  if (policy.suspends === true || losesState)
     throw new NbosError(
       'policy-invalid',
       `${policyName} ${what}: it runs in simulations only`,

@@ -35,6 +35,12 @@ export function paidGpuHours(summary: Summary | undefined): number {
   return Number.isNaN(paid) ? summaryValue(summary, 'provisioned_gpu_hours') : paid;
 }
 
+/** The work done, in GPU-hours at speed 1. Older runs stored it as their busy GPU-hours. */
+export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_end_' = ''): number {
+  const work = summaryValue(summary, `${prefix}work_gpu_hours`);
+  return Number.isNaN(work) ? summaryValue(summary, `${prefix}busy_gpu_hours`) : work;
+}
+
 /** (baseline - run) / baseline */
 function savedShare(of: (run?: Summary) => number, name: string, label: string): Measure {
   return {
@@ -92,7 +98,11 @@ export const MEASURES: readonly Measure[] = [
   column('delay_p99_ms', 'interactivity delay, p99'),
   column('over_5s_share', 'cells that waited over 5 s'),
   column('waited_hours', 'hours waited in all'),
+  column('start_wait_hours', 'hours waited for cells to start'),
+  { ...column('suspended_hours', 'hours waited in suspension'), isRare: true },
   column('worst_user_waited_hours', 'hours waited by the worst-off user'),
+  column('worst_user_start_wait_hours', 'worst-off user: for cells to start'),
+  { ...column('worst_user_suspended_hours', 'worst-off user: in suspension'), isRare: true },
   column('tct_p95_ms', 'task completion time, p95'),
   column('tct_p99_ms', 'task completion time, p99'),
   column('immediate_share', 'cells that got GPUs immediately'),
@@ -118,8 +128,7 @@ export const MEASURES: readonly Measure[] = [
   {
     name: 'trace_end_done_share',
     label: 'when the trace ends: work done',
-    of: (run) =>
-      summaryValue(run, 'trace_end_busy_gpu_hours') / summaryValue(run, 'oracle_gpu_hours'),
+    of: (run) => workGpuHours(run, 'trace_end_') / summaryValue(run, 'oracle_gpu_hours'),
   },
 ];
 

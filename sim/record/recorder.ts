@@ -40,6 +40,9 @@ export class Recorder implements Observer {
   busyGpuMs = 0;
   /** the part of `busyGpuMs` before the trace ends */
   busyGpuMsAtTraceEnd = 0;
+  /** as the two sums above, with run times at speed 1 */
+  workGpuMs = 0;
+  workGpuMsAtTraceEnd = 0;
   /** totals when the trace ends; undefined until then */
   atTraceEnd: Totals | undefined;
   /** for deprecated columns: a moment at or before the end of the trace, and the totals then */
@@ -56,6 +59,8 @@ export class Recorder implements Observer {
   readonly delaySum: Float64Array;
   /** delays of the cells that did not complete */
   readonly vainDelaySum: Float64Array;
+  /** time in suspension, of completed and other cells */
+  readonly suspendedSum: Float64Array;
   /** undefined where no kernel loses its variables by being stopped */
   readonly lostState: LostState | undefined;
   readonly delayMax: Float64Array;
@@ -85,6 +90,7 @@ export class Recorder implements Observer {
     this.busyGpuMsOf = new Float64Array(count);
     this.delaySum = new Float64Array(count);
     this.vainDelaySum = new Float64Array(count);
+    this.suspendedSum = new Float64Array(count);
     this.lostState = config.reclaimKeepsState ? undefined : new LostState(config.rerunLongestMs);
     this.delayMax = new Float64Array(count);
     this.tctSum = new Float64Array(count);
@@ -152,9 +158,10 @@ export class Recorder implements Observer {
       }
       this.unfinished++;
       this.vainDelaySum[execution.session]! += delayOf(execution);
+      this.suspendedSum[execution.session]! += execution.steps[STEP.suspended]!;
       const ranMs = execution.steps[STEP.run]!;
       const gpuMs = ranMs * this.gpuMillisOf(execution);
-      this.addBusy(gpuMs, at, ranMs);
+      this.addBusy(gpuMs, gpuMs * execution.rate, at, ranMs);
       this.busyGpuMsOf[execution.session]! += gpuMs;
       this.writeCell(execution, 'unfinished');
     }
@@ -175,10 +182,13 @@ export class Recorder implements Observer {
   }
 
   /** Counts GPU-ms of user code that ran for `ranMs` up to `endedAt`. */
-  private addBusy(gpuMs: number, endedAt: number, ranMs: number): void {
+  private addBusy(gpuMs: number, workGpuMs: number, endedAt: number, ranMs: number): void {
     this.busyGpuMs += gpuMs;
+    this.workGpuMs += workGpuMs;
     const beyond = Math.min(ranMs, Math.max(0, endedAt - this.traceEndMs));
-    this.busyGpuMsAtTraceEnd += beyond === 0 ? gpuMs : gpuMs * (1 - beyond / ranMs);
+    const inTrace = beyond === 0 ? 1 : 1 - beyond / ranMs;
+    this.busyGpuMsAtTraceEnd += gpuMs * inTrace;
+    this.workGpuMsAtTraceEnd += workGpuMs * inTrace;
   }
 
   private gpuMillisOf(execution: Readonly<Execution>): number {
@@ -196,15 +206,16 @@ export class Recorder implements Observer {
     const durationMs = cells.durationMs[sessions.firstCell[session]! + cell]!;
     const gpuMillis = this.gpuMillisOf(execution);
     this.lostSum[session]! += execution.steps[STEP.lost]!;
+    this.suspendedSum[session]! += execution.steps[STEP.suspended]!;
     this.firstSubmittedAt = Math.min(this.firstSubmittedAt, execution.submittedAt);
     this.lastRepliedAt = at;
     if (status === 'completed') {
       const first = this.completedCells[session] === 0;
       this.completedCells[session]!++;
-      const busy = durationMs * gpuMillis;
       const { steps } = execution;
+      const busy = steps[STEP.run]! * gpuMillis;
       const after = steps[STEP.device_unload]! + steps[STEP.state_commit]! + steps[STEP.reply]!;
-      this.addBusy(busy, at - after, steps[STEP.run]!);
+      this.addBusy(busy, durationMs * gpuMillis, at - after, steps[STEP.run]!);
       this.busyGpuMsOf[session]! += busy;
       const delay = delayOf(execution);
       this.delaySum[session]! += delay;

@@ -22,6 +22,8 @@ export interface SummaryInput {
   readonly policy: Policy;
   readonly config: Config;
   readonly oracle: Oracle;
+  /** the oracle at the speed of the fastest hosts, where that is not 1 */
+  readonly fastest?: Oracle | undefined;
   readonly recorder: Recorder;
   readonly state: State;
   /** end of the trace, or of the cut */
@@ -36,7 +38,6 @@ export function summarize(input: SummaryInput): Summary {
   const { trace, policy, config, recorder, state, traceEndMs, endMs } = input;
   const done = recorder.atDone ?? recorder.totalsAt(endMs);
   const atTraceEnd = recorder.atTraceEnd ?? done;
-  const gpusPerHost = Math.max(1, state.hostTypes[0]!.gpus);
   const measures: Record<string, string | number | null> = {
     trace: trace.name,
     policy: policy.name,
@@ -58,9 +59,11 @@ export function summarize(input: SummaryInput): Summary {
     busy_gpu_hours: recorder.busyGpuMs / GPU_MS_PER_HOUR,
     demanded_gpu_hours: done.demandedGpuMs / GPU_MS_PER_HOUR,
     oracle_gpu_hours: oracleGpuMs(input.oracle, traceEndMs) / MS_PER_HOUR,
-    oracle_host_gpu_hours: oracleHostGpuMs(input.oracle, traceEndMs, gpusPerHost) / MS_PER_HOUR,
+    oracle_host_gpu_hours: lowerBoundGpuMs(input) / MS_PER_HOUR,
     trace_end_provisioned_gpu_hours: atTraceEnd.provisionedGpuMs / GPU_MS_PER_HOUR,
     trace_end_busy_gpu_hours: recorder.busyGpuMsAtTraceEnd / GPU_MS_PER_HOUR,
+    work_gpu_hours: recorder.workGpuMs / GPU_MS_PER_HOUR,
+    trace_end_work_gpu_hours: recorder.workGpuMsAtTraceEnd / GPU_MS_PER_HOUR,
     trace_end_cost: costOf(state, atTraceEnd),
     utilization: share(done.boundGpuMs, done.provisionedGpuMs),
     migrations: done.migrations,
@@ -95,6 +98,15 @@ export function summarize(input: SummaryInput): Summary {
   return { ...summary, ...deprecatedSummary(summary, policy, horizonMs, atHorizon) };
 }
 
+function lowerBoundGpuMs({ oracle, fastest, state, config, traceEndMs }: SummaryInput): number {
+  // Any mix of hosts has a multiple of the greatest common divisor of their GPUs.
+  const divisor = (a: number, b: number): number => (b === 0 ? a : divisor(b, a % b));
+  const step = state.hostTypes.reduce((all, { gpus }) => divisor(all, gpus), 0) || 1;
+  if (fastest === undefined) return oracleHostGpuMs(oracle, traceEndMs, step);
+  // On slow hosts the work outlasts the trace.
+  return oracleHostGpuMs(fastest, config.untilMs || Number.POSITIVE_INFINITY, step);
+}
+
 function share(part: number, whole: number): number | null {
   return whole === 0 ? null : part / whole;
 }
@@ -104,16 +116,26 @@ function share(part: number, whole: number): number | null {
  * session without a user counts as its own user.
  */
 function waits({ sessions, users }: Trace, recorder: Recorder): Record<string, number> {
-  const byUser = new Float64Array(users.length);
-  let [all, worst] = [0, 0];
+  const none = (): { startMs: number; suspendedMs: number } => ({ startMs: 0, suspendedMs: 0 });
+  const byUser = users.map(none);
+  const all = none();
+  let worst = none();
   for (let s = 0; s < sessions.count; s++) {
-    const ms = recorder.delaySum[s]! + recorder.vainDelaySum[s]!;
-    const user = sessions.user[s]!;
-    all += ms;
-    byUser[user]! += ms;
-    worst = Math.max(worst, user === 0 ? ms : byUser[user]!);
+    const own = sessions.user[s] === 0 ? none() : byUser[sessions.user[s]!]!;
+    for (const sum of [all, own]) {
+      sum.startMs += recorder.delaySum[s]! + recorder.vainDelaySum[s]!;
+      sum.suspendedMs += recorder.suspendedSum[s]!;
+    }
+    if (own.startMs + own.suspendedMs > worst.startMs + worst.suspendedMs) worst = own;
   }
-  return { waited_hours: all / MS_PER_HOUR, worst_user_waited_hours: worst / MS_PER_HOUR };
+  return {
+    waited_hours: (all.startMs + all.suspendedMs) / MS_PER_HOUR,
+    start_wait_hours: all.startMs / MS_PER_HOUR,
+    suspended_hours: all.suspendedMs / MS_PER_HOUR,
+    worst_user_waited_hours: (worst.startMs + worst.suspendedMs) / MS_PER_HOUR,
+    worst_user_start_wait_hours: worst.startMs / MS_PER_HOUR,
+    worst_user_suspended_hours: worst.suspendedMs / MS_PER_HOUR,
+  };
 }
 
 /** From the first submission to the last reply; null when nothing was answered. */

@@ -1,5 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { shownInUnit, summaryValue } from './measures.ts';
+import { shownInUnit, summaryValue, workGpuHours } from './measures.ts';
 import type { Summary } from './summary.ts';
 
 /** Two runs whose completed work differs by more than this share have not done the same work. */
@@ -14,10 +14,10 @@ const LEFT = 0.01;
 
 /** Whether two runs completed nearly the same work, so that their costs can be compared. */
 export function isSameWork(run: Summary, baseline: Summary): boolean {
-  return ['busy_gpu_hours', 'completed'].every((column) => {
-    const base = summaryValue(baseline, column);
-    return Math.abs(summaryValue(run, column) - base) <= SAME_WORK * base;
-  });
+  const completed = (summary: Summary): number => summaryValue(summary, 'completed');
+  return [workGpuHours, completed].every(
+    (of) => Math.abs(of(run) - of(baseline)) <= SAME_WORK * of(baseline),
+  );
 }
 
 export interface WorkRemark {
@@ -36,7 +36,7 @@ export function workRemarks(run: Summary): WorkRemark[] {
   const lateMs = of('done_ms') - endMs;
   const isFinished = of('unfinished') === 0;
   const left =
-    1 - of('trace_end_busy_gpu_hours') / of(isFinished ? 'busy_gpu_hours' : 'oracle_gpu_hours');
+    1 - workGpuHours(run, 'trace_end_') / (isFinished ? workGpuHours(run) : of('oracle_gpu_hours'));
   const share = shownInUnit(left, 'share');
   if (isFinished && left > LEFT && lateMs > LATE * endMs)
     remarks.push({

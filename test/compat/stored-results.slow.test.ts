@@ -113,6 +113,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
       assert.ok(experiment.includes(svg.slice(-400)), name);
     }
     for (const { title } of tables) assert.ok(experiment.includes(title), title);
+    for (const page of [run, comparison, experiment]) assert.match(page, 'An earlier release');
     assert.not.match(run + comparison + experiment, /undefined|NaN/);
     assert.equal(
       stored.map((name) => textOf(cwd, name)),
@@ -159,6 +160,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     );
     const rows = rowsIn(join(cwd, 'experiment', 'results.csv'));
     assert.is(JSON.parse(await nbos(`${line} --json`, cwd)).performed, 4);
+    assert.not.match(await pageOf('experiment', cwd), 'An earlier release');
     const store = new FolderStore(join(cwd, 'experiment'));
     assert.equal(
       rows.map((row) => store.read(row['run']!).summary['cost']),

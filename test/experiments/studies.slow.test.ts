@@ -130,6 +130,21 @@ test('frontier marks exactly the settings that no other of their policy beats', 
   }
 });
 
+test('scenarios compares each policy with culling-saved on the same cluster', async () => {
+  const study = findStudy('scenarios', { seeds: 1 });
+  const traces = [{ label: 'small', spec: { synthesize: { ...WORKLOAD, sessions: 12 } } }];
+  const matrices = study.matrices.map((each) => ({
+    ...each,
+    traces,
+    clusters: each.clusters.slice(-2),
+  }));
+  const out = join(SCRATCH, 'scenarios');
+  await runExperiment({ ...study, matrices }, { out });
+  const table = finalFiles(out)['scenarios.csv']!;
+  for (const name of ['cloud', 'paper']) assert.match(table, `\n${name},culling-saved,1,1,`);
+  assert.throws(() => findStudy('models', { scenario: 'cloud' }), /belongs to the experiment/);
+});
+
 test('every doubtful default is varied on both sides, and nothing else', () => {
   const variations = doubtfulVariations();
   for (const [name, option] of Object.entries(OPTIONS)) {

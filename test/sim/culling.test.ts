@@ -1,12 +1,15 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/books/resources.ts';
+import { hostTypesOf } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { culling } from '../../core/policies/culling.ts';
+import { cullingSaved } from '../../core/policies/culling-saved.ts';
+import { fair } from '../../core/policies/fair.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { reservation } from '../../core/policies/reservation.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { adoptPolicy, checkPolicy, configFor } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -65,6 +68,64 @@ test('a user who is locked out shows in the hours waited, though not in p95', as
     measures.map((name) => summary[name]),
     [0, 5, 5, 0.02],
   );
+});
+
+test('culling-saved holds its GPUs while it writes its state, and its next cell waits for the read', async () => {
+  const always = (ms: number): [number, number][] => [
+    [0, ms],
+    [100, ms],
+  ];
+  const options = { stateWriteMs: always(15 * MINUTE), stateReadMs: always(6 * MINUTE) };
+  // The timeout of the first cell falls into the write that follows the second.
+  const notebook: Notebook = [
+    'ann',
+    210,
+    [
+      [0, 5],
+      [5, 5],
+      [200, 5],
+    ],
+  ];
+  const lost = await summaryOf(culling, options, notebook);
+  const saved = await summaryOf(cullingSaved, options, notebook);
+  const more = (name: string): string => (Number(saved[name]) - Number(lost[name])).toFixed(3);
+  assert.equal([more('allocated_gpu_hours'), more('waited_hours')], ['2.800', '0.100']);
+});
+
+test("a user's file may be named culling-saved, and a script's policy is checked like a file", () => {
+  checkPolicy({ ...reservation, name: 'culling-saved' }, 'mine.ts');
+  adoptPolicy({ ...reservation });
+  assert.throws(() => adoptPolicy({ ...reservation, ontimer: () => [] }), /member "ontimer"/);
+});
+
+test('hours waited include suspension, also in a run that is cut', async () => {
+  for (const [untilMs, hours] of [
+    [0, 4],
+    [120 * MINUTE, 2],
+  ] as const) {
+    const options = { hosts: 1, fixed: true, replicas: 1, untilMs };
+    const summary = await summaryOf(
+      fair,
+      options,
+      ['ann', 240, [[0, 240]]],
+      ['bob', 240, [[0, 240]]],
+    );
+    assert.ok(Number(summary['waited_hours']) > 0.99 * hours);
+    for (const who of ['', 'worst_user_']) {
+      const of = (part: string): number => Number(summary[`${who}${part}_hours`]);
+      assert.ok(of('suspended') > of('start_wait'));
+      assert.is(of('waited').toFixed(6), (of('start_wait') + of('suspended')).toFixed(6));
+    }
+  }
+});
+
+test('the lower bound and the busy hours follow the speed of hosts, and the work does not', async () => {
+  for (const speed of [3, 0.5]) {
+    const host = { ...hostTypesOf(configFor(reservation))[0]!, speed };
+    const summary = await summaryOf(reservation, { hostTypes: [host] }, ['ann', 180, [[0, 180]]]);
+    const hours = ['oracle_host', 'busy', 'work'].map((part) => summary[`${part}_gpu_hours`]);
+    assert.equal(hours, [24 / speed, 24 / speed, 24]);
+  }
 });
 
 test('the hours that are paid for are split by what the GPUs did', async () => {

@@ -14,9 +14,9 @@ export interface Oracle {
 
 /**
  * Builds the oracle from a trace's own times, never from what a policy made of them. A cell holds
- * its GPUs over [submit, submit + duration). O(n log n) in the number of cells.
+ * its GPUs over [submit, submit + duration / speed). O(n log n) in the number of cells.
  */
-export function oracleOf(trace: Trace): Oracle {
+export function oracleOf(trace: Trace, speed = 1): Oracle {
   const { count, submitMs, durationMs, shape } = trace.cells;
   const { counts, codeOfShape } = gpuCounts(trace);
   const starts = new Float64Array(count);
@@ -24,10 +24,11 @@ export function oracleOf(trace: Trace): Oracle {
   let used = 0;
   for (let c = 0; c < count; c++) {
     const { gpuMillis } = trace.shapes[shape[c]!]!;
-    if (durationMs[c]! <= 0 || gpuMillis <= 0) continue;
+    const runMs = Math.round(durationMs[c]! / speed);
+    if (runMs <= 0 || gpuMillis <= 0) continue;
     const code = codeOfShape[shape[c]!]!;
     starts[used] = submitMs[c]! * CODES + code;
-    ends[used++] = (submitMs[c]! + durationMs[c]!) * CODES + code;
+    ends[used++] = (submitMs[c]! + runMs) * CODES + code;
   }
   return merge(starts.subarray(0, used).sort(), ends.subarray(0, used).sort(), counts);
 }

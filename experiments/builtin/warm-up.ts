@@ -1,0 +1,40 @@
+import { summaryValue } from '../../sim/record/measures.ts';
+import { readReport } from '../../traces/files/run-folder.ts';
+import type { Matrix } from '../matrix/matrix.ts';
+import type { ResultRow } from '../run/result.ts';
+
+/**
+ * Warm-up period, excluded from all measures. A workload opens all its notebooks at once on a cold
+ * cluster, so the first cells wait for hosts, and culling holds GPUs for notebooks that it would
+ * have stopped long ago.
+ */
+export const WARMUP_MS = 3 * 3_600_000;
+/** The name of the matrix whose runs end with the warm-up. */
+export const WARMUP = 'warm-up';
+
+/** A matrix of whole runs, and a second one with the same runs cut at the end of the warm-up. */
+export function withWarmup(matrix: Omit<Matrix, 'options' | 'cells'>): Matrix[] {
+  return [
+    { ...matrix, options: [{ label: '', config: { warmupMs: WARMUP_MS } }], cells: 'all' },
+    {
+      ...matrix,
+      name: WARMUP,
+      options: [{ label: '', config: { untilMs: WARMUP_MS } }],
+      cells: 'none',
+    },
+  ];
+}
+
+/** A sum of summary.csv without the warm-up's part. */
+export function sumAfterWarmup(whole: ResultRow, warmup: ResultRow, column: string): number {
+  return summaryValue(whole.summary, column) - summaryValue(warmup.summary, column);
+}
+
+/** The delays of the completed cells that were submitted after the warm-up. */
+export async function delaysAfterWarmup({ folder }: ResultRow): Promise<Float64Array> {
+  const cells = await readReport(folder, 'cells.csv', ['status', 'warmup', 'delay_ms']);
+  const [status, isWarmup] = [cells.texts('status'), cells.numbers('warmup')];
+  return cells
+    .numbers('delay_ms')
+    .filter((_, at) => status[at] === 'completed' && isWarmup[at] === 0);
+}
