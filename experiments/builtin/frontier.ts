@@ -62,7 +62,7 @@ export function frontierStudy(options: StudyOptions = {}): Study {
       seeds: seedsUpTo(options.seeds ?? SEEDS),
       resample: true,
     }),
-    command: `${commandOf('frontier', options)} --scenario ${scenario}`,
+    command: commandOf('frontier', options) + (options.scenario ? ` --scenario ${scenario}` : ''),
     conclude,
   };
 }
