@@ -175,9 +175,11 @@ function guard(app: App, parts: AppParts): void {
     try {
       admitted = await admission.admit(incoming, url);
     } catch (error) {
-      if (isFrontDoor(url) && refusalOf(error, parts.log).status === 403)
-        return signIn?.door(context) ?? frontPage(context, 403);
-      throw error;
+      const isPage = isFrontDoor(url) || url.pathname === '/nbos/account';
+      if (!isPage || refusalOf(error, parts.log).status !== 403) throw error;
+      const door = signIn?.door(context);
+      if (door === undefined && !isFrontDoor(url)) throw error;
+      return door ?? frontPage(context, 403);
     }
     context.set('user', admitted.user);
     context.set('label', admitted.label);

@@ -70,6 +70,10 @@ export function accountPage(
     <h2>Sign out</h2>
     <form method="post" action="${url}/nbos/sign-out">
       <p>This ends your login in all browsers. Your tokens and kernels go on.</p>
+      <p>
+        On a shared computer, also sign out at your login provider. Otherwise the next person can
+        sign in as you without a password.
+      </p>
       <p><button>Sign out</button></p>
     </form>`;
   return page(context, trouble === '' ? 200 : 409, content);
