@@ -119,6 +119,8 @@ spec:
                   {{- end }}
                   docker --host=unix:///var/lib/notebookos/docker.sock version
             periodSeconds: 2
+            # On a busy node, Docker's client takes longer than the default of one second.
+            timeoutSeconds: 10
             failureThreshold: 60
           volumeMounts:
             # The engine mounts folders by their path, so that both have them under the same one.

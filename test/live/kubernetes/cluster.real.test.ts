@@ -13,11 +13,28 @@ import { CHART, HELM, missingTools } from './chart.ts';
 /**
  * Installs, uses, breaks, upgrades and removes the chart on the cluster that KUBECONFIG names, in a
  * namespace of its own. NBOS_CHART_VALUES is a file with that cluster's images and storage.
+ * It needs agents on at least three nodes.
  */
 const test = suite('cluster');
 const RELEASE = 'nbos';
 const namespace = `nbos-test-${randomBytes(3).toString('hex')}`;
 const LONG_MS = 600_000;
+/** An environment, and a data set on an extra volume whose one file holds the namespace's name. */
+const SITE = {
+  site: {
+    environments: { course: { python: '/usr/bin/python3' } },
+    datasets: { facts: { path: '/mnt/facts' } },
+  },
+  agents: {
+    extraVolumes: [
+      {
+        name: 'facts',
+        downwardAPI: { items: [{ path: 'name', fieldRef: { fieldPath: 'metadata.namespace' } }] },
+      },
+    ],
+    extraVolumeMounts: [{ name: 'facts', mountPath: '/mnt/facts', readOnly: true }],
+  },
+};
 
 function call(program: string, ...words: string[]): string {
   const { status, stdout, stderr } = spawnSync(program, words, { encoding: 'utf8' });
@@ -31,7 +48,17 @@ function chart(verb: 'install' | 'upgrade', ...words: string[]): void {
   const file = process.env['NBOS_CHART_VALUES'];
   const values = file ? ['--values', file] : [];
   const place = ['--namespace', namespace, '--create-namespace', '--timeout', '10m'];
-  call(HELM, verb, RELEASE, CHART, ...place, ...values, ...words);
+  call(
+    HELM,
+    verb,
+    RELEASE,
+    CHART,
+    ...place,
+    ...values,
+    '--set-json',
+    JSON.stringify(SITE),
+    ...words,
+  );
 }
 
 async function until<T>(what: string, ask: () => Promise<T | undefined | false>): Promise<T> {
@@ -65,9 +92,7 @@ class Door {
 
   async close(): Promise<void> {
     const forward = this.#forward;
-    if (forward === undefined || forward.exitCode !== null) return;
-    forward.kill('SIGTERM');
-    await once(forward, 'exit');
+    if (forward?.kill('SIGTERM')) await once(forward, 'exit');
   }
 
   async json<T>(path: string, init: RequestInit = {}): Promise<T> {
@@ -96,20 +121,34 @@ async function executorPod(door: Door, id: string): Promise<string> {
   return pods.find((pod) => pod.startsWith(`${host}=`))!.split('=')[1]!;
 }
 
+/** Waits until the kernel can survive another loss: a new pod may have come back with an empty disk. */
+async function replicated(door: Door, id: string): Promise<void> {
+  await until('all agents are up, and three replicas vote', async () => {
+    const { hosts, kernels } = await door.status();
+    const { replicas } = kernels.find((kernel) => kernel.id === id)!;
+    return (
+      hosts.every(({ state }) => state === 'up') &&
+      replicas.length === 3 &&
+      replicas.every(
+        (each) => each.process === 'ready' && ['leader', 'follower'].includes(each.role),
+      )
+    );
+  });
+}
+
 async function works(): Promise<void> {
   chart('install', '--wait');
   const secret = kubectl('get', 'secret', `${RELEASE}-keys`, '-o', 'jsonpath={.data.token}');
   const door = new Door(Buffer.from(secret, 'base64').toString());
   try {
     await door.open();
-    const body = JSON.stringify({ name: 'python3', env: { KERNEL_GPUS: '0' } });
+    const body = JSON.stringify({ name: 'course', env: { KERNEL_GPUS: '0' } });
     const { id } = await door.json<{ id: string }>('/api/kernels', { method: 'POST', body });
     let client = await NotebookClient.open(door.url, door.token, id);
+    const read = 'import os\nprint(open(os.environ["DATASET_FACTS"] + "/name").read())';
+    assert.is((await client.run(read)).text, `${namespace}\n`);
     await client.run('kept = [1]');
-    await until('three replicas', async () => {
-      const { replicas } = await door.kernel(id);
-      return replicas.length === 3 && replicas.every((each) => each.process === 'ready');
-    });
+    await replicated(door, id);
 
     // A pod that is asked to end lets its cell finish.
     const running = client.execute('import time\nprint("begun")\ntime.sleep(5)\nkept.append(2)');
@@ -120,12 +159,14 @@ async function works(): Promise<void> {
     kubectl('wait', '--for=delete', `pod/${pod}`, '--timeout=5m');
     assert.is((await client.run('print(kept)')).text, '[1, 2]\n');
     assert.is.not(await executorPod(door, id), pod);
-    await until('all agents are in use', async () =>
-      (await door.status()).hosts.every(({ state }) => state === 'up'),
-    );
+    await replicated(door, id);
     // One that vanishes costs nothing but what it ran.
     kubectl('delete', 'pod', await executorPod(door, id), '--force', '--grace-period=0');
+    await until('the gateway misses the agent', async () =>
+      (await door.status()).hosts.some(({ state }) => state !== 'up'),
+    );
     assert.is((await client.run('print(kept)')).text, '[1, 2]\n');
+    await replicated(door, id);
 
     client.close(true);
     // Gateway and agents are replaced, these one after the other.
