@@ -47,6 +47,8 @@ function checked(folder: string): Promise<number> {
 /** When packages or .pth files of the folder changed last, ms since the epoch. */
 async function latestOf(folder: string): Promise<number> {
   const names = await readdir(folder).catch(() => []);
+  // A user's first kernel creates the directory, and that installs nothing.
+  if (names.length === 0) return 0;
   const links = names.filter((name) => name.endsWith('.pth')).map((name) => join(folder, name));
   const found = await Promise.all(
     [folder, ...links].map((path) => stat(path).catch(() => undefined)),

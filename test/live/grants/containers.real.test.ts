@@ -90,17 +90,8 @@ testWithPart(
       (await containersOf(BOB)).find(({ Config, State }) => Config.Image === IMAGE && State.Paused),
     );
     assert.is(ready.HostConfig.Memory, 700 * 2 ** 20);
-    // The engine does not show which paused container the agent is ready to give out.
-    let isPrewarmed = false;
-    for (let tries = 0; tries < 3 && !isPrewarmed; tries++) {
-      const paused = await site.system.until('containers wait', async () => {
-        const waiting = (await containersOf(BOB)).filter(({ State }) => State.Paused);
-        return waiting.length > 0 && waiting.map(({ Config }) => Config.Hostname);
-      });
-      const next = await site.kernel('bob', { name: 'large' });
-      isPrewarmed = paused.includes(String(await next.value('os.uname().nodename')));
-    }
-    assert.ok(isPrewarmed, 'no kernel got a prewarmed container');
+    const second = await site.kernel('bob', { name: 'large' });
+    assert.is(await second.value('os.uname().nodename'), ready.Config.Hostname);
     const asked = await site.ask('bob', 'POST', '/api/kernels', {
       env: { KERNEL_IMAGE: 'mine:1' },
     });
