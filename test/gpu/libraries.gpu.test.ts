@@ -44,13 +44,8 @@ test('arrays of an unknown library wait for a lease, and outlive a neighbour', a
     assert.equal([...(await nvidiaUsers()).keys()], []);
     assert.is(await notebook.printed('print(a.get())'), "b'abc'");
 
-    // A kernel may refuse for a moment after its cell. One that goes on refusing fails the test.
-    const sleeps = async () => {
-      const { status, stderr } = await host.system.nbos(['sleep', notebook.id]);
-      if (status !== 0) console.log(stderr);
-      return status === 0;
-    };
-    await host.system.until('the kernel sleeps', sleeps);
+    const { status, stderr } = await host.system.nbos(['sleep', notebook.id]);
+    assert.is(status, 0, stderr);
     assert.is(
       await notebook.printed('# nbos: gpus=0\nimport gc; gc.collect(); plain += 1; print(plain)'),
       '2',

@@ -91,7 +91,7 @@ export class LifecycleRunner {
 
   /**
    * Hibernates a kernel at the user's request; with `force`, even if that loses values. Resolves
-   * once the executor's process has ended, and rejects if its host refuses.
+   * once the executor's process has ended and no other is starting. Rejects if it stays awake.
    * @throws NbosError change-refused
    */
   hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
@@ -111,25 +111,35 @@ export class LifecycleRunner {
       );
     this.step(kernel, { kind: 'sleep-asked', force });
     const rest = kernel.members.get(kernel.executor)?.rest;
-    if (rest?.endingSince === undefined) return this.#afterMoves(kernel, force);
+    if (rest?.endingSince === undefined) return this.#untilAsleep(kernel, force);
     return this.until(kernel, () => rest.endingSince === undefined).then(() => {
       if (rest.refusal !== undefined) throw rest.refusal;
+      return this.#untilAsleep(kernel, force);
     });
   }
 
-  /** Waits for migrations to finish, because no process is stopped during one. */
-  async #afterMoves(kernel: LiveKernel, force: boolean): Promise<void> {
-    const { core, limits } = this.#view;
-    const isStill = (): boolean => !core.sessions[kernel.session]?.migrations.length;
-    if (isStill()) return;
-    await this.until(kernel, isStill, limits.moveMs);
-    if (!isStill())
+  /** Processes that are starting or migrating are stopped later, so waits for them. */
+  async #untilAsleep(kernel: LiveKernel, force: boolean): Promise<void> {
+    const { isHeard, limits } = this.#view;
+    // A silent host cannot be told to stop its standby, and must not delay the answer.
+    const isCold = (): boolean =>
+      kernel.reachable(isHeard).every(({ rest, leaving }) => rest.isCold || leaving) &&
+      (kernel.isAsleep || kernel.members.get(kernel.executor)?.rest.isCold === true);
+    const isDone = (): boolean => isCold() && !kernel.isFallingAsleep;
+    const isCancelled = (): boolean => kernel.life.sleep === 'when-idle';
+    await this.until(kernel, () => isDone() || isCancelled(), limits.moveMs);
+    if (isDone() || kernel.isOver) return;
+    if (!isCancelled())
       throw new NbosError(
         'change-refused',
-        'a replica of the kernel is still moving to another host',
-        'The kernel hibernates after the move, unless a cell runs first.',
+        'a process of the kernel is still starting, or moving to another host',
+        'The kernel hibernates after that, unless a cell runs first.',
       );
-    if (!kernel.isAsleep && !kernel.isOver) await this.hibernate(kernel, force);
+    const held = force ? '' : kernel.holds;
+    throw (
+      kernel.members.get(kernel.executor)?.rest.refusal ??
+      new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)
+    );
   }
 
   /** Performs an effect, and gives its outcome back to the state machine. */

@@ -593,4 +593,21 @@ scenario('a restart while the store is read leaves no variables', async () => {
   assert.is(kit.agents.groups.get(id)!.log.units.size, 0);
 });
 
+scenario(
+  'a request to sleep is answered only after a process that was starting has ended',
+  async () => {
+    kit = startKit({ hosts: 1, config: { replicas: 1 } });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await client.reply(client.run('print 1'));
+    const kernel = kit.brain.table.get(id)!;
+    const about = { kernel: id, member: kernel.executor };
+    kit.brain.notice('h1', { t: 'process-died', ...about, exit: 'code 1' }, []);
+    const stateAtAnswer = kit.brain.lifecycle.hibernate(kernel, false).then(() => kernel.isAsleep);
+    await pause(10);
+    kit.brain.notice('h1', { t: 'replica-ready', ...about, pid: 7 }, []);
+    assert.ok(await stateAtAnswer);
+  },
+);
+
 test.run();
