@@ -249,7 +249,7 @@ export class HostGpus {
   occupiedBy(kernel: string): readonly number[] {
     const keeper = this.#keepers.get(kernel);
     if (!keeper?.isParked) return keeper?.cards ?? [];
-    const leased = this.#leasedTo(kernel);
+    const leased = this.leasedTo(kernel);
     return leased.length === 0 ? [] : this.#target(keeper, leased);
   }
 
@@ -264,7 +264,7 @@ export class HostGpus {
     );
   }
 
-  #leasedTo(kernel: string): readonly number[] {
+  leasedTo(kernel: string): readonly number[] {
     const isOwn = (each: Lease): boolean => each.kernel === kernel && each.devices.length > 0;
     return [...this.#leases.values()].findLast(isOwn)?.devices ?? [];
   }
@@ -451,7 +451,7 @@ export class HostGpus {
     this.#keepers.delete(kernel);
     this.#had.delete(kernel);
     // The lease belongs to the cell, so the next process may use its devices.
-    this.#remember(kernel, this.#leasedTo(kernel));
+    this.#remember(kernel, this.leasedTo(kernel));
     if (this.#gaveWay(kernel, 'restarts')) this.#note(kernel, { process: 'rebuilt' });
   }
 

@@ -15,7 +15,7 @@ export const CARD_OPTIONS = inGroup('cards', {
   parking: {
     default: true,
     source: 'code',
-    meaning: 'the driver can park a process (from version 570); off: idle processes are restarted',
+    meaning: 'the driver can park a process (from version 575); off: idle processes are restarted',
   },
   parkedMb: {
     default: -1,

@@ -97,7 +97,7 @@ export type GatewayRequest =
 /** `usedMb`: GPU memory without contexts; left out where CUDA has not started. */
 export type SuspendAnswer = { usedMb?: number | undefined } & (
   | { devices: readonly number[] }
-  | { refused: 'busy' | 'large' | 'unparkable' }
+  | { refused: 'busy' | 'large' | 'unparkable'; reason?: string }
 );
 
 export interface ResumeAnswer {

@@ -10,9 +10,9 @@ import { missingMachine, onPretendMachine } from './pretend-machine.ts';
 
 const DOCTOR = [join(PROJECT_ROOT, 'dist/cli/main.js'), 'doctor', '--gpu'];
 const SAID = [
-  [550, /needs driver 570.*\n.*with parking=false.*\n.*--set parking=false$/m, { parking: 0 }],
+  [570, /needs driver 575.*\n.*with parking=false.*\n.*--set parking=false$/m, { parking: 0 }],
   [
-    570,
+    575,
     /cannot move to another card: .*error 801\n.*parkedMoves off.*\n.*parking=true.*parkedMoves=false$/m,
     { parkedMoves: 0 },
   ],

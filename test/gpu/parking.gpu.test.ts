@@ -14,7 +14,7 @@ import {
   PID,
 } from './one-host.ts';
 
-/** These need driver 570. They follow one notebook, because each new process imports torch. */
+/** These need driver 575. They follow one notebook, because each new process imports torch. */
 const test = suite('parking');
 let host: OneHost;
 let notebook: Notebook;
@@ -71,6 +71,18 @@ ${DRIVER}.cuMemcpyDtoH_v2(content, ctypes.c_uint64(raw), ctypes.c_size_t(4))
 print(x.tolist(), big.tolist(), content.raw, next(begun))
 del content, pred, begun, big`);
   assert.is(seen, `${pid}\n[0.0, 1.0, 2.0, 3.0] [0.0, 1.0] b'kept' 2`);
+});
+
+test('the workers of a data loader do not keep an idle kernel on its GPU', async () => {
+  await notebook.printed(`batches = iter(torch.utils.data.DataLoader(
+    range(100), num_workers=2, multiprocessing_context='fork'))
+next(batches)`);
+  const usedMb = await host.evict();
+  if (IS_PRETEND) assert.is(usedMb, 0);
+  assert.is(
+    await notebook.printed(`print(next(batches).item()); del batches; ${PID}`),
+    `1\n${pid}`,
+  );
 });
 
 test('a running cell is parked for a neighbour with its forked workers, and goes on', async () => {
@@ -175,6 +187,16 @@ test('the toolbar is told the memory of the card, during a cell and after it', a
   await host.system.fetch(`/api/kernels/${id}/interrupt`, { method: 'POST' });
   await running.done;
   await host.system.until('the process keeps it', async () => (await memory())?.ofMb === null);
+});
+
+test('memory that another library allocates beside PyTorch is counted', async () => {
+  await notebook.printed(
+    `assert ${DRIVER}.cuMemAlloc_v2(ctypes.byref(ctypes.c_uint64()), ctypes.c_size_t(2 << 30)) == 0`,
+  );
+  await host.system.until('the status shows it', async () => {
+    const status = JSON.stringify(await host.system.status());
+    return Number(/"keptMb":(\d+)/.exec(status)?.[1]) > 2_048;
+  });
 });
 
 test.run();

@@ -22,7 +22,7 @@ function whyNone(): string {
 export interface MachineShape {
   cards?: number;
   cardMb?: number;
-  /** 570 can park a process, 580 can restore it on another card */
+  /** 575 can park a process, 580 can restore it on another card */
   driver?: number;
 }
 

@@ -6,7 +6,7 @@ import { whileFilled } from './card.ts';
 import { CARD, CARDS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 
 /**
- * Without parking, as on drivers before 570, a process gives way by ending. The tests follow one
+ * Without parking, as on drivers before 575, a process gives way by ending. The tests follow one
  * notebook, because each new process imports torch. They change values only by copies, since the
  * pretend driver computes nothing.
  */

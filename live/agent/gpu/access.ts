@@ -49,6 +49,10 @@ export interface GpuAccess {
   usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]>;
   /** Used memory of each device in MB, or undefined where unknown. */
   usedMb?(): Promise<readonly (number | undefined)[]>;
+  /** Free memory of each device in MB. The driver reserves some that is neither used nor free. */
+  freeMb?(): Promise<readonly (number | undefined)[]>;
+  /** GPU memory of a container's processes in MB, with their contexts; 0 if unknown. */
+  heldMb?(container: GpuUser): Promise<number>;
   /** Utilization of each device in percent, or undefined where unknown. */
   busy?(): Promise<readonly (number | undefined)[]>;
   /**

@@ -44,6 +44,8 @@ export interface KernelDevices {
   visit<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[]): void;
   describe(facts: Parameters<HostGpus['describe']>[1]): void;
+  /** The driver's figure for the GPU memory of the kernel's processes, without contexts; or 0. */
+  measureMb(): Promise<number>;
   kept(): KeptCards | undefined;
   /** Whether the running cell has leased all GPUs on which the process keeps state. */
   leasesAll(): boolean;
@@ -55,6 +57,8 @@ export interface KernelDevices {
   restored(devices: readonly number[]): void;
   /** For a process without CUDA: frees its GPUs if a poll has found no child process on them. */
   vacate(): void;
+  /** As `vacate`, but asks the driver first. Returns whether the GPUs were freed. */
+  vacateNow(): Promise<boolean>;
   /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
   unbind(ended?: Promise<unknown>): void;
   /** Call on each tick with the kernel's pid, or 0. Returns each DeviceClaim once. */
@@ -86,6 +90,8 @@ export class DeviceGuard {
   #released: { kernel: string; ids: readonly number[] }[] | undefined;
   /** Kernels that a poll after their last lease found on no GPU. */
   readonly #unused = new Set<string>();
+  /** By kernel: the result of `measureMb`, until its next lease ends. */
+  readonly #measuredMb = new Map<string, number>();
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
@@ -133,9 +139,12 @@ export class DeviceGuard {
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
       gpus.unbind(kernel);
       this.#claims.delete(kernel);
+      // The old process loses its devices now, because the lease may outlive it.
+      this.#deny(kernel, gpus.leasedTo(kernel));
       // A poll that is under way describes the old process, and must not count against the next.
       this.#pids.delete(kernel);
       this.#unused.delete(kernel);
+      this.#measuredMb.delete(kernel);
     };
     return {
       copyMb: this.#copyMb,
@@ -156,7 +165,10 @@ export class DeviceGuard {
         this.#memory.delete(kernel);
         gpus.withdraw(kernel);
         const ids = gpus.release(kernel, cell);
-        if (ids.length > 0) this.#unused.delete(kernel);
+        if (ids.length > 0) {
+          this.#unused.delete(kernel);
+          this.#measuredMb.delete(kernel);
+        }
         this.#released?.push({ kernel, ids });
         this.#close(kernel, ids);
       },
@@ -179,7 +191,13 @@ export class DeviceGuard {
       },
       bind: (ids) => gpus.bind(kernel, ids),
       describe: (facts) =>
-        gpus.describe(kernel, this.#limits.parking === 1 ? facts : { ...facts, canPark: false }),
+        gpus.describe(kernel, {
+          ...facts,
+          // The helper misses what other libraries allocate beside PyTorch.
+          usedMb: Math.max(facts.usedMb ?? 0, this.#measuredMb.get(kernel) ?? 0),
+          ...(this.#limits.parking !== 1 && { canPark: false }),
+        }),
+      measureMb: () => this.#measure(kernel),
       kept: () => gpus.keptBy(kernel),
       leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
       hasDeadCard: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
@@ -193,6 +211,13 @@ export class DeviceGuard {
       restored: (ids) => gpus.restored(kernel, ids),
       vacate: () => {
         if (this.#unused.has(kernel)) gpus.vacated(kernel);
+      },
+      vacateNow: async () => {
+        const users = this.users().filter(({ id }) => id === kernel);
+        const used = await this.#access?.usedBy(users).catch(() => undefined);
+        const isUnused = used?.[0]?.length === 0;
+        if (isUnused) gpus.vacated(kernel);
+        return isUnused;
       },
       unbind,
       watch: (pid, now) => this.#watch(kernel, pid, now),
@@ -283,9 +308,13 @@ export class DeviceGuard {
   }
 
   #close(kernel: string, opened: readonly number[]): void {
-    const pid = this.#pids.get(kernel);
     const visited = [...this.#visits].flatMap((each) => (each.kernel === kernel ? each.ids : []));
     const ids = opened.filter((id) => !visited.includes(id) && !this.#leases(kernel, id));
+    this.#deny(kernel, ids);
+  }
+
+  #deny(kernel: string, ids: readonly number[]): void {
+    const pid = this.#pids.get(kernel);
     if (pid === undefined || ids.length === 0) return;
     const ended = this.#access?.end({ id: kernel, pid }, ids);
     if (ended !== undefined) inBackground(this.#log, 'devices stay open', ended, { kernel });
@@ -357,6 +386,21 @@ export class DeviceGuard {
       if (ids.length + stale.length > 0) this.#unused.delete(id);
       else this.#unused.add(id);
     }
+    for (const { id } of users)
+      if (this.gpus.keptBy(id)?.state === 'resident' && !this.#measuredMb.has(id))
+        await this.#measure(id);
+  }
+
+  async #measure(kernel: string): Promise<number> {
+    const [pid, changes] = [this.#pids.get(kernel), this.#changes];
+    if (pid === undefined) return 0;
+    const heldMb = (await this.#access?.heldMb?.({ id: kernel, pid }).catch(() => 0)) ?? 0;
+    const contexts = this.gpus.keptBy(kernel)?.cards.length ?? 1;
+    const mb = Math.max(0, heldMb - contexts * this.#limits.gpuContextMb);
+    // The driver shows nothing of a process that was parked meanwhile.
+    const isStale = this.#pids.get(kernel) !== pid || (heldMb === 0 && changes !== this.#changes);
+    if (!isStale) this.#measuredMb.set(kernel, mb);
+    return mb;
   }
 
   /** Records idle time and memory use for the kernels that hold GPUs. */

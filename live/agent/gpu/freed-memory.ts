@@ -74,8 +74,8 @@ export class FreedMemory {
 
   /** Whether each device has `mb` free, as far as the driver reports. */
   async hasRoom(devices: readonly number[], mb: number): Promise<boolean> {
-    const used = await this.#read();
-    return devices.every((id) => (this.#access?.memoryMb[id] || Infinity) - (used[id] ?? 0) >= mb);
+    const free = (await this.#access?.freeMb?.().catch(() => undefined)) ?? [];
+    return devices.every((id) => (free[id] ?? Number.POSITIVE_INFINITY) >= mb);
   }
 
   async #read(): Promise<readonly (number | undefined)[]> {

@@ -152,9 +152,7 @@ export class HostGpuAccess implements GpuAccess {
       const processes = await this.#processesOf(containers);
       return Promise.all(processes.map((pids) => openDevices(pids, this.#nodes, this.#files)));
     }
-    // A pid from another namespace may equal a kernel's pid by chance.
-    const isForeign = !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
-    if (isForeign) return containers.map(() => []);
+    if (await this.#hasForeignPids()) return containers.map(() => []);
     const users = await nvidiaUsers(this.#nvidia);
     if (users.size === 0) return containers.map(() => []);
     const processes = await this.#processesOf(containers);
@@ -169,16 +167,34 @@ export class HostGpuAccess implements GpuAccess {
     return this.#inventory.gpus.map(({ uuid }) => uuid);
   }
 
-  async usedMb(): Promise<readonly (number | undefined)[]> {
-    if (this.#inventory.kind !== 'nvidia') return [];
-    const used = await nvidiaNumbers('memory.used', this.#nvidia);
-    return this.uuids.map((uuid) => used.get(uuid));
+  usedMb(): Promise<readonly (number | undefined)[]> {
+    return this.#query('memory.used');
   }
 
-  async busy(): Promise<readonly (number | undefined)[]> {
+  freeMb(): Promise<readonly (number | undefined)[]> {
+    return this.#query('memory.free');
+  }
+
+  busy(): Promise<readonly (number | undefined)[]> {
+    return this.#query('utilization.gpu');
+  }
+
+  async #query(field: string): Promise<readonly (number | undefined)[]> {
     if (this.#inventory.kind !== 'nvidia') return [];
-    const percent = await nvidiaNumbers('utilization.gpu', this.#nvidia);
-    return this.#inventory.gpus.map(({ uuid }) => percent.get(uuid));
+    const numbers = await nvidiaNumbers(field, this.#nvidia);
+    return this.uuids.map((uuid) => numbers.get(uuid));
+  }
+
+  async heldMb(container: GpuUser): Promise<number> {
+    if (this.#inventory.kind !== 'nvidia' || (await this.#hasForeignPids())) return 0;
+    const programs = await nvidiaPrograms(this.#nvidia);
+    const [pids = []] = await this.#processesOf([container]);
+    return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
+  }
+
+  /** Whether the driver reports pids of another namespace, which may equal a kernel's by chance. */
+  async #hasForeignPids(): Promise<boolean> {
+    return !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
   }
 
   async check(

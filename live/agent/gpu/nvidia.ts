@@ -28,7 +28,8 @@ export interface NvidiaPlaces {
 
 export const NVIDIA_PLACES: NvidiaPlaces = {
   program: 'nvidia-smi',
-  limitMs: 10_000,
+  // Without persistence mode each query initializes the driver, which can take 25 s.
+  limitMs: 60_000,
   cards: '/proc/driver/nvidia/gpus',
 };
 

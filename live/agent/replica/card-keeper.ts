@@ -52,6 +52,10 @@ export class CardKeeper {
     return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
   }
 
+  get #hasCuda(): boolean {
+    return ['on', 'broken'].includes(this.#of.process.cuda.state);
+  }
+
   /** How long a cell must run before saving a large state is worth the time. */
   get saveAfterMs(): number {
     const { gpuSaveFreeMs, saveShare } = this.#of.limits;
@@ -62,8 +66,9 @@ export class CardKeeper {
 
   /** How long parking or restoring the process may take. */
   get parkLimitMs(): number {
-    const { limits, process } = this.#of;
-    return Math.round(limits.gpuParkMs + process.cuda.usedMb / SLOW_MB_PER_MS);
+    const { limits, process, devices } = this.#of;
+    const mb = Math.max(process.cuda.usedMb, devices.kept()?.keptMb ?? 0);
+    return Math.round(limits.gpuParkMs + mb / SLOW_MB_PER_MS);
   }
 
   /** Undefined unless the process is being saved, parked or restarted. */
@@ -93,7 +98,7 @@ export class CardKeeper {
     this.describe(blockedMs);
     if (blockedMs !== undefined || this.#work !== undefined || process.state !== 'ready') return;
     const { state, unsaved } = process.cuda;
-    if (state === 'off' || state === 'doubtful') devices.vacate();
+    if (!this.#hasCuda) devices.vacate();
     const isDue = now() >= Math.max(this.#idleSince + limits.saveIdleMs, this.#failedUntil);
     if (state === 'broken') this.replace('a CUDA error between cells made it unusable');
     else if (devices.wayOut() !== undefined) this.#begin(this.#giveWay());
@@ -173,6 +178,13 @@ export class CardKeeper {
     // If the state is already copied to host memory, parking need not wait for its hashing.
     const isCopied = process.cuda.unsaved === 'copied';
     const mayPark = isCopied || process.cuda.unsaved === 'nothing';
+    // The child process that bound this kernel to the GPUs may have ended since the last poll.
+    if (!this.#hasCuda && (await devices.vacateNow())) return;
+    const countedMb = devices.kept()?.keptMb ?? 0;
+    if (devices.wayOut() === 'park') await devices.measureMb();
+    this.describe();
+    // The host must decide again whether a larger process fits into `parkedMb`.
+    if ((devices.kept()?.keptMb ?? 0) > countedMb) return devices.dropWish();
     const way = devices.wayOut();
     if (way === 'restart') await this.flushAndVerify();
     else if (!mayPark) await this.flush();

@@ -99,31 +99,31 @@ export class Suspension {
       return BUSY;
     }
     process.pause();
-    const usedMb = held?.isParked ? process.cuda.usedMb : undefined;
+    const usedMb = held?.isParked ? held.usedMb : undefined;
     const answer = { devices: devices.suspend(cell, usedMb), usedMb };
     this.#suspended = { answer, held };
     return answer;
   }
 
-  async #park(mostMb: number): Promise<Held | SuspendAnswer> {
+  async #park(mostMb: number): Promise<(Held & { usedMb: number }) | SuspendAnswer> {
     const { devices, process, keeper, log, kernel, cell } = this.#of;
     const { cards, generation } = process;
     const unparkable = (reason: string): SuspendAnswer => {
       log.warn({ kernel, reason }, 'a cell cannot be suspended');
-      return { refused: 'unparkable' };
+      return { refused: 'unparkable', reason };
     };
     if (cards === undefined) return unparkable('it has no helper');
     const size = await cards.measure().catch(() => undefined);
     if (size === undefined) return BUSY;
     if (size.reason !== '') return unparkable(size.reason);
+    const usedMb = Math.max(size.usedMb, await devices.measureMb());
+    if (!this.#of.isRunning()) return BUSY;
     const roomMb = devices.roomToSuspendMb(cell);
     if (roomMb === undefined) return unparkable('parking is off');
-    if (size.usedMb > Math.min(mostMb, roomMb)) {
-      if (size.usedMb > roomMb) return unparkable('parkedMb has no room for it');
-      return { refused: 'large', usedMb: size.usedMb };
-    }
+    if (usedMb > roomMb) return unparkable('parkedMb has no room for it');
+    if (usedMb > mostMb) return { refused: 'large', usedMb };
     const held = await cards.hold(keeper.parkLimitMs);
-    if (held.state === 'held') return held;
+    if (held.state === 'held') return { ...held, usedMb };
     if (held.state === 'failed' && generation === process.generation)
       process.crash(`it could not be parked for a suspension: ${held.reason}`);
     return unparkable(held.reason);
@@ -150,7 +150,7 @@ export class Suspension {
   }
 
   /** Undefined while another kernel or program still occupies the GPUs. */
-  async #takeCards({ held }: Suspended): Promise<readonly number[] | undefined> {
+  async #takeCards({ held, answer }: Suspended): Promise<readonly number[] | undefined> {
     const { devices, process, cell, log, kernel } = this.#of;
     const ids = devices.reclaim(cell);
     if (ids === undefined || devices.open === undefined) return ids;
@@ -160,7 +160,7 @@ export class Suspension {
     } catch (error) {
       log.warn({ kernel, err: error }, 'devices were not opened');
     }
-    devices.suspend(cell, held?.isParked ? process.cuda.usedMb : undefined);
+    devices.suspend(cell, answer.usedMb);
     return undefined;
   }
 

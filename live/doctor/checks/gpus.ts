@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { cdiDevices, cdiNames } from '../../agent/gpu/cdi.ts';
 import { findGpus, type Gpu } from '../../agent/gpu/discovery.ts';
+import { askNvidia, NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
 import { type EngineInfo, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 
@@ -14,6 +15,7 @@ const TOOLKIT =
 export const GPUS: Check = {
   name: 'gpus',
   after: 'engine',
+  limitMs: 3 * NVIDIA_PLACES.limitMs,
   applies: () => true,
   async look({ engine, nvidia, env }) {
     const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
@@ -28,6 +30,14 @@ export const GPUS: Check = {
         warning(
           'the cards have no device files of their own, as on WSL2: leases are not enforced',
           'Give this host only to users who trust each other.',
+        ),
+      );
+    const modes = await askNvidia(nvidia ?? NVIDIA_PLACES, '--query-gpu=persistence_mode');
+    if (modes?.includes('Disabled'))
+      told.push(
+        warning(
+          'persistence mode is off: the driver answers slowly, and parked kernels may not be restored',
+          'sudo systemctl enable --now nvidia-persistenced, or sudo nvidia-smi -pm 1',
         ),
       );
     const reach =

@@ -32,6 +32,7 @@ interface Steps {
   load(): { lacks: string };
   start(devices: string): { uuids: string[]; uid: number; canPark: boolean };
   open(): object;
+  fork(): { hasWorker: boolean };
   fill(mb: number): { ms: number };
   verify(): { ms: number };
   park(): { ms: number };

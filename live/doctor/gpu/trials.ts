@@ -78,7 +78,7 @@ export async function tryParking(host: TrialHost, card: number): Promise<Outcome
   const [{ uuid }, mb] = [host.gpus[card]!, trialMb(host.gpus[card]!)];
   const trial = withTrialProcess(host.start, async (process) => {
     const { canPark, uid } = await startOn(host, process, card);
-    if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 570 or later');
+    if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 575 or later');
     await process.ask('open');
     const parkAndRestore = async (): Promise<{ parkMs: number; restoreMs: number }> => {
       const { ms: parkMs } = await process.ask('park');
@@ -88,7 +88,12 @@ export async function tryParking(host: TrialHost, card: number): Promise<Outcome
     const bare = await parkAndRestore();
     await process.ask('fill', mb);
     const full = await parkAndRestore();
+    const { hasWorker } = await process.ask('fork');
+    if (hasWorker) await parkAndRestore();
     await process.ask('verify');
+    // A restored process must also free its GPU when it is killed.
+    await process.kill();
+    await untilFree(host, uuid);
     const added = (time: keyof typeof bare): number =>
       full[time] > bare[time] ? full[time] - bare[time] : full[time];
     const times = `parked in ${Math.round(full.parkMs)} ms and restored in ${Math.round(full.restoreMs)} ms`;
@@ -100,7 +105,9 @@ export async function tryParking(host: TrialHost, card: number): Promise<Outcome
       },
       ...{ unparkMs: Math.round(bare.restoreMs), unparkGbPerS: gbPerS(mb, added('restoreMs')) },
     };
-    return { told: [ok(`a process of uid ${uid} with ${mb} MB was ${times}, unchanged`)], options };
+    const worker = hasWorker ? ", also beside a forked worker of PyTorch's data loader" : '';
+    const found = `a process of uid ${uid} with ${mb} MB was ${times}, unchanged${worker}`;
+    return { told: [ok(found)], options };
   });
   return trial.catch(({ message }: Error) => ({
     told: [warning(`parking does not work: ${message}`, NO_PARKING)],

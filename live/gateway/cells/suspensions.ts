@@ -35,6 +35,8 @@ export class Suspensions {
   /** cells with a request in flight */
   readonly #asked = new WeakSet<Cell>();
   readonly #mostMb = new WeakMap<Cell, number>();
+  /** cells that have a notice of a refused suspension */
+  readonly #refused = new WeakSet<Cell>();
   readonly #told = new WeakMap<Cell, Told>();
 
   constructor(options: SuspensionsOptions) {
@@ -77,6 +79,8 @@ export class Suspensions {
   #suspend(kernel: LiveKernel, cell: Cell, mostMb: number): void {
     const { execution, ticket } = cell;
     this.#ask<SuspendAnswer>(kernel, cell, { t: 'suspend-cell', mostMb }, (answer) => {
+      if ('refused' in answer && answer.refused === 'unparkable')
+        this.#tellRefusal(kernel, cell, answer.reason ?? 'its process cannot be parked');
       const about = { execution, ticket, usedMb: answer.usedMb };
       this.#options.loop.post(
         'refused' in answer
@@ -85,6 +89,15 @@ export class Suspensions {
       );
       return true;
     });
+  }
+
+  #tellRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
+    if (kernel.running !== cell || !isInteractive(cell.submit)) return;
+    const text = `NotebookOS: another notebook had to wait for GPUs, because this cell could not be suspended: ${reason}.`;
+    const id = `nbos-unsuspended-${cell.cell}`;
+    const message = notice(kernel.id, headerOf(cell), id, text, this.#refused.has(cell));
+    this.#refused.add(cell);
+    this.#options.delivery.broadcast(kernel, message, cell.cell);
   }
 
   #resume(kernel: LiveKernel, cell: Cell): void {

@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <cuda.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -24,7 +25,7 @@ static pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
 static CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
 static CUprocessState state = CU_PROCESS_STATE_RUNNING;
 static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
-static int has_managed_memory, has_communicator;
+static int has_managed_memory, has_communicator, is_poisoned;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
 static size_t allocated[MOST_CARDS], bytes_to_host;
@@ -95,16 +96,40 @@ static void find_devices(void) {
   }
 }
 
+// [PyTorch] A process that is forked after CUDA has started cannot use it.
+static void poison_fork(void) {
+  mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+  started = CUDA_ERROR_NOT_INITIALIZED;
+  is_poisoned = 1;
+}
+
+static void *handle_events(void *unused) {
+  for (;;) pause();
+  return NULL;
+}
+
+// [backtraces] A process with a context has a thread of this name.
+static void start_event_thread(void) {
+  pthread_t thread;
+  sigset_t all, before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &before);
+  if (pthread_create(&thread, NULL, handle_events, NULL)) abort();
+  pthread_sigmask(SIG_SETMASK, &before, NULL);
+  pthread_setname_np(thread, "cuda-EvtHandlr");
+}
+
 // [PyTorch] The variable is read once, also when it names no card.
 CUresult cuInit(unsigned flags) {
   LOCKED;
-  if (started != CUDA_ERROR_NOT_INITIALIZED) return started;
+  if (started != CUDA_ERROR_NOT_INITIALIZED || is_poisoned) return started;
+  pthread_atfork(NULL, NULL, poison_fork);
   find_devices();
   return started = device_count > 0 ? CUDA_SUCCESS : CUDA_ERROR_NO_DEVICE;
 }
 
 CUresult cuDriverGetVersion(int *version) {
-  *version = DRIVER >= 580 ? 13020 : DRIVER >= 570 ? 12080 : 12040;
+  *version = DRIVER >= 580 ? 13020 : DRIVER >= 575 ? 12090 : DRIVER >= 570 ? 12080 : 12040;
   return CUDA_SUCCESS;
 }
 
@@ -151,6 +176,7 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device) {
     if (!can_open(card_of[device])) return CUDA_ERROR_DEVICE_UNAVAILABLE;
     if (room_on(card_of[device]) < CONTEXT_BYTES) return CUDA_ERROR_OUT_OF_MEMORY;
     has_context[device] = 1;
+    start_event_thread();
     publish_usage();
   }
   *context = (CUcontext)&has_context[device];

@@ -21,6 +21,7 @@ static void print_field(const char *name, struct user of) {
   else if (IS("driver_version")) printf("%d.0", DRIVER);
   else if (IS("memory.total")) printf("%zu", card_bytes >> 20);
   else if (IS("memory.used")) printf("%zu", used_by_others(of.card) >> 20);
+  else if (IS("memory.free")) printf("%zu", (card_bytes - used_by_others(of.card)) >> 20);
   else if (IS("temperature.gpu")) printf("41");
   else if (IS("pstate")) printf("P0");
   else if (IS("gpu_recovery_action")) printf("None");

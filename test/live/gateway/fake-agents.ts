@@ -224,7 +224,8 @@ export class FakeAgents implements Agents {
         const run = this.groups.get(request.kernel)?.run;
         if (run?.start.attempt !== request.attempt) return { refused: 'busy' };
         const { content } = this.groups.get(request.kernel)!.log.open.get(run.start.cell)!.submit;
-        if (content.includes('unparkable')) return { refused: 'unparkable' };
+        if (content.includes('unparkable'))
+          return { refused: 'unparkable', reason: 'it has a process group' };
         if (!run.isSuspended) run.suspendedAt = Date.now();
         run.isSuspended = true;
         return { devices: run.start.devices };

@@ -228,10 +228,12 @@ for (const [what, code, isOld] of [
     kit.agents.isOld = isOld;
     kit.agents.hello('h1');
     const [long, quick] = [await notebook('long'), await notebook('quick')];
-    long.client.run(code);
+    const training = long.client.run(code, PERSON);
     await pause(61_000);
     const cell = quick.client.run(`${ALL}print 1`);
     await pause(30_000);
+    if (!isOld)
+      assert.match(lines(long.client, training).join(), 'suspended: it has a process group');
     assert.equal(quick.client.of(cell, 'execute_reply'), []);
     assert.is(kit.agents.requests.filter(({ t }) => t === 'suspend-cell').length, isOld ? 0 : 1);
     kit.agents.end(long.id);

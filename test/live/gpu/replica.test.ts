@@ -91,9 +91,9 @@ test('a process that keeps a device gives it up for another kernel, with its sta
   await world.run(1_000);
   assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
   const before = host.python;
-  used.pop();
   assert.is(guard.gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
   assert.ok(await world.run(200, () => host.python !== before));
+  used.pop();
   assert.equal(guard.gpus.take('k2', 1, [0, 1], WHOLE), [0, 1]);
   await world.run(2_000);
   assert.equal([...host.python!.vars], [['x', 7]]);
@@ -108,6 +108,19 @@ test('a process that keeps a device gives it up for another kernel, with its sta
   await world.run(200);
   assert.is(guard.gpus.take('k3', 1, [0, 1], WHOLE), 'busy', 'it has what would be lost');
   assert.is(host.python, pinned);
+  await world.close();
+});
+
+test('a kernel whose script has left the device frees it without a restart', async () => {
+  const { world, host, guard, used } = await guarded();
+  world.after(500, () => used.push(0));
+  await runOn(world, 0, 'thread;sleep 1000', [0]);
+  assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
+  const before = host.python;
+  used.pop();
+  await world.run(1_000);
+  assert.equal(guard.gpus.take('k2', 1, [0, 1], WHOLE), [0, 1]);
+  assert.is(host.python, before);
   await world.close();
 });
 

@@ -60,6 +60,10 @@ export class FakeGpus implements GpuAccess {
     return this.#late(GPUS.map((gpu) => this.occupants(gpu).length * PROCESS_MB));
   }
 
+  heldMb({ pid }: GpuUser) {
+    return this.#late((this.processes.get(pid)?.occupied.length ?? 0) * PROCESS_MB);
+  }
+
   /** An answer of nvidia-smi is already old when it arrives. */
   async #late<Answer>(answer: Answer): Promise<Answer> {
     await this.delay();

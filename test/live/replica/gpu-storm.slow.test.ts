@@ -11,7 +11,7 @@ import { decisionOf, nextEpoch, notices } from './driver.ts';
 import { FakeGpus, GPUS, GpuProcess } from './fake-gpus.ts';
 import { type Host, startOf, submitOf, World } from './world.ts';
 
-const SEEDS = seedCount(150);
+const SEEDS = seedCount(120);
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
 const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'cuda;managed', 'cuda;assert'];

@@ -50,6 +50,8 @@ class BufferTracker:
 
     def __init__(self):
         self.known = {}
+        # False makes `hashes` read every buffer, whatever its pages say.
+        self.trusts_pages = True
         self.hashers = Hashers()
         # Watched page ranges do not overlap: their starts in order, and whose they are.
         self.starts = []
@@ -100,6 +102,8 @@ class BufferTracker:
         return known
 
     def is_untouched(self, known, address, view):
+        if not self.trusts_pages:
+            return False
         if not known.tracked or self.pages_of.written(known.start, known.end):
             return False
         if known.file is not None and not known.file.holds():

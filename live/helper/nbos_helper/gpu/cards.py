@@ -11,6 +11,7 @@ from typing import Any
 
 from ..naming import loaded
 from .driver import FATAL_ERRORS, Driver, loaded_driver
+from .forked import ask_fork
 
 VISIBLE = 'CUDA_VISIBLE_DEVICES'
 # Libraries beside PyTorch that keep memory on a card.
@@ -58,12 +59,19 @@ class Cards:
         """Under a lease: False if a library has started without cards, and will find none."""
         if self.has_started or not self.is_doubtful or self.driver is None:
             return True
-        if not self.driver.start():
+        # Starting CUDA here would break trainers that fork, so a forked copy tries it.
+        finds = ask_fork(self.try_start)
+        if finds is None:
+            finds = self.has_started = self.try_start()
+        self.is_doubtful = not finds
+        return finds
+
+    def try_start(self) -> bool:
+        if self.driver is None or not self.driver.start():
             return False
         count_devices = getattr(getattr(loaded('torch'), '_C', None), '_cuda_getDeviceCount', None)
         failed = getattr(loaded('jax._src.xla_bridge'), '_backend_errors', ())
-        self.has_started = 'cuda' not in failed and (count_devices is None or count_devices() > 0)
-        return self.has_started
+        return 'cuda' not in failed and (count_devices is None or count_devices() > 0)
 
     def synchronize(self) -> None:
         """Waits for the cards, and notes their fatal error or the memory in use."""

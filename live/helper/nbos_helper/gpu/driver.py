@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
+import glob
 import os
 from collections.abc import Sequence
 
@@ -15,6 +17,8 @@ FATAL_ERRORS = {
     717: 'invalid address space', 718: 'invalid program counter', 719: 'launch failure',
 }
 OUT_OF_MEMORY = 2
+# The CUDA version that driver 575 reports.
+CUDA_12_9 = 12090
 
 
 class CheckpointArguments(ctypes.Structure):
@@ -59,8 +63,10 @@ class Driver:
         return 0, used
 
     def can_checkpoint(self) -> bool:
-        """From driver 570."""
-        return hasattr(self.library, 'cuCheckpointProcessCheckpoint')
+        """Driver 570 has the calls too, but they fail when some GPUs of the host are hidden."""
+        version = ctypes.c_int()
+        self.library.cuDriverGetVersion(ctypes.byref(version))
+        return version.value >= CUDA_12_9 and hasattr(self.library, 'cuCheckpointProcessCheckpoint')
 
     def is_running(self) -> bool:
         """Neither locked nor parked, and no checkpoint call has failed for good."""
@@ -86,6 +92,18 @@ class Driver:
     def call(self, name: str, first: int = 0, count: int = 0) -> int:
         function = getattr(self.library, 'cuCheckpointProcess' + name)
         return function(os.getpid(), ctypes.byref(CheckpointArguments(first, count)))
+
+
+def uses_cuda(pid: int) -> bool:
+    """Whether the process has threads of the driver, such as cuda-EvtHandlr.
+
+    A mapped library proves nothing: workers inherit or import it. Threads are not inherited.
+    """
+    for path in glob.glob(f'/proc/{pid}/task/*/comm'):
+        with contextlib.suppress(OSError), open(path, 'rb') as file:
+            if file.read().startswith(b'cuda'):
+                return True
+    return False
 
 
 def loaded_driver() -> Driver | None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Sequence
 
 from ..naming import loaded
-from ..shell.activity import user_processes
+from ..shell.jobs import descendants
 from .cards import CARDS, host_room, torch_cuda
-from .driver import NAME, OUT_OF_MEMORY
+from .driver import OUT_OF_MEMORY, uses_cuda
 from .torch_settings import TorchCuda
 
 
@@ -17,26 +17,32 @@ class Parking:
     refusal = ''
 
 
-def why_not_park(
-    idle_workers: Collection[int], is_exempt: Callable[[int], bool] = lambda _: False
-) -> str:
-    """'' when the process can be parked, as far as that can be known without trying."""
+def why_not_park() -> str:
+    """'' when an idle or running process can be parked, as far as that is known without trying."""
+    for pid in filter(uses_cuda, descendants()):
+        return f'its process {pid} uses CUDA'
+    if not CARDS.has_started:
+        return ''
     if CARDS.driver is None or not CARDS.driver.can_checkpoint():
-        return 'parking needs driver 570 or later'
+        return 'parking needs driver 575 or later'
+    # An NCCL communicator makes the checkpoint hang.
     distributed = loaded('torch.distributed')
     if distributed is not None and distributed.is_available() and distributed.is_initialized():
-        # An NCCL communicator makes the checkpoint hang.
         return 'it has a process group'
-    for pid in user_processes(idle_workers):
-        with contextlib.suppress(OSError), open(f'/proc/{pid}/maps') as file:
-            if NAME.rpartition('.')[0] in file.read() and not is_exempt(pid):
-                return f'its process {pid} uses CUDA'
+    if has_communicator():
+        return 'it has an NCCL communicator'
     return Parking.refusal
 
 
-def park(lock_ms: int, idle_workers: Collection[int]) -> dict:
+def has_communicator() -> bool:
+    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
+    with open('/proc/self/maps', 'rb') as file:
+        return b'/dev/shm/nccl-' in file.read()
+
+
+def park(lock_ms: int) -> dict:
     with CARDS.lock:
-        reason = why_not_park(idle_workers)
+        reason = why_not_park()
         if reason or CARDS.driver is None:
             return {'state': 'refused', 'reason': reason}
         TorchCuda.remember()
@@ -55,12 +61,20 @@ def park(lock_ms: int, idle_workers: Collection[int]) -> dict:
             return {'state': 'done'}
         reason = f'the driver did not checkpoint it (CUDA error {code})'
         is_usable = CARDS.driver.unlock() == 0
-        return refused(reason) if is_usable else {'state': 'failed', 'reason': reason}
+        return checkpoint_failed(reason) if is_usable else {'state': 'failed', 'reason': reason}
 
 
 def refused(reason: str) -> dict:
     Parking.refusal = reason
     return {'state': 'refused', 'reason': reason}
+
+
+def checkpoint_failed(reason: str) -> dict:
+    """The process runs on, but NVIDIA does not promise that it is still intact."""
+    CARDS.notes.append(
+        f'this kernel could not free its GPU for another notebook: {reason}. Managed memory is the '
+        'usual cause. The attempt may have damaged its GPU state, so check its results.')
+    return refused(reason)
 
 
 def empty_caches() -> None:

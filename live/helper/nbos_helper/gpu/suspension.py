@@ -21,10 +21,9 @@ from functools import partial
 from itertools import repeat
 from operator import itemgetter, methodcaller
 
-from ..shell.activity import command_line
 from .cards import CARDS, OTHER_LIBRARIES, host_room, torch_cuda
 from .driver import NAME, OUT_OF_MEMORY, CheckpointArguments
-from .parking import why_not_park
+from .parking import checkpoint_failed, why_not_park
 
 POLL_MICROSECONDS = 10_000
 call = methodcaller('__call__')
@@ -34,38 +33,16 @@ def measure() -> dict:
     """Does not wait for the cards: that would break a CUDA graph that the cell is capturing."""
     CARDS.look(may_have_tried=False)
     if not CARDS.has_started or CARDS.driver is None:
-        return {'reason': 'its driver was not found' if CARDS.has_started else '', 'usedMb': 0}
+        return {'reason': why_not_park(), 'usedMb': 0}
     cuda = torch_cuda()
     if cuda is not None and OTHER_LIBRARIES.isdisjoint(sys.modules):
         used = sum(map(cuda.memory_reserved, range(len(cuda.default_generators))))
     else:
         used = CARDS.driver.synchronize(waits=False)[1]
-    reason = why_not_park((), is_exempt=is_fork_without_cuda)
-    if not reason and has_communicator():
-        reason = 'it has an NCCL communicator'
+    reason = why_not_park()
     if not reason and used > host_room():
         reason = 'the host or the container has too little free memory'
     return {'reason': reason, 'usedMb': used >> 20}
-
-
-def has_communicator() -> bool:
-    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
-    with open('/proc/self/maps') as file:
-        return '/dev/shm/nccl-' in file.read()
-
-
-def is_fork_without_cuda(pid: int) -> bool:
-    """A loader's worker has inherited the driver's library. Using it would have started threads."""
-    if command_line(pid) != command_line(os.getpid()):
-        return False
-    try:
-        for thread in os.listdir(f'/proc/{pid}/task'):
-            with open(f'/proc/{pid}/task/{thread}/comm') as file:
-                if file.read().startswith('cuda'):
-                    return False
-    except OSError:
-        pass
-    return True
 
 
 def hold(path: str, lock_ms: int) -> dict:
@@ -106,5 +83,9 @@ def hold(path: str, lock_ms: int) -> dict:
         cause = 'out of memory' if code == OUT_OF_MEMORY else f'CUDA error {code}'
         return {'state': 'failed', 'reason': f'the driver failed ({cause})'}
     if refusal != 0:
-        return {'state': 'refused', 'reason': f'the driver did not park it (CUDA error {refusal})'}
+        reason = f'the driver did not park it (CUDA error {refusal})'
+        # Only a process that was locked can be unlocked, so it was the checkpoint that failed.
+        if codes and codes[1] == 0 and codes[0] != 0:
+            return checkpoint_failed(reason)
+        return {'state': 'refused', 'reason': reason}
     return {'state': 'done'}

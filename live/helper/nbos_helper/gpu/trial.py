@@ -16,7 +16,7 @@ import time
 import uuid
 from collections.abc import Sequence
 
-from .driver import NAME, Driver
+from .driver import NAME, Driver, uses_cuda
 
 CHUNK_BYTES = 16 << 20
 LOCK_MS = 10_000
@@ -27,6 +27,7 @@ class Trial:
         self.driver = Driver(ctypes.CDLL(NAME))
         self.chunks: list[ctypes.c_uint64] = []
         self.pattern = b''
+        self.batches: object = None
 
     def call(self, name: str, *arguments: object) -> None:
         require(name, getattr(self.driver.library, name)(*arguments))
@@ -56,6 +57,18 @@ class Trial:
         self.call('cuDevicePrimaryCtxRetain', ctypes.byref(context), 0)
         self.call('cuCtxSetCurrent', context)
         return {}
+
+    def fork(self) -> dict:
+        """Leaves a data loader's forked worker running beside CUDA, if PyTorch is installed."""
+        if not uses_cuda(os.getpid()):
+            raise RuntimeError('processes that use CUDA cannot be recognized by their threads')
+        if self.load()['lacks'] or not sys.modules['torch'].cuda.is_available():
+            return {'hasWorker': False}
+        torch = sys.modules['torch']
+        self.batches = batches = iter(torch.utils.data.DataLoader(
+            range(100), num_workers=1, multiprocessing_context='fork'))
+        next(batches).cuda()
+        return {'hasWorker': True}
 
     def fill(self, mb: int) -> dict:
         """Adds this much memory on the card. The time is that of the copies alone."""

@@ -61,18 +61,28 @@ def process_ids() -> list:
     return [int(entry) for entry in os.listdir('/proc') if entry.isdigit()]
 
 
-def child_ids() -> list:
+def child_ids(parent: int = 0) -> list:
     """Linux lists them for each thread. Asking every process of a busy host takes much longer."""
+    parent = parent or os.getpid()
     if not HAS_PROC:
-        return sorted(child.pid for child in ask_psutil(os.getpid(), 'children', []))
+        return sorted(child.pid for child in ask_psutil(parent, 'children', []))
     found = []
     try:
-        for thread in os.listdir('/proc/self/task'):
-            with open(f'/proc/self/task/{thread}/children') as file:
+        for thread in os.listdir(f'/proc/{parent}/task'):
+            with open(f'/proc/{parent}/task/{thread}/children') as file:
                 found += map(int, file.read().split())
     except OSError:
-        return [pid for pid in process_ids() if parent_of(pid) == os.getpid()]
+        return [pid for pid in process_ids() if parent_of(pid) == parent]
     return sorted(found)
+
+
+def descendants() -> list[int]:
+    """The kernel's children and background jobs, and all processes that those have started."""
+    children = child_ids()
+    found = children + background_jobs(bool(children))
+    for pid in found:
+        found += (child for child in child_ids(pid) if child not in found)
+    return found
 
 
 def has_mark(pid: int) -> bool:

@@ -83,7 +83,7 @@ def handle_check(content: dict) -> dict:
 
 
 def handle_park(content: dict) -> dict:
-    return park(content['lockMs'], REGISTRY.idle_workers)
+    return park(content['lockMs'])
 
 
 def handle_restore(content: dict) -> dict:

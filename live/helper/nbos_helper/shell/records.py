@@ -69,6 +69,8 @@ def capture_delta(reached, copies, goes_on=False):
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
               'copies': copies, 'aliases': LastOutputs.take()}
     idle_workers = len(REGISTRY.idle_workers)
+    # A GPU writes into registered host memory without marking its pages.
+    TRACKER.trusts_pages = not (CARDS.has_started and (CARDS.lease or BACKLOG.cells))
     with no_warnings():
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
     BACKLOG.saved(REGISTRY, copies, goes_on)
@@ -152,7 +154,7 @@ def cuda_facts() -> dict:
     """The `CudaFacts` of live/agent/kernel/cuda.ts."""
     is_on = CARDS.state() == 'on'
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),
-            'canPark': is_on and not why_not_park(REGISTRY.idle_workers)}
+            'canPark': is_on and not why_not_park()}
 
 
 def make_record(take_delta):
