@@ -1,11 +1,13 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoCard } from './gpu/card.ts';
 import { bundleProgram } from './program.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
+import { spareCpu } from './spare-cpu.ts';
 
 const USAGE = `node dist/test/run.js [--slow] [--real] [--gpu] [OPTION …] [PART OF A FILE'S NAME …]
 
@@ -14,7 +16,8 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
   --slow      the files of whole systems and long runs (*.slow.test)
   --real      the files that need real parts (*.real.test)
   --gpu       the files that need an NVIDIA card (*.gpu.test); without one it fails at once
-  --jobs N    files at once (default 4, since many wait more than they work)
+  --jobs N    files at once (default 4, since many wait more than they work); with --real, more
+              files than cores start only while CPU time is spare
   --dir DIR   run the built files below DIR instead of this project's
   --scale N   N times the seeds in random tests, and N times every time limit
   --record    write the seconds of each file that passed to test/times.json
@@ -262,14 +265,20 @@ async function runAll(options: Options): Promise<boolean> {
   const program = wantsBundle ? await temporaryBundle() : '';
   const outcomes: Outcome[] = [];
   const runQueue = async (queue: string[], jobs: number): Promise<void> => {
-    const worker = async (): Promise<void> => {
-      for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-        const outcome = await runFile(file, nameOf(file), options.scale, program);
+    const active = new Set<Promise<void>>();
+    // Kernels run at a low priority, and miss real timeouts when other files use all the CPU time.
+    const always = kinds.includes('real') ? availableParallelism() : jobs;
+    for (const file of queue) {
+      if (active.size >= jobs) await Promise.race(active);
+      while (active.size >= always) if (await Promise.race([spareCpu(), ...active])) break;
+      const run = runFile(file, nameOf(file), options.scale, program).then((outcome) => {
+        active.delete(run);
         outcomes.push(outcome);
         report(outcome, kindOf(file));
-      }
-    };
-    await Promise.all(Array.from({ length: jobs }, worker));
+      });
+      active.add(run);
+    }
+    await Promise.all(active);
   };
   const jobs = options.jobs ?? Math.min(...kinds.map((kind) => KINDS[kind].jobs));
   const last = longestFirst.filter((file) => isMarked(file, 'runs-last'));

@@ -1,8 +1,9 @@
-import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { handedOver } from '../../../live/agent/hand-over.ts';
 import type { KernelReport } from '../../../live/wire/messages.ts';
+import { virtualSuite } from '../../virtual-time.ts';
 
+const test = virtualSuite('handing over');
 const LONG_MS = 60_000;
 const QUIET_MS = 300;
 const resting = (): boolean => false;

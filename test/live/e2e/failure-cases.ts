@@ -4,7 +4,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import type { NotebookClient } from './notebook-client.ts';
-import { textOf } from './notebook-client.ts';
+import { textOf, WAIT_MS } from './notebook-client.ts';
 import { isAlive, type System } from './system.ts';
 import { Witness } from './witness.ts';
 
@@ -17,7 +17,6 @@ export interface Place {
   stop(): Promise<readonly unknown[]>;
 }
 
-const REPLY_MS = 20_000;
 const CASES: [name: string, body: () => Promise<void>][] = [];
 let system: System;
 let files: string;
@@ -79,7 +78,7 @@ async function talking(client: NotebookClient, lines: number, after = '') {
 
 /** Until no code of it runs any more; whether it is buried yet is all one. */
 async function untilDead(pid: number): Promise<void> {
-  const end = Date.now() + 5_000;
+  const end = Date.now() + WAIT_MS;
   const runs = (): boolean => {
     try {
       return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
@@ -99,27 +98,20 @@ function linesOf(text: string): number[] {
 
 const counted = (n: number): number[] => Array.from({ length: n }, (_, at) => at);
 
-live(
-  "the executor's process is killed in a cell: an error in time, nothing committed lost",
-  async () => {
-    const { client, id } = await system.notebook();
-    await client.run('kept = {"a": 1}');
-    await allReady(id);
-    const running = client.execute(
-      'lost = 1; print("in", flush=True)\nimport time; time.sleep(60)',
-    );
-    await client.printed('in\n');
-    system.kill((await executorOf(id)).pid);
-    const from = Date.now();
-    const reply = await running.done;
-    assert.is(reply['status'], 'error');
-    assert.match(`${reply['ename']} ${reply['evalue']}`, /died|killed|executor/i);
-    assert.ok(Date.now() - from <= REPLY_MS, `${Date.now() - from} ms`);
-    const { text } = await client.run('print(kept, "lost" in globals())');
-    assert.is(text, "{'a': 1} False\n");
-    await allReady(id);
-  },
-);
+live("the executor's process is killed in a cell: an error, nothing committed lost", async () => {
+  const { client, id } = await system.notebook();
+  await client.run('kept = {"a": 1}');
+  await allReady(id);
+  const running = client.execute('lost = 1; print("in", flush=True)\nimport time; time.sleep(60)');
+  await client.printed('in\n');
+  system.kill((await executorOf(id)).pid);
+  const reply = await running.done;
+  assert.is(reply['status'], 'error');
+  assert.match(`${reply['ename']} ${reply['evalue']}`, /died|killed|executor/i);
+  const { text } = await client.run('print(kept, "lost" in globals())');
+  assert.is(text, "{'a': 1} False\n");
+  await allReady(id);
+});
 
 live(
   'a cell sent to an executor that was killed before it came to it runs elsewhere, once',
@@ -268,21 +260,15 @@ live('a full disk on one agent disturbs nobody', async () => {
   await allReady(id, 60_000);
 });
 
-live('a slow agent slows nobody down', async () => {
+// replica/failures checks in virtual time that cells do not wait for the slow host.
+live('cells run correctly beside a slow agent', async () => {
   const { client, id } = await system.notebook();
   await client.run('x = 0');
   await allReady(id);
   const { executor, replicas } = await system.kernel(id);
   const { host } = replicas.find((replica) => replica.id !== executor)!;
   await system.fault({ fault: 'slow-host', host, delayMs: 400, forMs: 5000 });
-  const times: number[] = [];
-  for (let cell = 1; cell <= 5; cell++) {
-    const from = Date.now();
-    await client.run(`x += ${cell}`);
-    times.push(Date.now() - from);
-  }
-  // Were the slow host waited for, each of them would take longer than its delay.
-  assert.ok(Math.min(...times) < 400, `${times.join(', ')} ms`);
+  for (let cell = 1; cell <= 5; cell++) await client.run(`x += ${cell}`);
   assert.is((await client.run('print(x)')).text, '15\n');
 });
 

@@ -311,4 +311,19 @@ test('a malformed entry is refused before it reaches the log', async () => {
   await world.close();
 });
 
+for (const slow of [0, 2])
+  test(`cells do not wait for a slow standby on host ${slow + 1}`, async () => {
+    const world = await started();
+    await runCell(world, 0, 'x=0', 2);
+    await world.run(1_000);
+    const replica = world.hosts[slow]!.replica!;
+    const step = replica.step.bind(replica);
+    replica.step = (...received) => world.after(400, () => step(...received));
+    for (let cell = 1; cell <= 5; cell++) {
+      assert.is((await runCell(world, cell, 'x+=1', 2, 100))?.type, 'end', 'in 100 virtual ms');
+      await world.run(700);
+    }
+    await world.close();
+  });
+
 test.run();

@@ -132,11 +132,9 @@ for (const { name, missing, start, url, prepare } of KINDS) {
         assert.ok((await store.readWhole('k/x', content.sha256))?.equals(data), 'goes on');
       }
       await between.cut();
-      const from = performance.now();
       await rejects(store.put('k/y', content), 'store-unreachable');
       await rejects(store.readWhole('k/x', content.sha256), 'store-unreachable');
       await rejects(store.list(''), 'store-unreachable');
-      assert.ok(performance.now() - from < 15_000);
       await between.mend();
       const slowly = () => sleep(5);
       assert.ok(await store.read('k/x', content, slowly), 'after an outage, by a slow reader');
