@@ -108,6 +108,8 @@ export interface AgentOptions {
   onHosts?: ((known: HostsKnown, from: 'memory' | 'gateway') => void) | undefined;
   /** The gateway has refused this host. The agent keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
+  /** No gateway has been heard for `withoutGatewayMs`. */
+  onAbandoned?: () => void;
   capacity: Capacity;
   /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
   gpuAccess?: GpuAccess | undefined;

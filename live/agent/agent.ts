@@ -316,11 +316,15 @@ class RunningAgent implements Agent {
 
   #beat(): void {
     this.#link?.leaveSilent(this.#limits.gatewayGoneMs);
+    const { timeLimitMs, withoutGatewayMs } = this.#limits;
+    const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
+    if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
     const positions = this.#replicas?.positions() ?? [];
     this.#link?.tell({
       t: 'agent-beat',
       at: performance.now(),
       positions,
+      ...(timeLimitMs > 0 ? { timeLimitMs } : {}),
       ...this.#vitals?.next(),
       ...this.#gpuHealth?.next(),
       ...(this.#isLeaving ? { leaves: true } : {}),

@@ -1,5 +1,5 @@
 import { CARD_OPTIONS } from '../../core/config/card-options.ts';
-import { BEAT, defaultsOf, OR_ZERO, optionsOf } from '../limits.ts';
+import { BEAT, defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
 
 const HOST = {
@@ -18,6 +18,8 @@ const HOST = {
   outputWindowBytes: [2 ** 20, 'flow-control window for outputs from a host to the gateway'],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   handOverQuietMs: [10_000, 'a handover ends after this time without a running cell or a move'],
+  timeLimitMs: [0, 'time after its start at which a joined host is taken away; 0: never', NO_TIMER],
+  withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', OR_ZERO],
   gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
   gpuForeignMb: [100, 'GPU memory that a foreign process may hold', OR_ZERO],

@@ -29,6 +29,7 @@ import { reportKept } from './hosts/kept-cards.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { isAwaited } from './hosts/silence.ts';
+import { TimeLimits } from './hosts/time-limits.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
 import type { Locate } from './kernels/notebook.ts';
@@ -112,6 +113,7 @@ export class Brain {
   moveEveryCell = false;
   readonly #cells: Cells;
   readonly #cellLimits: CellLimits;
+  readonly #timeLimits: TimeLimits;
   readonly #refusals: Refusals;
   readonly #driver: Driver;
   readonly #suspensions: Suspensions;
@@ -231,6 +233,11 @@ export class Brain {
     const reconciler = new Reconciler({ ...low, cells });
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
     const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
+    this.#timeLimits = new TimeLimits({
+      ...base,
+      drains: this.drains,
+      cellLimits: this.#cellLimits,
+    });
     const suspensions = new Suspensions(low);
     this.#suspensions = suspensions;
     this.#driver = new Driver({ ...parts, suspensions, provisioning: this.provisioning });
@@ -336,6 +343,8 @@ export class Brain {
     const known = this.hosts.get(host);
     if (notice.t === 'agent-beat' && notice.leaves && known !== undefined)
       this.drains.leaves(known);
+    if (notice.t === 'agent-beat' && notice.timeLimitMs && known && this.recovery.isDone)
+      this.#timeLimits.announced(known, notice.timeLimitMs - notice.at, notice.timeLimitMs);
   }
 
   gone(host: string): void {

@@ -93,6 +93,8 @@ const GATEWAY = {
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', OR_ZERO],
   provisionMs: [300_000, 'how long a requested host may take to join'],
   provisionCommandMs: [120_000, 'timeout of --provision-command'],
+  successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],
+  vacateMs: [300_000, "time before a host's time limit at which its cells are interrupted"],
   releaseMs: [60_000, 'timeout of emptying a host that is released'],
   backoffMs: [1_000, 'backoff after a failed request for a host; doubles each time'],
   mostBackoffMs: [60_000, 'longest backoff between requests for a host'],

@@ -147,6 +147,8 @@ export type StoredKernel = Pick<
   > & {
     /** The kernel was restarted while archived, so its saved state must not be restored. */
     beginsEmpty?: boolean;
+    /** The kernel was on hosts, which may have ended since. */
+    wasAwake?: boolean;
   };
 
 /** Whether a host sees a marker file in its workspace. `unknown`: it has no such directory. */
@@ -237,6 +239,8 @@ export type AgentNotice =
       unfitGpus?: readonly UnfitGpu[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
+      /** The host is taken away when `at` reaches this value. */
+      timeLimitMs?: number;
     }
   | { t: 'replica-ready'; kernel: string; member: number; pid: number }
   | { t: 'replica-failed'; kernel: string; member: number; code: string; message: string }

@@ -11,7 +11,7 @@ export interface Elastic {
   command: string;
 }
 
-export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(1), command: z.string() });
+export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(0), command: z.string() });
 
 /**
  * Autoscaling settings for a system of at most `most` hosts: the given ones, over those of the

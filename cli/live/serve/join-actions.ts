@@ -124,6 +124,10 @@ async function startJoined(
       allowed.learn(hosts, revoked);
       if (from === 'gateway') wait.accepted();
     },
+    onAbandoned: () => {
+      if (!interruption.signal.aborted) log.error('no gateway within withoutGatewayMs: exiting');
+      interruption.abort();
+    },
     onRefused: (why) => wait.refused(why),
     ...gpus,
     limits: await withoutFailed(limits, data, log),

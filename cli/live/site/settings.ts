@@ -145,7 +145,7 @@ export const GATEWAY = {
     'positive',
     'number of hosts (default 4); with --listen, the most that may join (16)',
   ),
-  'min-hosts': setting('positive', 'fewest hosts in use, with autoscaling (default: all)'),
+  'min-hosts': setting('count', 'fewest hosts in use, with autoscaling (default: all)'),
   'gpus-per-host': setting(
     'count',
     'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',

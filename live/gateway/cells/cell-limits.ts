@@ -95,7 +95,7 @@ export class CellLimits {
     for (const limit of all) {
       const most = limits[limit.name];
       if (most === 0 || limit.used < most * limits.cellWarnShare) continue;
-      if (limit.used >= most) this.#interrupt(kernel, cell, limit.rule(most));
+      if (limit.used >= most) this.interrupt(kernel, cell, limit.rule(most));
       else if (!watched.warned.has(limit.name) && isInteractive(cell.submit))
         this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(most)} here`);
       watched.warned.add(limit.name);
@@ -119,7 +119,8 @@ export class CellLimits {
     return now - since - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
-  #interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {
+  /** `rule` completes "cells may not ...". */
+  interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {
     const watched = this.#of(cell);
     const now = performance.now();
     const isFirst = watched.interruptedAt === 0;

@@ -6,6 +6,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import type { Allowance } from './allowance.ts';
 
 const LOOK_MS = 500;
@@ -115,6 +116,8 @@ export class WaitNotices {
     if (kernel.lostQuorum) return 'NotebookOS: waiting: too few replicas of this kernel answer.';
     if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
+    if (scalesToZero(state) && state.up.length === 0)
+      return `${WAITING}a host has been requested. The gateway's log says how the request stands.`;
     if (kernel.restoring) {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;

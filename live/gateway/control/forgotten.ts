@@ -5,6 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import { kernelOf } from '../replicas/reports.ts';
 import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
@@ -39,6 +40,10 @@ export class Forgotten {
       const kernel = kernelOf(stored, table.newSession(), life);
       this.#kernels.set(kernel.id, stored);
       kernel.everReady = true;
+      if (stored.wasAwake)
+        kernel.notice =
+          'NotebookOS: the gateway and its hosts ended while this kernel was awake. Its variables ' +
+          'are as they were last saved; changes of the last cells may be missing.\n';
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;
@@ -48,12 +53,29 @@ export class Forgotten {
   }
 
   /** @throws NbosError file-unwritable */
-  add(kernel: LiveKernel): void {
+  add(kernel: LiveKernel, wasAwake = false): void {
     const { id, meta, epoch, executor, nextCell, nextAttempt, count, resetAt, stateBytes } = kernel;
     const applied = Math.max(kernel.appliedIndex, kernel.heardIndex);
     const numbers = { epoch, executor, nextCell, nextAttempt, count, resetAt };
+    const { beginsEmpty } = kernel.life;
+    const flags = { ...(wasAwake && { wasAwake }), ...(beginsEmpty && { beginsEmpty }) };
     const stored = { meta, applied, ...numbers, stateBytes, activeAt: kernel.lastActivityMs };
-    this.#write(new Map(this.#kernels).set(id, stored));
+    this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags }));
+  }
+
+  /** Lists an awake kernel too, where hosts may end with the gateway and never report it again. */
+  track(kernel: LiveKernel): void {
+    const { loop, log } = this.#options;
+    if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.visits || kernel.isOver)
+      return;
+    const { meta, count, resetAt, wasAwake } = this.#kernels.get(kernel.id) ?? {};
+    if (wasAwake && meta === kernel.meta && count === kernel.count && resetAt === kernel.resetAt)
+      return;
+    try {
+      this.add(kernel, true);
+    } catch (error) {
+      log.warn({ err: error, kernel: kernel.id }, 'an awake kernel was not listed');
+    }
   }
 
   /** The kernel was renamed, restarted, shut down or reopened. @throws NbosError file-unwritable */
@@ -78,7 +100,7 @@ export class Forgotten {
    */
   isLeftOver(kernel: LiveKernel, { nextCell }: KernelReport): boolean {
     const stored = this.#kernels.get(kernel.id);
-    if (stored === undefined || nextCell <= stored.nextCell) return true;
+    if (stored === undefined || (!stored.wasAwake && nextCell <= stored.nextCell)) return true;
     const { loop, table } = this.#options;
     this.remove(kernel);
     loop.post({ kind: 'session-closed', session: kernel.session });

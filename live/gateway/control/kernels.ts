@@ -9,8 +9,10 @@ import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
+import { Life } from '../kernels/life.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import type {
   Attachment,
   CreateKernel,
@@ -25,6 +27,7 @@ import { KERNEL_ID } from '../kernels/service.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
+import type { Forgotten } from './forgotten.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
   gatewayEnded,
@@ -53,6 +56,7 @@ export interface KernelsOptions
   /** whether processes of the default kernelspec are prewarmed */
   isPooled: boolean;
   quotas: Quotas;
+  forgotten: Forgotten;
   lifecycle: LifecycleRunner;
 }
 
@@ -96,7 +100,14 @@ export class Kernels implements KernelService {
     if (known !== undefined) return this.#reopen(known, meta);
     quotas.admit(meta);
     this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
-    const kernel = new LiveKernel(meta, meta.session);
+    const { state } = loop.core;
+    const isDeferred =
+      scalesToZero(state) && !meta.visits && couldEverFit(state, meta.need, meta.gpuType);
+    const kernel = new LiveKernel(
+      meta,
+      meta.session,
+      isDeferred ? new Life('archived', true) : undefined,
+    );
     kernel.claimedUntil = Number.POSITIVE_INFINITY;
     const isCarried = !kernel.visits || meta.language === 'python';
     kernel.notice = isCarried ? notice : `${notice}${FORGETS}`;
@@ -104,9 +115,18 @@ export class Kernels implements KernelService {
     this.#options.onNamed(kernel);
     const { session } = kernel;
     const { need, gpuType, replicas } = meta;
+    if (isDeferred) {
+      // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
+      // therefore begins as an empty archived one, and its first cell asks for a host.
+      kernel.created = true;
+      kernel.everReady = true;
+      kernel.claimedUntil = performance.now() + CLAIM_MS;
+      loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
+      this.#options.forgotten.add(kernel);
+      return this.#model(kernel);
+    }
     loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
     try {
-      const { state } = loop.core;
       const isPlaced = state.sessions[session]?.kernel === 'placed';
       if (!(kernel.visits ? couldEverFit(state, need, gpuType) : isPlaced))
         throw tooLarge(loop, meta);

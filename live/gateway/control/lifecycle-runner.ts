@@ -82,6 +82,8 @@ export class LifecycleRunner {
     for (const effect of step({ kernel, view: this.#view, effects: [], ...times }, event))
       if (effect.outcome === undefined) this.#perform(kernel, effect);
       else this.#follow(kernel, effect, effect.outcome);
+    if (event.kind === 'tick' || event.kind === 'restore-ended')
+      this.#options.forgotten.track(kernel);
   }
 
   /** Resolves once `holds()` is true or the kernel is over, and at the latest after `ms`. */

@@ -31,7 +31,7 @@ const OWN_PREFIX = 'NBOS_PROVISION_';
 
 /**
  * Provisions hosts with the operator's program, which starts or stops a machine and its agent. It
- * runs without a shell. A run that times out or is aborted is killed with its process group.
+ * runs without a shell. A run that fails, times out or is aborted is killed with its process group.
  */
 export class HostCommand implements Provisioner {
   readonly #options: HostCommandOptions;
@@ -101,8 +101,11 @@ export class HostCommand implements Provisioner {
     });
     for (const stream of [child.stdout, child.stderr])
       report(stream, (line) => log.info({ host, word }, line));
-    const stop = AbortSignal.any([signal, AbortSignal.timeout(runMs)]);
-    const how = await endOf(child, stop);
+    // Not AbortSignal.timeout: inside AbortSignal.any, it can be garbage collected before it fires.
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), runMs);
+    const how = await endOf(child, AbortSignal.any([signal, timeout.signal]));
+    clearTimeout(timer);
     if (how === 'exit 0') return;
     const late = how === 'late' ? `has not ended within its time, and was ended` : `ended: ${how}`;
     throw new NbosError('provision-failed', `${what} ${late}`, 'Its output is in the log.');
@@ -135,7 +138,7 @@ async function endOf(child: ChildProcess, stop: AbortSignal): Promise<string> {
     else stop.addEventListener('abort', () => resolve('late'), { once: true });
   });
   const how = await Promise.race([ended, stopped]);
-  if (how !== 'late') return how;
+  if (how === 'exit 0') return how;
   signalGroup(child, 'SIGTERM');
   await isOverWithin(ended, END_MS);
   signalGroup(child, 'SIGKILL');

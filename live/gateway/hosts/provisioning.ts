@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';
@@ -26,6 +27,8 @@ export class Provisioning {
   /** hosts that the provisioner is stopping */
   readonly #leaving = new Set<string>();
   #failures = 0;
+  /** requests that the provisioner is working on */
+  #underWay = 0;
   #ready: Promise<void> | undefined;
 
   constructor(options: ProvisioningOptions) {
@@ -64,7 +67,9 @@ export class Provisioning {
     const known = hosts.all().map(({ id }) => id);
     const others = Array.from({ length: most }, (_, at) => `h${at + 1}`);
     const ids = [...new Set([...known, ...others])].slice(0, Math.max(most, known.length));
-    return ids.filter((id) => !hosts.isHeard(id) && !this.#leaving.has(id) && !drains.has(id));
+    return ids.filter(
+      (id) => !hosts.isHeard(id) && !hosts.isUp(id) && !this.#leaving.has(id) && !drains.has(id),
+    );
   }
 
   /** Core asks for a host. */
@@ -98,9 +103,15 @@ export class Provisioning {
     const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
     // A gateway that exits gives no host a number, so this loop would spin.
     while (hosts.isWanted(number) && !closing.signal.aborted) {
-      await provisioner.enable(signal);
+      this.#underWay++;
+      await provisioner.enable(signal).finally(() => this.#underWay--);
       // The host may go to another wanted number, so loop.
       hosts.match();
+      // Hosts come in any order: the host of that other request then serves this one.
+      const { waiters, loop } = this.#options;
+      const isDue = (): boolean =>
+        !hosts.isWanted(number) || this.#underWay < loop.core.state.pending.length;
+      if (this.startsHosts) await waiters.until(isDue, undefined, signal);
     }
     this.#failures = 0;
   }
@@ -138,6 +149,13 @@ export class Provisioning {
     try {
       const limit = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(releaseMs)]);
       await this.#provisioner?.disable(host.id, limit);
+      // An agent may outlive `down` for a moment, and must not get the next kernel.
+      if (this.startsHosts && scalesToZero(loop.core.state))
+        for (
+          const end = performance.now() + releaseMs;
+          hosts.isHeard(host.id) && performance.now() < end;
+        )
+          await sleep(this.#options.limits.beatMs, undefined, { signal: this.#closing.signal });
     } catch (error) {
       log.warn({ err: error, host: host.id }, 'a host that is not needed any more was not ended');
     }

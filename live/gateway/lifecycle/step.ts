@@ -164,7 +164,7 @@ function needed(turn: Turn): void {
   // Cancel archiving: the saved copy would miss what the kernel does next.
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
-    kernel.hasSlept = true;
+    kernel.hasSlept = kernel.count > 0 || !life.beginsEmpty;
     tellCore(turn, { kind: 'kernel-stored', session, on: false });
   } else if (!kernel.visits && kernel.front() === undefined) wakeFirst(turn);
 }

@@ -1,4 +1,5 @@
 import { holdsOnlyGraphs } from '../../log/pins.ts';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import { cannotSleep } from './status.ts';
 import type { Turn } from './turn.ts';
 
@@ -18,6 +19,7 @@ export function wanted({ kernel, view, dateMs }: Turn): Wanted {
   if (cannotSleep(kernel)) return 'unchanged';
   if (kernel.isKept) return kernel.isAsleep ? 'archived' : 'no-process';
   if (kernel.isNeeded) return 'all';
+  if (kernel.isAsleep && limits.forgetAfterDays > 0 && scalesToZero(view.core)) return 'archived';
   const { lastActivityMs, lastOpenMs } = kernel;
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
   if (kernel.isAsleep && isOver(limits.forgetAfterDays * DAY_MINUTES, seenMs)) return 'archived';

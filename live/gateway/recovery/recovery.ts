@@ -8,6 +8,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import { newCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import { hasMajority, latestOf, type Reports } from '../lifecycle/adopt.ts';
 import type { Pools } from '../replicas/pools.ts';
 import { decidedCell, type Reconciler } from '../replicas/reconcile.ts';
@@ -54,6 +55,9 @@ export class Recovery {
 
   constructor(options: RecoveryOptions) {
     this.#options = options;
+    // There may be no first host to wait for.
+    if (scalesToZero(options.loop.core.state))
+      this.#timer = setTimeout(() => this.#finish(), options.limits.recoveryMs);
   }
 
   get isDone(): boolean {
@@ -89,6 +93,11 @@ export class Recovery {
 
   #take(host: LiveHost, hello: AgentHello): void {
     this.#early.set(host.id, hello);
+    // Drop outdated archive entries now, or a heartbeat would get their replicas discarded.
+    for (const report of hello.kernels) {
+      const kernel = this.#options.table.get(report.kernel);
+      if (kernel?.isForgotten) this.#options.forgotten.isLeftOver(kernel, report);
+    }
     if (this.#options.expected.every((id) => this.#early.has(id))) this.#finish();
     else this.#timer ??= setTimeout(() => this.#finish(), this.#options.limits.recoveryMs);
   }

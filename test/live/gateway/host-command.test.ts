@@ -100,6 +100,13 @@ test('a run that hangs is ended with all that it started', async () => {
   await until(() => !isRunning(child), 'the child has ended');
 });
 
+test('a run that fails leaves no children', async () => {
+  const own = command(program('sleep 600 & echo $! > child; exit 1'));
+  await refused(own.enable(AbortSignal.timeout(60_000)));
+  const child = Number(readFileSync(join(folder, 'child'), 'utf8'));
+  await until(() => !isRunning(child), 'the child has ended');
+});
+
 function isRunning(pid: number): boolean {
   try {
     return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));

@@ -1,0 +1,52 @@
+import { mayProvision } from '../../../core/hosts/demand.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Uses } from '../shared.ts';
+import type { Drains } from './drains.ts';
+import type { LiveHost } from './hosts.ts';
+
+export interface TimeLimitsOptions extends Uses<'loop' | 'table' | 'limits' | 'tellLife'> {
+  drains: Drains;
+  cellLimits: { interrupt(kernel: LiveKernel, cell: Cell, rule: string): void };
+}
+
+/** Replaces hosts that have a time limit, such as Slurm jobs, before they are taken away. */
+export class TimeLimits {
+  readonly #options: TimeLimitsOptions;
+  /** core's records of the hosts that need a successor */
+  readonly #expiring = new WeakSet<object>();
+
+  constructor(options: TimeLimitsOptions) {
+    this.#options = options;
+  }
+
+  /** Handles a heartbeat of a host that has `leftMs` of its `limitMs` left. */
+  announced(host: LiveHost, leftMs: number, limitMs: number): void {
+    const { loop, limits, drains } = this.#options;
+    const { state } = loop.core;
+    const booked = state.hosts[host.number];
+    if (booked === undefined || leftMs > Math.min(limits.successorMs, limitMs / 2)) return;
+    this.#expiring.add(booked);
+    const expiring = state.up.filter((id) => this.#expiring.has(state.hosts[id]!)).length;
+    const hasSuccessor = state.up.length - expiring >= state.config.replicas;
+    const isLate = leftMs <= Math.min(limits.vacateMs, limitMs / 4);
+    // A draining host starts no cells, so the host stays in service while its successor is queued.
+    if (hasSuccessor || isLate || booked.containers.length === 0) drains.leaves(host);
+    else if (state.pending.length < expiring && mayProvision(state))
+      loop.post({ kind: 'host-offered' });
+    if (isLate) this.#vacate(host);
+  }
+
+  /** Interrupts the host's cells, and hibernates the kernels that have nowhere to go. */
+  #vacate({ id }: LiveHost): void {
+    const { loop, table, cellLimits, tellLife } = this.#options;
+    for (const kernel of table) {
+      if (kernel.front()?.host !== id) continue;
+      const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
+      if (kernel.running?.state === 'running')
+        cellLimits.interrupt(kernel, kernel.running, "outlast their host's time limit");
+      else if (!isMoving && !kernel.isNeeded && kernel.life.sleep === 'when-idle')
+        tellLife(kernel, { kind: 'sleep-asked', force: kernel.verification === 'failed' });
+    }
+  }
+}
