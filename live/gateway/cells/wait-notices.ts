@@ -6,7 +6,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
-import { scalesToZero } from '../kernels/scale-to-zero.ts';
+import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import type { Allowance } from './allowance.ts';
 
 const LOOK_MS = 500;

@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
-import { scalesToZero } from '../kernels/scale-to-zero.ts';
+import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import { kernelOf } from '../replicas/reports.ts';
 import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';

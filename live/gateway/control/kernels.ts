@@ -12,7 +12,6 @@ import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
-import { scalesToZero } from '../kernels/scale-to-zero.ts';
 import type {
   Attachment,
   CreateKernel,
@@ -25,6 +24,7 @@ import type {
 } from '../kernels/service.ts';
 import { KERNEL_ID } from '../kernels/service.ts';
 import type { LifeEvent } from '../lifecycle/events.ts';
+import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { scalesToZero } from '../kernels/scale-to-zero.ts';
+import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';
@@ -174,7 +174,9 @@ export class Provisioning {
   idle(host: LiveHost): void {
     const { drains, hosts, loop } = this.#options;
     if (this.#provisioner === undefined || this.#leaving.has(host.id)) return;
-    if (host.hello!.kernels.length > 0) {
+    // Core stops only hosts that it knows, so it must also learn of one that came too late.
+    const isSurplus = this.startsHosts && scalesToZero(loop.core.state) && this.accepts(host);
+    if (host.hello!.kernels.length > 0 || isSurplus) {
       loop.post({ kind: 'host-offered' });
       hosts.match();
     }

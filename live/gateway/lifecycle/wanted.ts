@@ -1,5 +1,5 @@
 import { holdsOnlyGraphs } from '../../log/pins.ts';
-import { scalesToZero } from '../kernels/scale-to-zero.ts';
+import { scalesToZero } from './scale-to-zero.ts';
 import { cannotSleep } from './status.ts';
 import type { Turn } from './turn.ts';
 
