@@ -160,6 +160,12 @@ const POLICY = z.strictObject({
   suspends: yesNo.optional(),
 });
 
+/** Scripts could always choose any name, and leave out the summary. */
+const SCRIPT_POLICY = POLICY.extend({
+  name: z.string('expected a name'),
+  summary: z.string('expected one sentence').optional(),
+});
+
 /** The names that were always built in. Users' files may have taken any later name before. */
 const RESERVED_NAMES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
 
@@ -180,7 +186,7 @@ export function checkPolicy(value: unknown, where: string): Policy {
   return policy;
 }
 
-/** Checks and guards a script's policy object like a file's, except that no name is reserved. */
+/** Checks and guards a script's policy object like a file's, except for its name and summary. */
 export function adoptPolicy(value: unknown): Policy {
   if (typeof value !== 'object' || value === null)
     throw new NbosError(
@@ -188,11 +194,11 @@ export function adoptPolicy(value: unknown): Policy {
       `policy: found ${String(value)}; expected a name, a path or a policy object`,
     );
   const where = `policy ${(value as Partial<Policy>).name ?? 'without a name'}`;
-  return guardPolicy(checkMembers(value, where), where);
+  return guardPolicy(checkMembers(value, where, SCRIPT_POLICY), where);
 }
 
-function checkMembers(value: object, where: string): Policy {
-  const result = POLICY.safeParse(value);
+function checkMembers(value: object, where: string, shape: z.ZodObject = POLICY): Policy {
+  const result = shape.safeParse(value);
   if (!result.success) {
     const issue = result.error.issues[0]!;
     if (issue.code === 'unrecognized_keys')
@@ -205,7 +211,7 @@ function checkMembers(value: object, where: string): Policy {
     const found = member in value ? '' : ', found nothing';
     throw new NbosError('policy-invalid', `${where}: ${member}: ${issue.message}${found}`);
   }
-  parseConfig(result.data.defaults, `${where}: defaults`);
+  parseConfig(result.data['defaults'], `${where}: defaults`);
   const policy = value as Policy;
   const fault = impossibleTrait(policy) ?? contradiction(policy);
   if (fault !== undefined) throw new NbosError('policy-invalid', `${where}: ${fault}`);

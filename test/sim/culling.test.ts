@@ -95,6 +95,7 @@ test('culling-saved holds its GPUs while it writes its state, and its next cell 
 test("a user's file may be named culling-saved, and a script's policy is checked like a file", () => {
   checkPolicy({ ...reservation, name: 'culling-saved' }, 'mine.ts');
   adoptPolicy({ ...reservation });
+  adoptPolicy({ ...reservation, name: 'My policy', summary: undefined });
   assert.throws(() => adoptPolicy({ ...reservation, ontimer: () => [] }), /member "ontimer"/);
 });
 
