@@ -186,7 +186,8 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
   )
     faults.push({
       what: 'No host is in service, so no cell can start.',
-      advice: 'An admin starts "nbos agent" on a host, or undoes a drain with "nbos hosts enable".',
+      advice:
+        'An admin adds a host with "nbos invite" and "nbos agent", or undoes a drain with "nbos hosts enable".',
     });
   const broken = notebooks.filter(({ state }) => state === 'lost').map(({ name }) => name);
   if (broken.length > 0)

@@ -96,6 +96,10 @@ export async function create(
     await fill(file, content);
     await giveRights?.(file);
     await file.sync();
+  } catch (error) {
+    // A file that filled the disk must not keep it full.
+    await succeeds(file.truncate());
+    throw error;
   } finally {
     await file.close();
   }
@@ -181,7 +185,7 @@ export async function namesIn(folder: OpenFolder, path: string, most: number): P
 function tooMany(path: string, most: number): Refusal {
   return new Refusal(
     413,
-    `${path || '/'} has more than ${most} entries: move some into other folders, or raise folderEntries`,
+    `${path || '/'} has more than ${most} entries: work on it from a cell, or have an admin raise folderEntries`,
   );
 }
 

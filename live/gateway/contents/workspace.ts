@@ -169,8 +169,14 @@ export class Workspace {
       const part = { folder, name: `${UPLOAD}${digest}` };
       const append = async (file: FileHandle, { size }: Stats): Promise<void> => {
         if (size !== offset) throw brokenUpload(path);
-        await fill(file, bytes);
-        if (isLast) await file.sync();
+        try {
+          await fill(file, bytes);
+          if (isLast) await file.sync();
+        } catch (error) {
+          // Free the space, but keep the file: it makes a later last chunk count as broken.
+          await succeeds(file.truncate());
+          throw error;
+        }
       };
       if (isAlone && (found || (await succeeds(lstat(folder.at(part.name))))))
         throw brokenUpload(path);

@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { link, readdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { link, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -90,6 +90,25 @@ test('a save that fails halfway puts the old content back', async () => {
   assert.is(failure, 'Error: ENOSPC');
   assert.equal([await textAt('a'), await readdir(http.folder)], ['old', ['a']]);
 });
+
+for (const chunk of [1, 2])
+  test(`an upload that fills the disk with chunk ${chunk} frees the space, and stays broken`, async () => {
+    if (chunk > 1) await save('a', 'fits', { chunk: 1 });
+    const handle = await open(http.folder);
+    await handle.close();
+    const files = Object.getPrototypeOf(handle);
+    const write = files.writeFile;
+    files.writeFile = async function (bytes: Uint8Array) {
+      await write.call(this, bytes);
+      throw Object.assign(new Error('full'), { code: 'ENOSPC' });
+    };
+    const full = await save('a', 'too much', { chunk }).finally(() => {
+      files.writeFile = write;
+    });
+    assert.is(full.status, 507);
+    assert.is((await save('a', 'end', { chunk: -1 })).status, 400);
+    assert.equal(await Promise.all((await readdir(http.folder)).map(textAt)), ['']);
+  });
 
 test('after a crash in a save, the notebook opens from its backup until it is saved', async () => {
   const content = { nbformat: 4, metadata: { title: 'whole' }, cells: [] };
