@@ -141,7 +141,7 @@ export class SimCluster {
   }
 
   /**
-   * Delays an idle timeout by the time to write the kernel's checkpoint, because core frees the GPUs
+   * Delays an idle timeout by the time to write the kernel's checkpoint, since core frees the GPUs
    * as soon as the timer fires. A cell that arrives during the write finds its kernel running.
    */
   private reclaimAt(session: number, idleAt: number): number {

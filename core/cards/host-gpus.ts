@@ -254,7 +254,7 @@ export class HostGpus {
   }
 
   /**
-   * The devices on which the kernel's processes may have memory that nobody has reported yet: a cell
+   * The devices on which the kernel's processes may have memory that is not reported yet: a cell
    * can start CUDA at any moment, and a restore may be under way.
    */
   possiblyUsedBy(kernel: string): number[] {

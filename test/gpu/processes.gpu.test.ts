@@ -61,7 +61,8 @@ test('an idle kernel with the shared memory of NCCL is rebuilt, not parked', asy
 import mmap, tempfile
 with tempfile.NamedTemporaryFile(prefix='nccl-', dir='/dev/shm') as file:
     file.truncate(1)
-    gpu.CDLL(None).mmap(None, gpu.c_size_t(1), mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), gpu.c_size_t(0))
+    gpu.CDLL(None).mmap(
+        None, gpu.c_size_t(1), mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), gpu.c_size_t(0))
 del file; ${PID}`);
   await host.evict();
   assert.not.match(await notebook.printed(PID), pid);

@@ -9,7 +9,7 @@ export const GPUS = [0, 1];
 const PROCESS_MB = 1_000;
 const DONE: ParkAnswer = { state: 'done', reason: '' };
 
-/** A host's GPUs behind a devices cgroup. It knows what is really on them, and records violations. */
+/** A host's GPUs behind a devices cgroup. It knows what is on them, and records violations. */
 export class FakeGpus implements GpuAccess {
   readonly count = GPUS.length;
   readonly memoryMb = GPUS.map(() => 8_000);
