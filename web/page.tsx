@@ -39,6 +39,11 @@ export function Page() {
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
           {told?.hasAccount === true && <a href="nbos/account">Connect JupyterLab, or sign out</a>}
         </span>
+        {told?.user !== undefined && told.hasAccount !== true && (
+          <form method="post" action="nbos/sign-out">
+            <button type="submit">Sign out</button>
+          </form>
+        )}
       </header>
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}

@@ -114,7 +114,7 @@ testWithPart(test, missing, 'it names the module whose slow import a cell waits 
 testWithPart(
   test,
   missing,
-  'a trace that is too large is refused, and the page says so',
+  'a trace that is too large is refused, and signing out closes the page',
   async () => {
     const system = await System.up(['--hosts', '1', '--gpus-per-host', '2']);
     const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
@@ -133,6 +133,9 @@ testWithPart(
         .getByRole('alert')
         .getByText('A trace that is uploaded may have 256 MiB')
         .waitFor();
+      const front = page.waitForResponse(`${system.url}/`);
+      await page.getByRole('button', { name: 'Sign out' }).click();
+      assert.is((await front).status(), 403);
     } finally {
       await browser.close();
       rmSync(folder, { recursive: true, force: true });
