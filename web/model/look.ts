@@ -42,7 +42,10 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
       running: totals.running,
       waiting: notebooks.filter((notebook) => notebook.state === 'waiting').length,
     },
-    hosts: state.hosts.flatMap((host) => (host.state === 'gone' ? [] : [look.host(host)])),
+    // In a fixed cluster, a pending host is only a free place for one that may join.
+    hosts: state.hosts
+      .filter((host) => host.state !== 'gone' && !(state.config.fixed && host.state === 'pending'))
+      .map((host) => look.host(host)),
     notebooks,
     waiting: queue.inOrder().map((execution) => look.execution(execution)),
     cells: look.cellsOf(chosen, earlier),
