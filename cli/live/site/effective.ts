@@ -37,6 +37,12 @@ const RELOADED = [
   'cellWarnShare',
   'interruptAgainMs',
 ];
+/** Settings for which '' or 0 does not mean off. */
+const EMPTY_MEANS: Readonly<Record<string, string>> = {
+  docker: 'the default engine',
+  cpus: "three quarters of the host's cores",
+  'memory-mb': "half of the host's memory",
+};
 const RESTART = 'has changed in the site file, and needs a restart';
 const REMEMBERED =
   'is not in the site file, but is remembered from an earlier start: write the value that you want there';
@@ -70,12 +76,12 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
     if (!isDefault && cluster.site?.deleted?.includes(name)) warn(name, REMEMBERED);
     const unstated = isNew || isDefault ? 'default' : 'remembered';
     const from = overruled.includes(name) ? 'flag' : name in inFile ? 'site file' : unstated;
-    return { name, value: withoutCredentials(value), from };
+    return { name, value: value ? withoutCredentials(value) : (EMPTY_MEANS[name] ?? value), from };
   });
   // Only the names, since an environment's variables may hold secrets.
   for (const [name, section] of Object.entries(cluster.grants ?? {}))
     if (section !== undefined) {
-      const value = name === 'accounts' || Object.keys(section);
+      const value = name === 'accounts' ? section : Object.keys(section);
       rows.push({ name, value, from: site === undefined ? 'remembered' : 'site file' });
     }
   return rows;

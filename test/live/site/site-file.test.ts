@@ -153,6 +153,13 @@ test('the values in force say where they came from, and show no secret', async (
   assert.equal(report.warnings, []);
 });
 
+test('containers with default settings do not look switched off', async () => {
+  write({ docker: true });
+  const { shown } = (await inForce({ config }))();
+  assert.equal(shown.get('docker'), ['the default engine', 'site file']);
+  assert.match(String(shown.get('memory-mb')), 'half of');
+});
+
 test('settings without effect, and deleted ones that are remembered, give warnings', async () => {
   const gateway = { kernelSpec: 'r', trustUsers: true };
   write({ gateway, userWeights: { ann: 2 }, fixed: false, gpusPerUser: 2 });
