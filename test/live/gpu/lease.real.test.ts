@@ -93,7 +93,8 @@ testWithPart(
       assert.equal(two.of.take(1, [0, 1], WHOLE), [0, 1]);
       await two.of.open!(two.container.pid, [0, 1]);
 
-      // The process of k1 has not let go of it, whatever was said.
+      // The next tick reports a process of k1 that has the device open, but never had a lease.
+      assert.is(claimOf(one), undefined);
       await guard.look();
       const exit = 'it used GPU 0, which it was never given';
       assert.equal(claimOf(one), { letsGo: false, exit });

@@ -72,7 +72,7 @@ export class FakeGpus implements GpuAccess {
 }
 
 /**
- * Adds CUDA to a FakePython. More words for cells: `cuda` starts CUDA, `script` runs a child process
+ * Adds CUDA to a FakePython. More words for cells: `cuda` starts CUDA, `script` runs a child
  * on the cell's GPUs, `managed` makes the process unparkable, and `assert` is a fatal CUDA error.
  */
 export class GpuProcess implements KernelCuda {
