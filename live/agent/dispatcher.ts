@@ -68,7 +68,8 @@ export class Dispatcher {
       void this.#of.processes.start(pooled, spec, argv);
     },
     'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
-    'end-detached': ({ user }) => this.#of.processes.endDetached(user),
+    // Detached processes end with their kernels, which the gateway has already removed.
+    'end-detached': () => undefined,
     'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
     'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
     report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),

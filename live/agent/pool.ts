@@ -6,7 +6,6 @@ import { POOLED_HASH_SEED } from '../log/entries.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
 import { EnvironmentPools } from './grants/environment-pools.ts';
-import { endProcessesOf } from './kernel/detached.ts';
 import type {
   KernelRuntime,
   PooledKernel,
@@ -79,11 +78,6 @@ export class Processes {
       this.#tell({ t: 'pooled-failed', pooled, message: 'packages were installed since' });
     }
     await this.environments.refresh();
-  }
-
-  /** Ends what the kernels of a removed user have left running. */
-  async endDetached(user: string): Promise<void> {
-    if (!this.#runtimes.hasContainers) await endProcessesOf(this.#root, user);
   }
 
   /** Names of the unassigned prewarmed processes. */

@@ -29,6 +29,8 @@ export interface ContainerParts {
 /** A container that runs one kernel; see StartedProcess for the contract. */
 export class ContainerProcess implements StartedProcess {
   readonly pid: number;
+  /** The container's init adopts the kernel's orphans. */
+  readonly anchor = { reaper: 1 };
   readonly #parts: ContainerParts;
   readonly #container: Docker.Container;
   readonly #startedAt: Promise<string>;

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { TurnsByKey } from '../../turns-by-key.ts';
+import { treeMembers } from '../kernel/tree/trees.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
@@ -227,7 +228,9 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   async #processesOf(containers: readonly GpuUser[]): Promise<number[][]> {
-    const all = containers.map(({ pid }) => containerProcesses(pid, this.#files));
+    const all = containers.map(
+      ({ pid }) => treeMembers(pid) ?? containerProcesses(pid, this.#files),
+    );
     const found = await Promise.all(all);
     const bare = containers.filter((_, index) => found[index] === undefined).map(({ pid }) => pid);
     const trees = bare.length === 0 ? undefined : await descendants(bare, this.#files);

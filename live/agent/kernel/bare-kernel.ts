@@ -137,7 +137,7 @@ export class BareKernel {
     const startedAt = Date.now();
     try {
       const { rights } = this;
-      const { userId } = this.#options;
+      const { hostPython } = this.#options;
       if (rights.account !== undefined) refuseRoot(rights.account, 1);
       const connection = await writeConnection(directory, place.socketsOf?.(rights));
       this.#process = await place.start({
@@ -147,7 +147,7 @@ export class BareKernel {
           cwd,
           reached,
           rights,
-          userId,
+          hostPython,
           directory,
           niced,
           pooled,

@@ -40,7 +40,7 @@ async function readProgram(folder: string): Promise<HelperProgram> {
 }
 
 /** Finds live/helper from the sources or from the build, which has no copy of it. */
-function helperFolder(): string {
+export function helperFolder(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const candidates = [join(here, '../../helper'), join(here, '../../../../live/helper')];
   const folder = candidates.find((each) => existsSync(join(each, LOADER)));

@@ -62,7 +62,7 @@ export async function launchOf(
     // Root may be unable to see a folder that the account can enter.
     cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
-    userId: options.userId,
+    hostPython: host.python,
     rights,
   };
 }

@@ -2,6 +2,8 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { startTime } from './os-process.ts';
 import { removeTree } from './remove-tree.ts';
+import { endLeftCgroup } from './tree/cgroup.ts';
+import { orElse, signalProcess } from './tree/tree.ts';
 
 /**
  * Kills the kernel processes that a killed agent left behind, removes their directories under
@@ -14,31 +16,19 @@ export async function endLeftovers(root: string): Promise<number[]> {
   // Names that begin with a dot are not kernel directories.
   for (const name of names.filter((each) => !each.startsWith('.'))) {
     const directory = join(root, name);
-    const pid = await livingPid(directory);
-    if (pid !== undefined && kill(pid)) ended.push(pid);
+    const { pid = 0, startedAt, cgroup } = await readPidFile(directory);
+    // Compare start times, because the pid may have been reused.
+    const lives = pid > 1 && startedAt !== '' && (await startTime(pid)) === startedAt;
+    if (lives && signalProcess(-pid, 'SIGKILL')) ended.push(pid);
+    if (cgroup !== undefined) await endLeftCgroup(cgroup);
     await removeTree(directory);
   }
   return ended;
 }
 
-async function livingPid(directory: string): Promise<number | undefined> {
+async function readPidFile(
+  directory: string,
+): Promise<{ pid?: number; startedAt?: string; cgroup?: string }> {
   const text = await readFile(join(directory, 'pid'), 'utf8').catch(() => '');
-  if (text === '') return undefined;
-  try {
-    const { pid, startedAt } = JSON.parse(text) as { pid: number; startedAt: string };
-    // Compare start times, because the pid may have been reused.
-    return startedAt !== '' && (await startTime(pid)) === startedAt ? pid : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-function kill(pid: number): boolean {
-  if (!Number.isSafeInteger(pid) || pid < 2) return false;
-  try {
-    process.kill(-pid, 'SIGKILL');
-    return true;
-  } catch {
-    return false;
-  }
+  return orElse(() => JSON.parse(text) ?? {}, {});
 }

@@ -1,17 +1,17 @@
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { closeSync, existsSync, openSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { describeExit, LAST_WORDS } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { writeWhole } from '../../write-whole.ts';
 import { CpuShare, SHARES } from './cpu-share.ts';
-import { markOf } from './detached.ts';
 import { compiledCache } from './injection.ts';
 import type { ProcessOptions, StartedProcess, StateFolders } from './place.ts';
-import { signalGroup, stopGroups } from './process-groups.ts';
 import { ownFolders } from './state-folders.ts';
+import { type ProcessTree, signalProcess, type TreeAnchor } from './tree/tree.ts';
+import { endTree, startTree } from './tree/trees.ts';
 
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
@@ -41,13 +41,10 @@ function ownFiles(directory: string): ProcessFiles {
   };
 }
 
-/**
- * A kernel's OS process. It has its own session and process group, so that Ctrl-C in the agent's
- * terminal does not reach it, and so that its children can be killed with it.
- */
+/** A kernel as a plain process of this host, with all processes that it starts. */
 export class KernelProcess implements StartedProcess {
   readonly pid: number;
-  readonly #child: ChildProcess;
+  readonly #tree: ProcessTree;
   readonly #options: ProcessOptions;
   readonly #files: ProcessFiles;
   readonly #share: CpuShare;
@@ -55,25 +52,20 @@ export class KernelProcess implements StartedProcess {
   /** How the agent ended the process, or '' if it has not. */
   #killedBy = '';
   #exit: string | undefined;
-  /** the process groups that `pause` has stopped */
-  #paused: ReadonlySet<number> = new Set();
+  #running = true;
 
-  private constructor(child: ChildProcess, options: ProcessOptions, files: ProcessFiles) {
-    this.#child = child;
+  private constructor(tree: ProcessTree, options: ProcessOptions, files: ProcessFiles) {
+    this.#tree = tree;
     this.#files = files;
     this.#options = options;
-    this.pid = child.pid!;
+    this.pid = tree.pid;
     this.#share = new CpuShare(this.pid, () => this.running);
-    this.#gone = new Promise((resolve) => {
-      child.once('exit', (code, signal) => {
-        // Kill its children now, before the process group id can be reused.
-        this.#signalGroup('SIGKILL');
-        void this.#describe(code, signal).then((exit) => {
-          this.#exit = exit;
-          resolve(exit);
-          options.onExit(exit);
-        });
-      });
+    this.#gone = tree.exited.then(async (how) => {
+      this.#running = false;
+      const [exit] = await Promise.all([this.#describe(...how), endTree(tree)]);
+      this.#exit = exit;
+      options.onExit(exit);
+      return exit;
     });
   }
 
@@ -92,20 +84,24 @@ export class KernelProcess implements StartedProcess {
       );
     const log = openSync(join(directory, 'kernel.log'), 'a', 0o600);
     const opened = [log];
-    const marked = { ...env, ...markOf(dirname(directory), options.userId ?? '') };
-    let child: ChildProcess;
+    let tree: ProcessTree;
     try {
       for (const path of files.inherited) opened.push(openSync(path, 'r'));
-      const stdio = ['ignore' as const, log, ...opened];
-      child = spawn(argv[0]!, argv.slice(1), { env: marked, cwd, detached: true, stdio });
+      const command = { argv, env, cwd, log, inherited: opened.slice(1) };
+      tree = await startTree(command, options.hostPython).catch((error: Error) => {
+        throw new NbosError(
+          'kernel-failed',
+          `kernel process: ${argv[0]} cannot be run: ${error.message}`,
+          'Check the kernelspec, or name an interpreter with --python.',
+        );
+      });
     } finally {
       for (const each of opened) closeSync(each);
     }
-    await started(child, argv[0]!);
-    const process = new KernelProcess(child, options, files);
+    const process = new KernelProcess(tree, options, files);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
     // A stop during the start removes the directory. Kill the process: no one else knows it.
-    await writePidFile(directory, child.pid!).catch(async (error: unknown) => {
+    await writePidFile(directory, tree).catch(async (error: unknown) => {
       await process.kill();
       throw error;
     });
@@ -113,25 +109,23 @@ export class KernelProcess implements StartedProcess {
   }
 
   get running(): boolean {
-    return this.#exit === undefined && this.#child.exitCode === null;
+    return this.#running;
+  }
+
+  get anchor(): TreeAnchor {
+    return this.#tree.anchor;
   }
 
   signal(name: NodeJS.Signals): void {
-    if (this.running) this.#child.kill(name);
-  }
-
-  /** Signals the process's group, and the groups that were paused with it. */
-  #signalGroup(name: NodeJS.Signals): void {
-    for (const group of new Set([this.pid, ...this.#paused])) signalGroup(group, name);
+    if (this.running) signalProcess(this.pid, name);
   }
 
   pause(): void {
-    if (this.running) this.#paused = stopGroups(this.pid);
+    if (this.running) this.#tree.pause();
   }
 
   resume(): void {
-    if (this.running) this.#signalGroup('SIGCONT');
-    this.#paused = new Set();
+    if (this.running) this.#tree.resume();
   }
 
   prioritize(): void {
@@ -149,7 +143,7 @@ export class KernelProcess implements StartedProcess {
   async kill(): Promise<void> {
     if (this.running) {
       this.#killedBy ||= 'ended by NotebookOS';
-      this.#signalGroup('SIGKILL');
+      this.signal('SIGKILL');
     }
     await this.#gone;
     await this.#files.remove();
@@ -158,7 +152,7 @@ export class KernelProcess implements StartedProcess {
   async end(patienceMs: number): Promise<void> {
     this.#killedBy ||= 'shut down';
     if (await this.goneWithin(patienceMs)) return;
-    this.#signalGroup('SIGTERM');
+    if (this.running) for (const pid of this.#tree.members()) signalProcess(pid, 'SIGTERM');
     if (await this.goneWithin(1000)) return;
     await this.kill();
   }
@@ -221,25 +215,11 @@ async function logTail(file: string): Promise<string> {
   }
 }
 
-function started(child: ChildProcess, program: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    child.once('spawn', resolve);
-    child.once('error', (error) => {
-      reject(
-        new NbosError(
-          'kernel-failed',
-          `kernel process: ${program} cannot be run: ${error.message}`,
-          'Check the kernelspec, or name an interpreter with --python.',
-        ),
-      );
-    });
-  });
-}
-
 /** The file also holds the start time, so that a process that reuses the pid is not killed. */
-async function writePidFile(directory: string, pid: number): Promise<void> {
+async function writePidFile(directory: string, { pid, anchor }: ProcessTree): Promise<void> {
   const file = join(directory, 'pid');
-  const text = `${JSON.stringify({ v: 1, pid, startedAt: await startTime(pid) })}\n`;
+  const startedAt = await startTime(pid);
+  const text = `${JSON.stringify({ v: 1, pid, startedAt, cgroup: anchor.cgroup })}\n`;
   await writeWhole(file, text, { durable: false });
 }
 

@@ -1,5 +1,6 @@
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { StateUpdate } from './runtime.ts';
+import type { TreeAnchor } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 
 /** The subset of pino's logger that is needed here. */
@@ -62,14 +63,16 @@ export interface Launch {
   /** The workspace directories that an isolated kernel can access. */
   reached: readonly string[];
   rights?: Rights | undefined;
-  /** The kernel's user, for marking child processes that could outlive the kernel. */
-  userId?: string | undefined;
+  /** The host's interpreter, which can run the subreaper of a plain process. */
+  hostPython?: string | undefined;
 }
 
 /** A kernel's process together with its children. */
 export interface StartedProcess {
   readonly pid: number;
   readonly running: boolean;
+  /** How the process can recognize its own background jobs. Empty if nothing tracks them. */
+  readonly anchor?: TreeAnchor;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
   pause(): void;

@@ -155,7 +155,7 @@ export class ProcessRuntime implements KernelRuntime {
     if (kernel.dead !== '') throw died(kernel.dead);
     this.#state = 'ready';
     this.#host.log.info(
-      { kernel: meta.kernel, kernelPid: kernel.pid },
+      { kernel: meta.kernel, kernelPid: kernel.pid, ...kernel.process?.anchor },
       'the process of a kernel is ready',
     );
     this.#pings = setInterval(() => this.#ping(), Math.max(100, this.#options.orphanMs / 3));
@@ -208,6 +208,7 @@ export class ProcessRuntime implements KernelRuntime {
       outputBytes: this.#limits.outputBytes,
       outputBuffers: this.#limits.outputBuffers,
       excluded: [],
+      tree: kernel.process!.anchor,
     };
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
     this.#helper = answer['status'] === 'ok';

@@ -7,13 +7,14 @@ import { missingKernel } from './parts.ts';
 import { PATIENT, System } from './system.ts';
 
 const DAEMON = `import subprocess
-print(int(subprocess.check_output('setsid sleep 600 >/dev/null 2>&1 & echo $!', shell=True)))`;
+print(int(subprocess.check_output('env -i setsid sleep 600 >/dev/null 2>&1 & echo $!', shell=True)))`;
 const missing = missingKernel || (process.platform === 'linux' ? '' : 'there is no /proc');
 
-testWithPart(test, missing, 'a daemon outlives its kernel, and ends with its user', async () => {
+testWithPart(test, missing, 'a daemon pins its kernel, and ends with it', async () => {
   const system = await System.up(['--hosts', '1', '--replicas', '1', '--trust-users', ...PATIENT]);
   const runs = async (pid: number): Promise<boolean> => (await startTime(pid)) !== '';
   const daemons: number[] = [];
+  const kernels: string[] = [];
   try {
     for (const name of ['ann', 'bob']) {
       const body = JSON.stringify({ name });
@@ -29,16 +30,20 @@ testWithPart(test, missing, 'a daemon outlives its kernel, and ends with its use
       });
       const { id } = (await made.json()) as { id: string };
       const client = await NotebookClient.open(system.url, token, id);
-      daemons.push(Number.parseInt((await client.run(DAEMON)).text, 10));
+      const { text } = await client.run(DAEMON);
+      daemons.push(Number.parseInt(text, 10));
+      kernels.push(id);
       client.close(true);
-      const { pid } = (await system.kernel(id)).replicas[0]!;
-      await system.json(`/api/kernels/${id}/restart`, { method: 'POST' });
-      await system.until('its process has ended', async () => !(await runs(pid)));
+      await system.until('the daemon pins its kernel', async () =>
+        JSON.stringify(await system.kernel(id)).includes(`process ${daemons.at(-1)} `),
+      );
     }
     assert.equal(await Promise.all(daemons.map(runs)), [true, true]);
     await system.json('/nbos/tokens/ann', { method: 'DELETE' });
     await system.until("ann's daemon has ended", async () => !(await runs(daemons[0]!)));
     assert.ok(await runs(daemons[1]!));
+    await system.json(`/api/kernels/${kernels[1]}/restart`, { method: 'POST' });
+    await system.until("bob's daemon has ended", async () => !(await runs(daemons[1]!)));
   } finally {
     for (const pid of daemons) if (await runs(pid)) system.kill(pid);
     assert.equal(await system.stop(), []);

@@ -1,10 +1,11 @@
 // time-limit: 300 s
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { isStopped } from '../kernel/is-stopped.ts';
 import { gateIn } from './gate.ts';
 import { textOf } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
@@ -32,8 +33,6 @@ test.after(async () => {
   if (missingKernel === '') assert.equal(await system.stop(), [], 'processes left behind');
   rmSync(files, { recursive: true, force: true });
 });
-
-const isStopped = (pid: number) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ')[2] === 'T';
 
 /** A background training with a child process, and a neighbour's cell that keeps it suspended. */
 async function suspended() {

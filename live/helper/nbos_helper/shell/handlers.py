@@ -74,7 +74,7 @@ def handle_setup(content):
     if not START['cwd']:
         guard_environment()
         search_user_site()
-        mark_descendants()
+        mark_descendants(content.get('tree') or {})
         remember_start()
         remember_before()
         start_orphan_timer()

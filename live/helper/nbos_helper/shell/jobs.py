@@ -1,7 +1,7 @@
 """Processes that a cell started in the background (`nohup … &`), and whose parent has ended.
 
-They are no children of the kernel any more, but they end with it. They have inherited a variable
-of the kernel's environment, by which they are found.
+They are no children of the kernel any more, but they end with it. They are found by the kernel's
+cgroup or subreaper, or by a variable that they have inherited.
 """
 
 import contextlib
@@ -18,6 +18,9 @@ HAS_PROC = os.path.exists('/proc/self/stat')
 
 class Jobs:
     mark = b''
+    # The last two parts of the path of the kernel's cgroup, and the pid that adopts its orphans.
+    cgroup = ''
+    reaper = 0
     # What the ended children had used at the last search. A job is left by a child that ends.
     usage: tuple = ()
     # Processes that ran before the first cell.
@@ -25,7 +28,9 @@ class Jobs:
     found: list = []
 
 
-def mark_descendants() -> None:
+def mark_descendants(tree: dict) -> None:
+    Jobs.cgroup = '/'.join(tree.get('cgroup', '').split('/')[-2:])
+    Jobs.reaper = tree.get('reaper', 0)
     os.environ[MARK] = os.urandom(8).hex()
     Jobs.mark = f'{MARK}={os.environ[MARK]}\0'.encode()
     Jobs.usage = tuple(resource.getrusage(resource.RUSAGE_CHILDREN))
@@ -40,7 +45,7 @@ def background_jobs(has_children: bool) -> list:
         Jobs.usage = usage
         now = set(process_ids())
         Jobs.older &= now
-        marked = set(filter(has_mark, now - Jobs.older))
+        marked = set(filter(is_in_tree, now - Jobs.older))
         Jobs.found = sorted(pid for pid in marked if parent_of(pid) not in marked | {os.getpid()})
     return Jobs.found
 
@@ -83,6 +88,16 @@ def descendants() -> list[int]:
     for pid in found:
         found += (child for child in child_ids(pid) if child not in found)
     return found
+
+
+def is_in_tree(pid: int) -> bool:
+    if Jobs.reaper:
+        return parent_of(pid) == Jobs.reaper and not child_has_ended(pid)
+    if not Jobs.cgroup:
+        return has_mark(pid)
+    with contextlib.suppress(OSError), open(f'/proc/{pid}/cgroup') as file:
+        return f'/{Jobs.cgroup}/' in file.read().replace('\n', '/') and not child_has_ended(pid)
+    return False
 
 
 def has_mark(pid: int) -> bool:

@@ -1,0 +1,143 @@
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  writeFileSync,
+} from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import type { Socket } from 'node:net';
+import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { descendantsOf, pidsIn } from './descendants.ts';
+import {
+  END_MS,
+  orElse,
+  type ProcessTree,
+  signalProcess,
+  spawnLeader,
+  type TreeCommand,
+} from './tree.ts';
+
+/** Where version 2 is mounted: alone, or beside version 1. */
+const MOUNTS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'];
+const OF_A_KERNEL = /^\/sys\/fs\/cgroup\/(.+\/)?nbos-[0-9a-f]{12}\/\d+$/;
+const POLL_MS = 5;
+const MOST_ROUNDS = 5;
+/** Kills all kernels once its input closes, which happens however the agent ends. */
+const WATCHER = `read _; echo 1 >"$1/cgroup.kill"
+for _ in $(seq 100); do find "$1" -depth -type d -delete; [ -d "$1" ] || break; sleep 0.1; done`;
+
+/** The cgroup that contains those of this agent's kernels, or '' if there can be none. */
+let parent: string | undefined;
+let made = 0;
+
+/** Starts a kernel in a cgroup of its own. Undefined if this host does not allow that. */
+export async function startInCgroup(command: TreeCommand): Promise<ProcessTree | undefined> {
+  parent ??= orElse(makeParent, '');
+  const cgroup = join(parent, String(++made));
+  if (parent === '' || !orElse(() => mkdirSync(cgroup, { recursive: true }), '')) return undefined;
+  const { pid, exited } = await spawnLeader(command).catch((error: unknown) => {
+    remove(cgroup);
+    throw error;
+  });
+  try {
+    await moveInto(cgroup, pid);
+  } catch {
+    parent = '';
+    signalProcess(-pid, 'SIGKILL');
+    await Promise.all([exited, clear(cgroup)]);
+    return undefined;
+  }
+  return {
+    pid,
+    anchor: { cgroup },
+    exited,
+    members: () => withNested(cgroup).flatMap((each) => pidsIn(join(each, 'cgroup.procs'))),
+    pause: () => set(cgroup, 'freeze', 1),
+    resume: () => set(cgroup, 'freeze', 0),
+    clear: () => clear(cgroup),
+  };
+}
+
+/** Kills the processes in a cgroup that an earlier agent recorded, and removes it. */
+export async function endLeftCgroup(cgroup: string): Promise<void> {
+  if (!OF_A_KERNEL.test(cgroup)) return;
+  await clear(cgroup);
+  orElse(() => rmdirSync(dirname(cgroup)), undefined);
+}
+
+function makeParent(): string {
+  const path = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
+  // Orphans in a cgroup go to process 1, and Node would leave them as zombies.
+  if (path === undefined || readFileSync('/proc/1/comm', 'utf8') === 'node\n') return '';
+  const own = MOUNTS.map((mount) => join(mount, path)).find((each) =>
+    pidsIn(join(each, 'cgroup.procs')).includes(process.pid),
+  );
+  if (own === undefined || process.pid === 1) return '';
+  accessSync(join(own, 'cgroup.procs'), constants.W_OK);
+  const folder = join(own, `nbos-${randomBytes(6).toString('hex')}`);
+  mkdirSync(folder);
+  // Linux has this file since 5.14.
+  if (existsSync(join(folder, 'cgroup.kill')) && startWatcher(folder)) return folder;
+  rmdirSync(folder);
+  return '';
+}
+
+function startWatcher(folder: string): boolean {
+  const watcher = spawn('/bin/sh', ['-c', WATCHER, 'nbos-watcher', folder], {
+    cwd: '/',
+    env: { PATH: '/usr/bin:/bin' },
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  watcher.on('error', () => undefined).unref();
+  (watcher.stdin as Socket | undefined)?.unref();
+  return watcher.pid !== undefined;
+}
+
+/**
+ * A move takes milliseconds, so the kernel starts meanwhile. Children that a wrapper script has
+ * forked by then are moved too.
+ */
+async function moveInto(cgroup: string, leader: number): Promise<void> {
+  const file = join(cgroup, 'cgroup.procs');
+  let outside = [leader];
+  for (let round = 0; round < MOST_ROUNDS && outside.length > 0; round++) {
+    for (const pid of outside)
+      await writeFile(file, String(pid)).catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== 'ESRCH') throw error;
+      });
+    const inside = pidsIn(file);
+    outside = descendantsOf(leader).filter((pid) => !inside.includes(pid));
+  }
+}
+
+async function clear(cgroup: string): Promise<void> {
+  set(cgroup, 'kill', 1);
+  const until = performance.now() + END_MS;
+  while (!remove(cgroup) && performance.now() < until) await sleep(POLL_MS);
+}
+
+/** False while the cgroup has processes. */
+function remove(cgroup: string): boolean {
+  for (const each of withNested(cgroup)) orElse(() => rmdirSync(each), undefined);
+  return !existsSync(cgroup);
+}
+
+/** A cgroup and those that its processes have made inside it, innermost first. */
+function withNested(cgroup: string): string[] {
+  const entries = orElse(() => readdirSync(cgroup, { withFileTypes: true }), []);
+  const nested = entries.filter((entry) => entry.isDirectory());
+  return [...nested.flatMap(({ name }) => withNested(join(cgroup, name))), cgroup];
+}
+
+/** Does nothing if the cgroup is gone. */
+function set(cgroup: string, name: 'freeze' | 'kill', value: 0 | 1): void {
+  orElse(() => writeFileSync(join(cgroup, `cgroup.${name}`), String(value)), undefined);
+}

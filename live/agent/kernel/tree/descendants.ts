@@ -1,0 +1,35 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { orElse } from './tree.ts';
+
+/** Most builds of Linux list each thread's children, which saves reading all of /proc. */
+const LISTS_CHILDREN = existsSync('/proc/thread-self/children');
+
+/** The processes below `root`, parents first. Empty on a system without /proc. */
+export function descendantsOf(root: number): number[] {
+  const childrenOf = LISTS_CHILDREN ? listedChildren : scanChildren();
+  const found = new Set(childrenOf(root));
+  for (const pid of found) for (const child of childrenOf(pid)) found.add(child);
+  return [...found];
+}
+
+/** The pids in a file, or none if the file is gone. */
+export function pidsIn(file: string): number[] {
+  const words = orElse(() => readFileSync(file, 'utf8'), '').split(/\s/);
+  return words.map(Number).filter((pid) => pid > 0);
+}
+
+function listedChildren(pid: number): number[] {
+  const threads = orElse(() => readdirSync(`/proc/${pid}/task`), []);
+  return threads.flatMap((thread) => pidsIn(`/proc/${pid}/task/${thread}/children`));
+}
+
+function scanChildren(): (pid: number) => number[] {
+  const children = new Map<number, number[]>();
+  for (const name of orElse(() => readdirSync('/proc'), []).filter((each) => /^\d+$/.test(each))) {
+    const line = orElse(() => readFileSync(`/proc/${name}/stat`, 'utf8'), '');
+    // The program name, in parentheses, may itself contain spaces and parentheses.
+    const parent = Number(line.slice(line.lastIndexOf(')') + 2).split(' ')[1]);
+    children.set(parent, [...(children.get(parent) ?? []), Number(name)]);
+  }
+  return (pid) => children.get(pid) ?? [];
+}

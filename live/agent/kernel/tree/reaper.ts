@@ -1,0 +1,88 @@
+import { spawn } from 'node:child_process';
+import { constants } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { NbosError } from '../../../../core/errors.ts';
+import { isOverWithin } from '../../../within.ts';
+import { helperFolder } from '../injection.ts';
+import { descendantsOf } from './descendants.ts';
+import {
+  END_MS,
+  type Exit,
+  type ProcessTree,
+  signalProcess,
+  spawnLeader,
+  type TreeCommand,
+} from './tree.ts';
+
+/** A program that keeps forking must not keep the agent busy. */
+const MOST_ROUNDS = 10;
+const START_MS = 60_000;
+
+/** Starts a kernel under live/helper/reaper.py. Undefined if `python` cannot run that. */
+export async function startUnderReaper(
+  { argv, env, cwd, log, inherited }: TreeCommand,
+  python: string,
+): Promise<ProcessTree | undefined> {
+  const words = ['-I', '-S', join(helperFolder(), 'reaper.py'), String(process.pid), ...argv];
+  const stdio = ['ignore' as const, 'pipe' as const, log, ...inherited];
+  const child = spawn(python, words, { env, cwd, detached: true, stdio });
+  const gone = new Promise((resolve) => child.once('exit', resolve).on('error', resolve));
+  const reaper = child.pid;
+  if (reaper === undefined) return undefined;
+  const lines = createInterface({ input: child.stdout! })[Symbol.asyncIterator]();
+  const nextLine = async (): Promise<string | undefined> => (await lines.next()).value;
+  const said = nextLine();
+  const first = (await isOverWithin(said, START_MS)) ? await said : undefined;
+  if (first?.startsWith('!')) throw new NbosError('kernel-failed', first.slice(1));
+  const pid = Number(first);
+  if (!(pid > 1)) {
+    child.kill();
+    return undefined;
+  }
+  const members = (): number[] => descendantsOf(reaper);
+  const exited = nextLine().then((status): Exit => {
+    if (status !== undefined) return exitOf(Number(status));
+    // Somebody has killed the reaper, so the kernel can no longer be watched.
+    for (const each of [...descendantsOf(pid), pid]) signalProcess(each, 'SIGKILL');
+    return [null, 'SIGKILL'];
+  });
+  const clear = async (): Promise<void> => void (await isOverWithin(gone, END_MS));
+  return { pid, anchor: { reaper }, exited, members, clear, ...pausing(members) };
+}
+
+/** For systems with neither cgroups nor a subreaper, such as macOS. Detached processes escape. */
+export async function startInGroup(command: TreeCommand): Promise<ProcessTree> {
+  const { pid, exited } = await spawnLeader(command);
+  const members = (): number[] => [pid, ...descendantsOf(pid)];
+  const { pause, resume } = pausing(() => [-pid, ...members()]);
+  return { pid, anchor: {}, exited, members, pause, resume, clear: async () => resume() };
+}
+
+/** Parents stop first and continue last, so that a shell never sees its job stopped. */
+function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'resume'> {
+  const stopped = new Set<number>();
+  return {
+    pause: () => {
+      for (let round = 0; round < MOST_ROUNDS; round++) {
+        const running = members().filter((pid) => !stopped.has(pid));
+        if (running.length === 0) return;
+        for (const pid of running) {
+          signalProcess(pid, 'SIGSTOP');
+          stopped.add(pid);
+        }
+      }
+    },
+    resume: () => {
+      for (const pid of [...stopped].reverse()) signalProcess(pid, 'SIGCONT');
+      stopped.clear();
+    },
+  };
+}
+
+function exitOf(waitStatus: number): Exit {
+  const number = waitStatus & 0x7f;
+  if (number === 0) return [waitStatus >> 8, null];
+  const name = Object.entries(constants.signals).find(([, each]) => each === number)?.[0];
+  return name === undefined ? [128 + number, null] : [null, name as NodeJS.Signals];
+}

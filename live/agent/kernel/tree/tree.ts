@@ -1,0 +1,62 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+
+/** Longest wait for killed processes. One that hangs in a driver or on NFS may never end. */
+export const END_MS = 5_000;
+
+export interface TreeCommand {
+  readonly argv: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+  readonly cwd: string;
+  /** File descriptor for stdout and stderr. */
+  readonly log: number;
+  /** File descriptors that become 3, 4, … */
+  readonly inherited: readonly number[];
+}
+
+export type Exit = [code: number | null, signal: NodeJS.Signals | null];
+
+/** What holds a tree together: the directory of its cgroup, or the pid of its subreaper. */
+export interface TreeAnchor {
+  readonly cgroup?: string;
+  readonly reaper?: number;
+}
+
+/** A kernel's process and everything that it has started. None of them outlives the kernel. */
+export interface ProcessTree {
+  /** The kernel's own process. It leads a session, so Ctrl-C in the agent's terminal misses it. */
+  readonly pid: number;
+  readonly anchor: TreeAnchor;
+  /** Resolves when the kernel's own process has ended. */
+  readonly exited: Promise<Exit>;
+  members(): number[];
+  pause(): void;
+  resume(): void;
+  /** Call once, after `exited`. Kills the other processes, and waits up to END_MS for them. */
+  clear(): Promise<void>;
+}
+
+/** Starts the kernel as a child of the agent. Rejects if its program cannot be run. */
+export async function spawnLeader(
+  command: TreeCommand,
+): Promise<{ pid: number; exited: Promise<Exit> }> {
+  const { argv, env, cwd, log, inherited } = command;
+  const stdio = ['ignore' as const, log, log, ...inherited];
+  const child = spawn(argv[0]!, argv.slice(1), { env, cwd, detached: true, stdio });
+  const exited = new Promise<Exit>((resolve) => child.once('exit', (...exit) => resolve(exit)));
+  await once(child, 'spawn');
+  return { pid: child.pid!, exited };
+}
+
+/** Signals a process, or a process group if `pid` is negative. False if it is gone. */
+export function signalProcess(pid: number, name: NodeJS.Signals): boolean {
+  return orElse(() => process.kill(pid, name), false);
+}
+
+export function orElse<T>(attempt: () => T, instead: T): T {
+  try {
+    return attempt();
+  } catch {
+    return instead;
+  }
+}

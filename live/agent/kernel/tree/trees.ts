@@ -1,0 +1,39 @@
+import { startInCgroup } from './cgroup.ts';
+import { startInGroup, startUnderReaper } from './reaper.ts';
+import { type ProcessTree, signalProcess, type TreeCommand } from './tree.ts';
+
+/** Preferred for the subreaper: it is on a local disk, and is no wrapper script. */
+const SYSTEM_PYTHON = '/usr/bin/python3';
+
+/** This agent's trees by the pids of their kernels, until they are cleared. */
+const trees = new Map<number, ProcessTree>();
+
+/** Starts a kernel with the best tracking that the host has. Rejects if it cannot be run. */
+export async function startTree(command: TreeCommand, python?: string): Promise<ProcessTree> {
+  const tree = (await startTracked(command, python)) ?? (await startInGroup(command));
+  trees.set(tree.pid, tree);
+  return tree;
+}
+
+async function startTracked(
+  command: TreeCommand,
+  python: string | undefined,
+): Promise<ProcessTree | undefined> {
+  if (process.platform !== 'linux') return undefined;
+  let tree = await startInCgroup(command);
+  for (const each of new Set([SYSTEM_PYTHON, python ?? SYSTEM_PYTHON]))
+    tree ??= await startUnderReaper(command, each);
+  return tree;
+}
+
+/** Kills the rest of a tree. Call as soon as its kernel has exited, before its pid is reused. */
+export async function endTree(tree: ProcessTree): Promise<void> {
+  signalProcess(-tree.pid, 'SIGKILL');
+  await tree.clear();
+  if (trees.get(tree.pid) === tree) trees.delete(tree.pid);
+}
+
+/** All processes of the kernel with this pid. Undefined unless it is a plain process of ours. */
+export function treeMembers(pid: number): number[] | undefined {
+  return trees.get(pid)?.members();
+}
