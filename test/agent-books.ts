@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert';
 import { devicesIn } from '../core/books/keeper-book.ts';
 import type { State } from '../core/books/state.ts';
-import { HostGpus } from '../core/cards/host-gpus.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect, Execute } from '../core/effects.ts';
 import type { Event, ExecutionReleased } from '../core/events.ts';
+import { HostGpus } from '../live/agent/gpu/host-gpus.ts';
 import type { Observer } from '../sim/engine.ts';
 
 /**

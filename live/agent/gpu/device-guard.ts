@@ -1,12 +1,12 @@
 import { totalmem } from 'node:os';
 import type { Logger } from 'pino';
-import { type Asked, HostGpus, type Taken, type WayOut } from '../../../core/cards/host-gpus.ts';
 import type { CardWork, KeptCards } from '../../../core/cards/kept.ts';
 import { inBackground } from '../../background.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { FreedMemory } from './freed-memory.ts';
+import { type Asked, HostGpus, type Taken, type WayOut } from './host-gpus.ts';
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {

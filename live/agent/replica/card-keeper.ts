@@ -4,9 +4,9 @@ import { heldBy, lagOf, pinFields } from '../../log/pins.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
 import type { Logger } from '../raft/options.ts';
+import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { KernelProcess } from './process.ts';
 import { isUnnamed, type KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 

@@ -3,9 +3,9 @@ import { NbosError } from '../../../core/errors.ts';
 import type { AbortReason, StartEntry, SubmitEntry } from '../../log/entries.ts';
 import { PATIENCE } from '../../log/patience.ts';
 import type { CellResult, CellRun } from '../kernel/runtime.ts';
+import { Fence } from '../supervisor/fence.ts';
+import { ProcessEnded } from '../supervisor/lane.ts';
 import { CardLease, type LeaseOf } from './card-lease.ts';
-import { Fence } from './fence.ts';
-import { ProcessEnded } from './lane.ts';
 import { Suspension } from './suspension.ts';
 
 export type CellOf = LeaseOf;

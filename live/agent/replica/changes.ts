@@ -4,8 +4,8 @@ import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
+import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { KernelProcess } from './process.ts';
 import type { KernelTable } from './state-table.ts';
 
 export interface ChangesOf {

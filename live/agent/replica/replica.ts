@@ -24,14 +24,19 @@ import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
 import type { GroupMachine } from '../raft/options.ts';
+import { silenceOf } from '../supervisor/fence.ts';
+import {
+  type ClientChannel,
+  KernelProcess,
+  type ProcessEvent,
+  type ProcessOf,
+} from '../supervisor/kernel-process.ts';
 import { CardKeeper } from './card-keeper.ts';
 import { type CellFault, type CellOf, CellRunner } from './cell-runner.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
-import { silenceOf } from './fence.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
-import { type ClientChannel, KernelProcess, type ProcessEvent, type ProcessOf } from './process.ts';
 import { Reporter } from './report.ts';
 import { ReplicaSaving } from './saving.ts';
 import { KernelTable } from './state-table.ts';

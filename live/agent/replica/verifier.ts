@@ -9,9 +9,9 @@ import type { CompareOutcome } from '../kernel/runtime.ts';
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
+import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { KernelProcess } from './process.ts';
 import { isUnnamed, type KernelTable } from './state-table.ts';
 import type { Ticks } from './ticks.ts';
 

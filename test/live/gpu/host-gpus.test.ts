@@ -1,10 +1,10 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type GpuMemory, HostGpus } from '../../../core/cards/host-gpus.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
+import { type GpuMemory, HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };
 const shareOf = (vramMb: number) => ({ shared: true, vramMb });

@@ -7,7 +7,7 @@ import type {
   KernelRuntime,
   StateUpdate,
 } from '../../../live/agent/kernel/runtime.ts';
-import { IMPORTS } from '../../../live/agent/replica/spare.ts';
+import { IMPORTS } from '../../../live/agent/supervisor/spare.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, Unit } from '../../../live/log/entries.ts';
 

@@ -15,9 +15,9 @@ import {
   parseSnapshot,
 } from '../../../live/agent/raft/identity.ts';
 import { type CellOf, CellRunner } from '../../../live/agent/replica/cell-runner.ts';
-import { Fence, silenceOf } from '../../../live/agent/replica/fence.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { KernelTable } from '../../../live/agent/replica/state-table.ts';
+import { Fence, silenceOf } from '../../../live/agent/supervisor/fence.ts';
 import {
   differenceOf,
   filesOf,

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostGpus } from '../../../core/cards/host-gpus.ts';
+import { HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 

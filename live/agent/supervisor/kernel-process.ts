@@ -9,11 +9,11 @@ import type { ProcessState } from '../../wire/messages.ts';
 import { type CudaFacts, type KernelCuda, NO_CUDA, type ShownDevices } from '../kernel/cuda.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
+import type { ReplicaLimits } from '../replica/options.ts';
+import type { KernelTable } from '../replica/state-table.ts';
 import { Lane, ProcessEnded } from './lane.ts';
 import { LoadWatch } from './load-watch.ts';
-import type { ReplicaLimits } from './options.ts';
 import { Spare } from './spare.ts';
-import type { KernelTable } from './state-table.ts';
 import { type FailedUnit, ProcessUnits } from './units.ts';
 
 export interface ProcessOf {

@@ -1,5 +1,12 @@
-import { displacedBy, EFFORT, type Keeper, survey, type WayOut, wayOut } from './giving-way.ts';
-import type { CardWork, KeptCards, ProcessFacts } from './kept.ts';
+import {
+  displacedBy,
+  EFFORT,
+  type Keeper,
+  survey,
+  type WayOut,
+  wayOut,
+} from '../../../core/cards/giving-way.ts';
+import type { CardWork, KeptCards, ProcessFacts } from '../../../core/cards/kept.ts';
 
 /** A cell's lease on GPUs of this host. */
 interface Lease {

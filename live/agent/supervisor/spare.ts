@@ -1,6 +1,6 @@
 import type { Unit } from '../../log/entries.ts';
-import type { ReplicaLimits } from './options.ts';
-import type { KernelTable } from './state-table.ts';
+import type { ReplicaLimits } from '../replica/options.ts';
+import type { KernelTable } from '../replica/state-table.ts';
 
 /** The unit in which the helper lists the modules that cells have imported. */
 export const IMPORTS = 'ambient:imports';
