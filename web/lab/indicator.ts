@@ -83,7 +83,6 @@ class Indicator {
     button.title =
       status === undefined ? 'NotebookOS does not answer.' : detailsOf(status).join('\n');
     this.widget.setHidden(false);
-    // Replacing the children between mousedown and mouseup would swallow the click.
     if (parts.join('') === button.textContent) return;
     button.replaceChildren(
       ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),

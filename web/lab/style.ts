@@ -29,7 +29,8 @@ export const STYLE = `
   white-space: nowrap;
   cursor: pointer;
 }
-.nbos-Indicator span { overflow: hidden; text-overflow: ellipsis; }
+/* A span that is replaced between mousedown and mouseup would swallow the click. */
+.nbos-Indicator span { overflow: hidden; text-overflow: ellipsis; pointer-events: none; }
 .nbos-Indicator button:hover { background: var(--jp-layout-color2); }
 .nbos-Indicator span:first-child::before {
   content: '';
