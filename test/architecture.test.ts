@@ -155,6 +155,34 @@ test('only its state machine writes the life and the replicas of a kernel', () =
   );
 });
 
+const SUPERVISOR = 'live/agent/supervisor/';
+
+test("the supervisor's state machine does no I/O", () => {
+  const files = ALL.filter(({ path }) => path === `${SUPERVISOR}step.ts`);
+  for (const source of files)
+    for (const { target, typeOnly } of importsOf(source)) {
+      const next = ALL.find(({ path }) => path === target)!;
+      if (!typeOnly && target.startsWith(SUPERVISOR) && !files.includes(next)) files.push(next);
+    }
+  assert.ok(files.length > 8);
+  const impure = files.flatMap((source) => uses(source, IMPURE));
+  // Its state has a field that is called `process`.
+  assert.equal(
+    impure.filter((use) => !use.endsWith(' process')),
+    [],
+  );
+});
+
+test('a replica leaves its process and its lease to the supervisor', () => {
+  const calls =
+    /\b(runtime\??\.(start|stop|pause|resume)|(cards|cuda)\??\.(park|restore)|devices\.(take|release|suspend|reclaim|bind|unbind|forget))\(/;
+  const files = ALL.filter(({ path }) => path.startsWith('live/agent/replica/'));
+  assert.equal(
+    files.flatMap((source) => uses(source, calls)),
+    [],
+  );
+});
+
 test('the simulator has no clock but its heap, and no chance but its draws', () => {
   const wrong = ALL.filter(isIn('sim')).flatMap((source) =>
     uses(source, /\b(Date|Math\.random|setTimeout|setInterval)\b/),

@@ -1,9 +1,9 @@
 import { totalmem } from 'node:os';
-import type { Logger } from 'pino';
 import type { CardWork, KeptCards } from '../../../core/cards/kept.ts';
 import { inBackground } from '../../background.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
+import type { Logger } from '../raft/options.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { FreedMemory } from './freed-memory.ts';
 import { type Asked, HostGpus, type Taken, type WayOut } from './host-gpus.ts';
@@ -42,7 +42,7 @@ export interface KernelDevices {
   readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
   /** Lets a process open the GPUs with its state during `work`. `parked`: even if it is parked. */
   visit<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
-  bind(devices: readonly number[]): void;
+  bind(devices: readonly number[], isObserved?: boolean): void;
   describe(facts: Parameters<HostGpus['describe']>[1]): void;
   /** The driver's figure for the GPU memory of the kernel's processes, without contexts; or 0. */
   measureMb(): Promise<number>;
@@ -55,10 +55,12 @@ export interface KernelDevices {
   dropWish(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
+  /** Failures in `parkingFailures` kernels in a row switch parking off on this host. */
+  checkpointFailed(): void;
   /** For a process without CUDA: frees its GPUs if a poll has found no child process on them. */
   vacate(): void;
-  /** As `vacate`, but asks the driver first. Returns whether the GPUs were freed. */
-  vacateNow(): Promise<boolean>;
+  /** As `vacate`, but asks the driver first. */
+  vacateNow(): Promise<void>;
   /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
   unbind(ended?: Promise<unknown>): void;
   /** Call on each tick with the kernel's pid, or 0. Returns each DeviceClaim once. */
@@ -70,6 +72,12 @@ export interface KernelDevices {
   /** The replica is gone from this host. */
   forget(ended?: Promise<unknown>): void;
 }
+
+/** The part of KernelDevices that answers at once, and that the supervisor's state machine uses. */
+export type GpuLedger = Omit<
+  KernelDevices,
+  'open' | 'visit' | 'fits' | 'measureMb' | 'vacateNow' | 'watch' | 'forget'
+>;
 
 /**
  * Manages a host's GPUs for all its kernels: tracks leases, allows and denies devices, and polls
@@ -84,7 +92,7 @@ export class DeviceGuard {
   readonly #moves: boolean;
   readonly #freed: FreedMemory;
   readonly #visits = new Set<{ kernel: string; ids: readonly number[] }>();
-  /** Counts parkings and suspensions, so that a poll that overlapped one is discarded as stale. */
+  /** Counts parkings and restores, so that a poll that overlapped one is discarded as stale. */
   #changes = 0;
   /** Leases that ended during the current poll, whose answer may still show their use. */
   #released: { kernel: string; ids: readonly number[] }[] | undefined;
@@ -100,6 +108,9 @@ export class DeviceGuard {
   /** performance.now() since which each kernel's devices have been idle. */
   readonly #idleSince = new Map<string, number>();
   readonly #memory = new Map<string, { usedMb: number; totalMb: number }>();
+  /** Kernels whose checkpoint has failed since the last successful restore on this host. */
+  readonly #failedCheckpoints = new Set<string>();
+  #parkingOffUntil = 0;
   #looking = false;
   #lookAt = 0;
   #failed = '';
@@ -116,7 +127,8 @@ export class DeviceGuard {
     this.#copyMb = gpuCopyMb < 0 ? Math.floor(hostMb / 8 / Math.max(1, count)) : gpuCopyMb;
     // A process can move only to cards that it could open when CUDA started.
     this.#moves = parkedMoves === 1 && access?.enforced === 'none';
-    if (parkedMoves === 1 && !this.#moves) log.warn('parkedMoves is off: leases are enforced here');
+    if (parkedMoves === 1 && !this.#moves)
+      log.warn({}, 'parkedMoves is off: leases are enforced here');
     this.gpus = new HostGpus(count, {
       memoryMb: access?.memoryMb ?? [],
       contextMb,
@@ -172,7 +184,7 @@ export class DeviceGuard {
         this.#released?.push({ kernel, ids });
         this.#close(kernel, ids);
       },
-      roomToSuspendMb: (cell) => gpus.roomToSuspendMb(kernel, cell),
+      roomToSuspendMb: (cell) => (this.#parks ? gpus.roomToSuspendMb(kernel, cell) : undefined),
       suspend: (cell, usedMb) => {
         const before = resident();
         const ids = gpus.suspend(kernel, cell, usedMb);
@@ -189,13 +201,13 @@ export class DeviceGuard {
         const ids = parked ? (gpus.keptBy(kernel)?.cards ?? []) : resident();
         return ids.length === 0 ? work() : this.#visit(kernel, pid, ids, work);
       },
-      bind: (ids) => gpus.bind(kernel, ids),
+      bind: (ids, isObserved) => gpus.bind(kernel, ids, isObserved),
       describe: (facts) =>
         gpus.describe(kernel, {
           ...facts,
           // The helper misses what other libraries allocate beside PyTorch.
           usedMb: Math.max(facts.usedMb ?? 0, this.#measuredMb.get(kernel) ?? 0),
-          ...(this.#limits.parking !== 1 && { canPark: false }),
+          ...(!this.#parks && { canPark: false }),
         }),
       measureMb: () => this.#measure(kernel),
       kept: () => gpus.keptBy(kernel),
@@ -208,16 +220,20 @@ export class DeviceGuard {
         gpus.parked(kernel);
         this.#changes++;
       },
-      restored: (ids) => gpus.restored(kernel, ids),
+      restored: (ids) => {
+        this.#failedCheckpoints.clear();
+        this.#changes++;
+        this.#unused.delete(kernel);
+        gpus.restored(kernel, ids);
+      },
+      checkpointFailed: () => this.#checkpointFailed(kernel),
       vacate: () => {
         if (this.#unused.has(kernel)) gpus.vacated(kernel);
       },
       vacateNow: async () => {
         const users = this.users().filter(({ id }) => id === kernel);
         const used = await this.#access?.usedBy(users).catch(() => undefined);
-        const isUnused = used?.[0]?.length === 0;
-        if (isUnused) gpus.vacated(kernel);
-        return isUnused;
+        if (used?.[0]?.length === 0) gpus.vacated(kernel);
       },
       unbind,
       watch: (pid, now) => this.#watch(kernel, pid, now),
@@ -231,6 +247,21 @@ export class DeviceGuard {
         this.#forget(kernel);
       },
     };
+  }
+
+  get #parks(): boolean {
+    return this.#limits.parking === 1 && performance.now() >= this.#parkingOffUntil;
+  }
+
+  #checkpointFailed(kernel: string): void {
+    const { parkingFailures, parkingOffMs } = this.#limits;
+    if (this.#failedCheckpoints.add(kernel).size < parkingFailures) return;
+    this.#log.error(
+      { kernels: [...this.#failedCheckpoints], parkingOffMs },
+      'parking is switched off on this host after repeated failures; run `nbos doctor --gpu`',
+    );
+    this.#failedCheckpoints.clear();
+    this.#parkingOffUntil = performance.now() + parkingOffMs;
   }
 
   /** Maps device ids to CUDA's numbers, which count only accessible GPUs, in bus order. */

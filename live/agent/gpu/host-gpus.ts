@@ -26,8 +26,11 @@ interface KernelKeeper extends Keeper {
   readonly kernel: string;
   /** tensors and caches on all its cards, without the contexts */
   usedMb: number;
-  /** `cards` come from a poll, which cannot tell the kernel's process from its children. */
-  isObserved: boolean;
+  /**
+   * How many of the first `cards` the kernel's own process sees. Only child processes are on the
+   * others. Undefined while all come from polls, which cannot tell the process from its children.
+   */
+  visible: number | undefined;
 }
 
 export type { WayOut };
@@ -146,7 +149,7 @@ export class HostGpus {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return others;
     // A process counts devices from the first that it sees.
-    const own = keeper.cards.slice(0, booked.length);
+    const own = keeper.cards.slice(0, keeper.visible).slice(0, booked.length);
     const needed = keeper.isParked ? keeper.cards : own;
     if (own.length === booked.length && needed.every((id) => allowed.includes(id))) return own;
     // A booked GPU may be busy only briefly: a neighbour's cell has ended and the agent has not
@@ -158,7 +161,12 @@ export class HostGpus {
       );
     if (own.length === booked.length && own.every((id) => allowed.includes(id) || isLate(id)))
       if (!asked.shared && own.some(isLate)) return 'busy';
-    if (this.#memory.moves && keeper.isParked && keeper.cards.length === booked.length)
+    if (
+      this.#memory.moves &&
+      keeper.isParked &&
+      keeper.cards.length === own.length &&
+      own.length === booked.length
+    )
       return others;
     // Waiting is no use if the process has too few GPUs, or one of them is dead.
     const canWait = own.length === booked.length && !own.some((id) => this.#dead.includes(id));
@@ -354,7 +362,8 @@ export class HostGpus {
     this.release(kernel, cell);
     this.#suspended.set(kernel, lease);
     if (usedMb === undefined) return lease.devices;
-    this.bind(kernel, lease.devices);
+    // Perhaps only a script of the cell has started CUDA. The helper says so after the cell.
+    this.bind(kernel, lease.devices, true);
     this.describe(kernel, { usedMb, canPark: true });
     const keeper = this.#keepers.get(kernel)!;
     for (const other of this.#displaced({ ...keeper, canRestart: false }, keeper) ?? [])
@@ -415,11 +424,15 @@ export class HostGpus {
   bind(kernel: string, devices: readonly number[], isObserved = false): void {
     if (devices.length === 0) return;
     const known = this.#keepers.get(kernel);
-    if (known?.isObserved && !isObserved) Object.assign(known, { cards: [...devices], isObserved });
-    if (known !== undefined) return;
+    const visible = isObserved ? undefined : devices.length;
+    if (known !== undefined) {
+      if (known.visible === undefined && !isObserved)
+        Object.assign(known, { cards: [...new Set([...devices, ...known.cards])], visible });
+      return;
+    }
     const facts = { isParked: false, usedMb: 0, keptMb: 0, canPark: false, canRestart: true };
     const turn = ++this.#turns;
-    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, isObserved });
+    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, visible });
     this.describe(kernel, {});
   }
 
@@ -449,6 +462,8 @@ export class HostGpus {
 
   /** A child process had bound the kernel to devices, and has left them. */
   vacated(kernel: string): void {
+    // The driver does not list parked processes.
+    if (this.#keepers.get(kernel)?.isParked) return;
     this.#keepers.delete(kernel);
     this.#wanted.delete(kernel);
   }
@@ -485,7 +500,8 @@ export class HostGpus {
     this.bind(kernel, isLatest ? latest : fair, true);
     const keeper = this.#keepers.get(kernel);
     // A child process may still be on a device of an earlier lease.
-    if (keeper?.isParked === false) keeper.cards = [...new Set([...keeper.cards, ...fair])];
+    if (keeper?.isParked === false)
+      keeper.cards = [...new Set([...keeper.cards.slice(0, keeper.visible), ...fair])];
     const holders = this.holders();
     const lost = (id: number): boolean =>
       holders[id] !== undefined && !this.#leasing(id).includes(kernel);

@@ -6,7 +6,7 @@ import type { AbortEntry, AbortReason, EndEntry, LogEntry, StartEntry } from '..
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { Outcome } from './cell-runner.ts';
+import type { Outcome } from '../supervisor/events.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { OutputGate } from './output-gate.ts';

@@ -1,17 +1,11 @@
-import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
-import { CARD_LIMITS } from '../limits.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
+import { SUPERVISOR, SUPERVISOR_LIMITS } from '../supervisor/options.ts';
+import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
 const KERNEL = {
-  fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
-  contactMs: [500, 'time in contact after which a paused cell resumes'],
-  applyMs: [
-    60_000,
-    'how long loading variables may make no progress, plus 1 s per 10 MB; doubles with each try',
-  ],
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
   verifyMs: [
@@ -23,15 +17,6 @@ const KERNEL = {
     60_000,
     'idle time after which a temporary process verifies a kernel that has no loaded standby',
   ],
-  spareModules: [
-    2_000,
-    'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
-    OR_ZERO,
-  ],
-  maxStarts: [5, 'consecutive failed starts after which a replica counts as failed'],
-  restartMs: [250, 'backoff before restarting a process; doubles each time'],
-  mostRestartMs: [300_000, 'longest backoff before restarting a process'],
-  healthyMs: [10_000, 'uptime after which a process counts as started successfully'],
   entryBytes: [
     1_048_576,
     'largest state change stored inline in the log; larger ones become blobs',
@@ -46,10 +31,6 @@ const KERNEL = {
     'largest cell reply; a larger one is cut to its status',
     { min: 1, max: 2 ** 22 },
   ],
-  devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
-  gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
-  gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
-  resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
   gpuSyncMb: [
     64,
     'most GPU state that is saved before its cell replies; more is saved after the lease',
@@ -60,14 +41,12 @@ const KERNEL = {
     'GPU state that is saved within this time is saved after every cell',
     OR_ZERO,
   ],
-  // Limited because the process itself reports whether a cell had begun, and user code may lie.
-  maxYields: [2, 'yields after which a cell counts as started'],
 } as const;
 
-const DEFAULTS = { ...defaultsOf(KERNEL), ...INBOX_LIMITS, ...CARD_LIMITS };
+const DEFAULTS = { ...defaultsOf(KERNEL), ...SUPERVISOR_LIMITS };
 export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
-export const REPLICA_OPTIONS = optionsOf('kernel', KERNEL);
+export const REPLICA_OPTIONS = optionsOf('kernel', { ...SUPERVISOR, ...KERNEL });
 
 /** An output with its number; see `output` on the wire. */
 export interface Numbered {
@@ -101,4 +80,5 @@ export interface ReplicaOptions extends Omit<ReplicaParts, 'log' | 'outputs'> {
   /** ms on the clock of Peers.lastContact */
   readonly now: () => number;
   readonly limits: ReplicaLimits;
+  readonly afterStep?: SupervisorDependencies['afterStep'];
 }

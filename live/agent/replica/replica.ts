@@ -20,21 +20,18 @@ import type {
   StateReport,
   SuspendAnswer,
 } from '../../wire/messages.ts';
+import { DeviceGuard } from '../gpu/device-guard.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
 import type { GroupMachine } from '../raft/options.ts';
 import { silenceOf } from '../supervisor/fence.ts';
-import {
-  type ClientChannel,
-  KernelProcess,
-  type ProcessEvent,
-  type ProcessOf,
-} from '../supervisor/kernel-process.ts';
-import { CardKeeper } from './card-keeper.ts';
-import { type CellFault, type CellOf, CellRunner } from './cell-runner.ts';
+import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/kernel-process.ts';
+import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
+import { type Cell, isCellInProcess } from '../supervisor/state.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
+import { GpuSaving } from './gpu-saving.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
 import { Reporter } from './report.ts';
@@ -50,31 +47,28 @@ const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-ver
 const HURRY_AFTER_MS = 1_000;
 
 /**
- * One kernel on this host: connects its Raft group, its state table, its process and the running
- * cell. Committed entries are applied in log order, and the process's results are proposed as new
- * entries.
+ * One kernel on this host: connects its Raft group, its state table and the supervisor of its
+ * process. Committed entries are applied in log order, and the process's results are proposed as
+ * new entries.
  */
 export class KernelReplica implements Replica, GroupMachine {
   readonly kernel: string;
   readonly #options: ReplicaOptions;
   readonly #meta: KernelMeta;
   readonly #table: KernelTable;
+  readonly #supervisor: Supervisor;
   readonly #process: KernelProcess;
   readonly #group: Group;
   readonly #outputs: OutputGate;
   readonly #changes: Changes;
   readonly #verifier: Verifier;
-  readonly #keeper: CardKeeper;
+  readonly #gpuSaving: GpuSaving;
   readonly #decider: Decider;
   readonly #saving: ReplicaSaving;
   readonly #reporter: Reporter;
   readonly #ticks: Ticks;
   readonly #teller: Teller;
-  readonly #cellOf: CellOf;
-  #cell: CellRunner | undefined;
-  /** the suspended cell that is interrupted once it goes on */
-  #interrupted: CellRunner | undefined;
-  readonly #faults: CellFault[] = [];
+  readonly #faults: Cell['fault'][] = [];
   #dead = false;
   /** the last time at which no cell waited for an executor */
   #noneWaitedAt = 0;
@@ -87,18 +81,9 @@ export class KernelReplica implements Replica, GroupMachine {
     this.kernel = kernel;
     this.#meta = found.identity.meta;
     const table = new KernelTable({ ...limits, kernel, blobs });
-    const ensure: ProcessOf['ensure'] = (units) =>
-      blobs.ensure(kernel, filesOf(units), this.#group.hosts);
-    const loading = { kernel, table, limits, log, now, ensure };
-    const process: KernelProcess = new KernelProcess({
-      ...loading,
-      make: (first, events) => {
-        devices.unbind(process.ended);
-        const niced = options.niced && !this.#isExecutor;
-        return options.makeRuntime(table.log.meta ?? this.#meta, niced, first, events);
-      },
-      tell: (event) => this.#hear(event),
-    });
+    const supervised = this.#supervisorDependencies(table);
+    this.#supervisor = new Supervisor(supervised);
+    const { process } = this.#supervisor;
     const group = new Group({ ...options, limits: limits.group }, this, found);
     const ticks = new Ticks(now);
     this.#teller = new Teller({ group, peers, tell, now });
@@ -113,28 +98,55 @@ export class KernelReplica implements Replica, GroupMachine {
       ...of,
       peers,
       changes: this.#changes,
-      cellPhase: () => (!this.#cell ? 'none' : this.#cell.isInProcess ? 'running' : 'preparing'),
+      cellPhase: () => (!this.#cell ? 'none' : this.#isCellInProcess ? 'running' : 'preparing'),
       makeTemporary: (niced) =>
-        new KernelProcess({
-          ...loading,
+        new Supervisor({
+          ...supervised,
+          devices: new DeviceGuard(0, undefined, log).devicesOf(kernel),
           make: (_, events) => options.makeRuntime(table.log.meta!, niced, false, events, true),
           tell: () => undefined,
         }),
       onChange: () => this.#dead || this.#reporter.tellState(),
     });
     this.#verifier = verifier;
-    this.#keeper = new CardKeeper({ ...of, devices, verifier, changes: this.#changes });
-    this.#cellOf = { ...of, devices, keeper: this.#keeper };
+    this.#gpuSaving = new GpuSaving({ ...of, devices, verifier, changes: this.#changes });
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
     this.#saving = saving;
     this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, verifier, outputs, tell });
   }
 
+  #supervisorDependencies(table: KernelTable): SupervisorDependencies {
+    const { blobs, peers, now, niced, makeRuntime } = this.#options;
+    return {
+      ...this.#options,
+      table,
+      replica: {
+        log: () => table.log,
+        held: () => this.#gpuSaving.held,
+        isSaved: () => !this.#changes.isAhead && lagOf(table.log) === '',
+        survivors: () => table.survivors(),
+        silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
+        gatewaySilentMs: () => peers.gatewaySilentMs(),
+      },
+      saving: () => this.#gpuSaving,
+      ensure: (units) => blobs.ensure(this.kernel, filesOf(units), this.#group.hosts),
+      make: (first, events) =>
+        makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, events),
+      tell: (event) => this.#hear(event),
+      conclude: (start, outcome) => {
+        // An outcome can arise while an entry is applied, when nothing may be proposed yet.
+        const decided = Promise.resolve().then(() => this.#decider.decide(start, outcome));
+        this.#inBackground('a cell was not decided', decided);
+      },
+    };
+  }
+
   /** Does not wait for the process. A reopened replica starts none if hibernated or visiting. */
   start({ snapshot }: FoundGroup, isNew: boolean): void {
     this.#group.start(snapshot);
-    if (isNew || !(this.#meta.visits || this.#options.rests)) this.#process.start();
+    if (isNew || !(this.#meta.visits || this.#options.rests))
+      this.#supervisor.send({ kind: 'wake' });
   }
 
   get member(): number {
@@ -147,6 +159,14 @@ export class KernelReplica implements Replica, GroupMachine {
 
   get #isExecutor(): boolean {
     return this.#log.executor === this.member;
+  }
+
+  get #cell(): Readonly<Cell> | undefined {
+    return this.#supervisor.state.cell;
+  }
+
+  get #isCellInProcess(): boolean {
+    return isCellInProcess(this.#supervisor.state);
   }
 
   #hear(event: ProcessEvent): void {
@@ -162,9 +182,6 @@ export class KernelReplica implements Replica, GroupMachine {
       case 'ready':
         tell({ t: 'replica-ready', kernel, member, pid: this.#process.pid });
         this.#reporter.tellState();
-        break;
-      case 'discarded':
-        this.#options.devices.unbind(this.#process.ended);
         break;
       case 'died':
         tell({ t: 'process-died', kernel, member, exit: event.exit });
@@ -204,7 +221,7 @@ export class KernelReplica implements Replica, GroupMachine {
         break;
       case 'yield': {
         const { cell, attempt, gpus } = entry;
-        this.#letGo();
+        this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
         this.#options.tell({ t: 'yielded', kernel, cell, attempt, member, ...(gpus && { gpus }) });
         break;
       }
@@ -214,7 +231,7 @@ export class KernelReplica implements Replica, GroupMachine {
         break;
       case 'state':
         if (this.#isExecutor && this.#changes.confirmed(entry.n))
-          this.#recorded(entry.delta, this.#cell?.isInProcess === true);
+          this.#recorded(entry.delta, this.#isCellInProcess);
         else this.#process.changed(0);
         this.#reporter.tellState();
         break;
@@ -241,7 +258,8 @@ export class KernelReplica implements Replica, GroupMachine {
       // A former executor's threads, unsaved changes and GPU state are obsolete, so restart it.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
       const hasCards = this.#options.devices.kept() !== undefined;
-      if (hasCards || (former === this.member && lives)) this.#process.restart();
+      if (hasCards || (former === this.member && lives))
+        this.#supervisor.send({ kind: 'outdated' });
       const standbys = this.#group.members.filter((each) => each.member !== executor);
       const isVoter = this.#group.node.config.voters.includes(this.member);
       this.#process.standBy(standbys[0]?.member === this.member, isVoter);
@@ -255,40 +273,29 @@ export class KernelReplica implements Replica, GroupMachine {
     // A START from before the log was reopened may already have run, and must not run twice.
     if (index <= this.#group.lastAtOpen) return;
     this.#outputs.begin(start!, submit);
-    const cell = new CellRunner(this.#cellOf, start!, submit);
-    this.#cell = cell;
-    const ran = cell.run(this.#faults.shift());
-    const decided = ran.then((outcome) => this.#decider.decide(cell.start, outcome));
-    this.#inBackground('a cell was not decided', decided);
-  }
-
-  #letGo(): void {
-    this.#cell?.letGo();
-    this.#cell = undefined;
+    this.#process.prioritize();
+    const fault = this.#faults.shift();
+    this.#supervisor.send({ kind: 'cell-started', start: start!, submit, fault });
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
     const { outputs } = this.#options;
     outputs.decided(entry.cell);
     if (entry.type === 'end') outputs.advanceTo(entry.lastOutput + 1);
-    const cell = this.#cell?.start.cell === entry.cell ? this.#cell : undefined;
-    if (cell !== undefined) this.#letGo();
-    if (entry.type === 'abort') {
-      if (cell?.isInProcess) this.#process.restart();
-      else this.#process.changed();
-      return;
-    }
-    if (cell?.isInProcess) this.#recorded(entry.delta, true, this.#process.rechecks);
-    else this.#process.changed();
-    if (cell !== undefined) this.#changes.afterCell(entry.n ?? 0);
-    if (cell?.isInProcess) this.#keeper.afterCell(entry.timings);
-    this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
+    const isOwn = this.#cell?.start.cell === entry.cell;
+    const hasRun = isOwn && this.#isCellInProcess;
+    const isCommitted = entry.type === 'end';
+    if (!hasRun) this.#process.changed();
+    else if (isCommitted) this.#recorded(entry.delta, true, this.#process.rechecks);
+    if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0);
+    if (isCommitted && hasRun) this.#gpuSaving.afterCell(entry.timings);
+    if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
+    if (isCommitted) this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
   }
 
   #startOver(): void {
-    this.#letGo();
     this.#verifier.forget();
-    this.#process.restart();
+    this.#supervisor.send({ kind: 'reset' });
     this.#reporter.tellState(0);
   }
 
@@ -308,13 +315,12 @@ export class KernelReplica implements Replica, GroupMachine {
   #leaveBehind({ executor, pinned, resets }: KernelLog): void {
     const cell = this.#cell;
     const lost = cell !== undefined && !this.#table.isInForce(cell.start);
-    if (lost) this.#letGo();
     const demoted = executor === this.member && !this.#isExecutor;
     if (demoted) this.#verifier.forget();
     const differs = this.#changes.isAhead || (demoted && pinned.length > 0);
     if (this.#log.resets !== resets) this.#startOver();
-    else if ((lost && cell.isInProcess) || (differs && this.#cell === undefined))
-      this.#process.restart();
+    else if (differs && (lost || cell === undefined)) this.#supervisor.send({ kind: 'reset' });
+    else if (lost) this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
   }
 
   onRole({ role }: RoleStatus): void {
@@ -335,8 +341,9 @@ export class KernelReplica implements Replica, GroupMachine {
     const { kernel, member } = this;
     this.#options.tell({ t: 'replica-failed', kernel, member, code, message });
     this.#inBackground('a temporary process did not end', this.#verifier.stop());
-    this.#cell?.giveUp('executor-died', `The log on this host failed: ${message}.`);
-    this.#inBackground('a kernel process did not end', this.#process.stop(true));
+    const why = `The log on this host failed: ${message}.`;
+    this.#supervisor.send({ kind: 'cell-failed', message: why });
+    this.#inBackground('a kernel process did not end', this.#supervisor.stop(false));
   }
 
   step(messages: readonly Message[], from: string): void {
@@ -346,16 +353,10 @@ export class KernelReplica implements Replica, GroupMachine {
   tick(): void {
     this.#ticks.tick();
     if (this.#dead) return;
-    const { peers, now } = this.#options;
     this.#group.tick();
     this.#teller.tick();
-    this.#process.tick();
+    this.#supervisor.tick();
     this.#hurryForCells();
-    this.#watchDevices();
-    this.#keeper.tick(this.#cell?.blockedMs);
-    this.#cell?.tick(silenceOf(this.#group.voterHosts, peers, now()), () =>
-      peers.gatewaySilentMs(),
-    );
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
     this.#changes.tick(isIdle && this.#isExecutor);
@@ -368,17 +369,10 @@ export class KernelReplica implements Replica, GroupMachine {
     const { open, running } = this.#log;
     const now = this.#options.now();
     if (open.size === 0 || running !== undefined) this.#noneWaitedAt = now;
-    else if (now - this.#noneWaitedAt > HURRY_AFTER_MS && this.#process.state !== 'ready')
-      this.#process.hurry();
-  }
-
-  /** Restarts or kills the process if it uses GPUs without a lease. */
-  #watchDevices(): void {
-    const claim = this.#options.devices.watch(this.#process.pid, this.#options.now());
-    if (claim === undefined) return;
-    const isSettled = !this.#changes.isAhead && !this.#keeper.held && !lagOf(this.#log);
-    if (claim.letsGo && this.#cell === undefined && isSettled) this.#process.restart();
-    else this.#process.crash(claim.exit);
+    else if (now - this.#noneWaitedAt > HURRY_AFTER_MS && this.#process.state !== 'ready') {
+      this.#process.prioritize();
+      this.#supervisor.send({ kind: 'hurry' });
+    }
   }
 
   hostGone(host: string): void {
@@ -408,26 +402,15 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   async interrupt(): Promise<void> {
-    const cell = this.#cell;
-    if (cell?.suspension.isActive) {
-      if (this.#interrupted === cell) return;
-      this.#interrupted = cell;
-      const later = cell.suspension.over().then(() => {
-        this.#interrupted = undefined;
-        return this.#cell === cell ? this.interrupt() : undefined;
-      });
-      this.#inBackground('a cell was not interrupted', later);
-    } else if (cell?.interruptEarly() !== true) await this.#process.interrupt();
+    this.#supervisor.send({ kind: 'interrupt' });
   }
 
-  async suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
-    const cell = this.#cell;
-    return cell?.start.attempt === attempt ? cell.suspension.suspend(mostMb) : { refused: 'busy' };
+  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
+    return this.#supervisor.suspend(attempt, mostMb);
   }
 
-  async resume(attempt: number): Promise<ResumeAnswer> {
-    const cell = this.#cell;
-    return cell?.start.attempt === attempt ? cell.suspension.resume() : { isResumed: false };
+  resume(attempt: number): Promise<ResumeAnswer> {
+    return this.#supervisor.resume(attempt);
   }
 
   resendOutputs(from: number): Promise<void> {
@@ -439,9 +422,8 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   wake(): void {
-    const { state } = this.#process;
     if (this.#meta.visits) this.#saving.takeBack();
-    if (state === 'resting' || state === 'dead') this.#process.start();
+    this.#supervisor.send({ kind: 'wake' });
   }
 
   async rest(force = false): Promise<void> {
@@ -456,8 +438,7 @@ export class KernelReplica implements Replica, GroupMachine {
       if (this.#log.nextAttempt !== nextAttempt)
         throw new NbosError('change-refused', 'a cell has started meanwhile');
     }
-    await this.#process.rest();
-    if (this.#process.state === 'resting') this.#options.devices.unbind(this.#process.ended);
+    await this.#supervisor.rest();
   }
 
   /** Rejects when the process holds something that the log does not have. */
@@ -471,15 +452,15 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async flush(): Promise<StateReport> {
     // Another replica may have told the gateway of the cell's end first.
-    while (this.#cell?.isOver) await this.#ticks.wait(0);
+    while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
     await this.#flush(true);
     return this.#reporter.state();
   }
 
   async #flush(verifies: boolean): Promise<void> {
-    await this.#keeper.work;
+    await this.#supervisor.idle();
     if (!this.#isExecutor || this.#cell !== undefined) return;
-    await (verifies ? this.#keeper.flushAndVerify() : this.#keeper.flush());
+    await (verifies ? this.#gpuSaving.flushAndVerify() : this.#gpuSaving.flush());
   }
 
   describe(request: DescribeRequest): Promise<string | undefined> {
@@ -507,31 +488,35 @@ export class KernelReplica implements Replica, GroupMachine {
 
   #kept(): Pick<KernelPosition, 'kept' | 'isSuspended' | 'suspendedMs'> {
     const kept = this.#options.devices.kept();
+    if (this.#cell === undefined) return { ...(kept && { kept }) };
+    const now = this.#options.now();
+    const { phase, suspendedAt = now, suspendedMs } = this.#cell;
+    const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
     return {
       ...(kept && { kept }),
-      ...(this.#cell?.suspension.isSuspended && { isSuspended: true }),
-      ...(this.#cell && { suspendedMs: this.#cell.suspension.totalMs }),
+      ...(isSuspended && { isSuspended }),
+      suspendedMs: Math.round(suspendedMs + now - suspendedAt),
     };
   }
 
   fault(fault: AgentFault): void {
-    if (fault.kind === 'kill-replica') this.#process.crash('killed by a fault that was asked for');
+    if (fault.kind === 'kill-replica') this.#process.died('killed by a fault that was asked for');
     if (fault.kind === 'fail-next') this.#faults.push('fail');
     if (fault.kind === 'yield-next')
       for (let time = 0; time < fault.times; time++) this.#faults.push('yield');
   }
 
   async stop(how: 'leave' | 'purge'): Promise<void> {
-    const { store, blobs, outputs, devices } = this.#options;
+    const { store, blobs, outputs } = this.#options;
     if (how === 'leave' && !this.#dead && lagOf(this.#log) !== '') await this.#flushLast();
-    const isPaused = this.#cell?.isPaused === true;
     this.#dead = true;
     this.#decider.stop();
     this.#saving.stop();
-    this.#letGo();
-    const stopped = this.#group.stop().then(() => this.#process.stop(how === 'leave' || isPaused));
-    devices.forget(stopped);
-    await Promise.all([stopped, this.#verifier.stop()]);
+    await Promise.all([
+      this.#group.stop(),
+      this.#supervisor.stop(how === 'purge'),
+      this.#verifier.stop(),
+    ]);
     await outputs.close();
     if (how === 'leave') return;
     await store.remove(this.kernel);

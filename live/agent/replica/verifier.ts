@@ -10,6 +10,7 @@ import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
+import type { Supervisor } from '../supervisor/runner.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import { isUnnamed, type KernelTable } from './state-table.ts';
@@ -29,7 +30,7 @@ export interface VerifierDependencies {
   /** `preparing`: a cell has started here, and its code has not reached the process. */
   cellPhase(): 'none' | 'preparing' | 'running';
   /** Creates an unstarted process that is invisible to the gateway and to clients. */
-  makeTemporary(niced: boolean): KernelProcess;
+  makeTemporary(niced: boolean): Supervisor;
   onChange(): void;
 }
 
@@ -41,7 +42,7 @@ interface Run {
   readonly abort: AbortController;
   /** Rejects when the run is aborted or over. */
   readonly aborted: Promise<never>;
-  temporary?: KernelProcess;
+  temporary?: Supervisor;
 }
 
 /** Threads can change a unit while it is compared. After so many rounds it counts as skipped. */
@@ -156,7 +157,7 @@ export class Verifier {
   async verify(): Promise<void> {
     if (this.#run !== undefined) {
       this.#run.isUrgent = true;
-      this.#run.temporary?.prioritize();
+      this.#run.temporary?.process.prioritize();
       await this.#done;
       if (this.problem === '') await this.verify();
     } else if (this.#hasWork && this.#of.cellPhase() !== 'running') await this.#start(true);
@@ -279,21 +280,22 @@ export class Verifier {
         if (copies !== undefined) return copies;
       }
     if (!run.isUrgent && now() - this.#changedAt < limits.verifyIdleMs) return undefined;
-    const copies = await (run.temporary ?? (await this.#startTemporary(run))).describe(ids);
+    const { process } = run.temporary ?? (await this.#startTemporary(run));
+    const copies = await process.describe(ids);
     if (copies !== undefined) return copies;
     throw new NbosError('kernel-failed', 'the helper did not start in a second process');
   }
 
   /** The process ends with the run. */
-  #startTemporary(run: Run): Promise<KernelProcess> {
+  #startTemporary(run: Run): Promise<Supervisor> {
     const { makeTemporary, log, kernel } = this.#of;
     return new Promise((resolve) => {
       const held = temporarySlots(async () => {
         if (run.abort.signal.aborted) return;
-        const process = makeTemporary(!run.isUrgent);
-        run.temporary = process;
-        resolve(process);
-        this.#temporaryEnded = run.aborted.catch(() => process.stop(true));
+        const temporary = makeTemporary(!run.isUrgent);
+        run.temporary = temporary;
+        resolve(temporary);
+        this.#temporaryEnded = run.aborted.catch(() => temporary.stop(false));
         await this.#temporaryEnded;
       });
       inBackground(log, 'a temporary process did not end', held, { kernel });

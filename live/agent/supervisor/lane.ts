@@ -2,17 +2,8 @@ import { NbosError } from '../../../core/errors.ts';
 
 /** The error for work whose process has ended. */
 export class ProcessEnded extends NbosError {
-  readonly exit: string;
-  /** The process's cell may have run. */
-  readonly begun: boolean;
-  /** The process died in the helper, not in the user's code. */
-  readonly wasRecording: boolean;
-
-  constructor(kernel: string, exit: string, begun: boolean, wasRecording = false) {
-    super('kernel-died', `the process of kernel ${kernel} has ended: ${exit}`);
-    this.exit = exit;
-    this.begun = begun;
-    this.wasRecording = wasRecording;
+  constructor(kernel: string, why: string) {
+    super('kernel-died', `the process of kernel ${kernel} has ended: ${why}`);
   }
 }
 

@@ -1,6 +1,6 @@
 import type { Unit } from '../../log/entries.ts';
-import type { ReplicaLimits } from '../replica/options.ts';
-import type { KernelTable } from '../replica/state-table.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { SupervisorLimits } from './options.ts';
 
 /** The unit in which the helper lists the modules that cells have imported. */
 export const IMPORTS = 'ambient:imports';
@@ -13,12 +13,12 @@ const BYTES_A_MODULE = 28;
  */
 export class Spare {
   is = false;
-  readonly #table: KernelTable;
+  readonly #table: { readonly log: KernelLog };
   readonly #heavyBytes: number;
   /** units whose files are on this host */
   readonly #fetched = new WeakSet<Unit>();
 
-  constructor(table: KernelTable, { spareModules }: ReplicaLimits) {
+  constructor(table: { readonly log: KernelLog }, { spareModules }: SupervisorLimits) {
     this.#table = table;
     this.#heavyBytes = spareModules * BYTES_A_MODULE;
   }

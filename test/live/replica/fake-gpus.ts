@@ -7,6 +7,8 @@ import type { FakePython } from './fake-python.ts';
 
 export const GPUS = [0, 1];
 const PROCESS_MB = 1_000;
+const JOB_MS = 8_000;
+const JOB_PIN = { pinned: ['a background job'], pinKinds: ['activity'] };
 const DONE: ParkAnswer = { state: 'done', reason: '' };
 
 /** A host's GPUs behind a devices cgroup. It knows what is on them, and records violations. */
@@ -73,15 +75,18 @@ export class FakeGpus implements GpuAccess {
 
 /**
  * Adds CUDA to a FakePython. More words for cells: `cuda` starts CUDA, `script` runs a child
- * on the cell's GPUs, `managed` makes the process unparkable, and `assert` is a fatal CUDA error.
+ * on the cell's GPUs, `job` leaves such a child running, `managed` makes the process unparkable,
+ * and `assert` is a fatal CUDA error.
  */
 export class GpuProcess implements KernelCuda {
   facts: CudaFacts = NO_CUDA;
+  readonly notes: string[] = [];
   readonly allowed = new Set(GPUS);
   readonly #machine: FakeGpus;
   readonly #python: FakePython;
   #contexts: number[] = [];
   #childContexts: number[] = [];
+  #jobContexts: number[] = [];
   #isParked = false;
   #canPark = true;
 
@@ -90,9 +95,13 @@ export class GpuProcess implements KernelCuda {
     this.#python = python;
     machine.processes.set(python.pid, this);
     const [run, stop] = [python.run.bind(python), python.stop.bind(python)];
+    const delta = python.delta.bind(python);
     Object.assign(python, {
       cards: this,
+      delta: () => ({ ...delta(), ...(this.#jobContexts.length > 0 && JOB_PIN) }),
+      collect: async () => python.delta(),
       run: async (cell: CellRun) => {
+        this.notes.push(...(cell.cards as { notes: string[] }).notes);
         const state = this.#begin(cell);
         const result = await run(cell);
         this.#childContexts = [];
@@ -108,8 +117,16 @@ export class GpuProcess implements KernelCuda {
   }
 
   get occupied(): number[] {
-    const own = this.#isParked ? [] : this.#contexts;
-    return GPUS.filter((gpu) => own.includes(gpu) || this.#childContexts.includes(gpu));
+    return this.#isParked ? [] : this.#allContexts;
+  }
+
+  get #allContexts(): number[] {
+    return [...new Set([...this.#contexts, ...this.#childContexts, ...this.#jobContexts])].sort();
+  }
+
+  startJob(gpus: readonly number[]): void {
+    this.#jobContexts = [...gpus];
+    setTimeout(() => this.#jobContexts.splice(0), JOB_MS);
   }
 
   /** Returns the state of CUDA that the helper will report after the cell. */
@@ -121,6 +138,7 @@ export class GpuProcess implements KernelCuda {
     this.#enter(leased, 'runs a cell');
     if (this.#isParked) this.#violate('runs a GPU cell while it is parked');
     if (words.includes('script')) this.#childContexts = leased;
+    if (words.includes('job') && this.#jobContexts.length === 0) this.startJob(leased);
     if (!words.includes('cuda') || state === 'doubtful') return state;
     if (this.#contexts.length === 0) this.#contexts = leased;
     if (!leased.every((gpu) => this.#contexts.includes(gpu)))
@@ -158,13 +176,14 @@ export class GpuProcess implements KernelCuda {
   async park(): Promise<ParkAnswer> {
     await this.#call();
     this.#machine.seen.add('parked');
-    this.#isParked = this.#contexts.length > 0;
+    if (this.#jobContexts.length > 0) this.#machine.seen.add('parked with a job');
+    this.#isParked = this.#allContexts.length > 0;
     return DONE;
   }
 
   async restore(): Promise<ParkAnswer> {
     await this.#call();
-    if (this.#isParked) this.#enter(this.#contexts, 'is restored');
+    if (this.#isParked) this.#enter(this.#allContexts, 'is restored');
     this.#machine.seen.add('restored');
     this.#isParked = false;
     return DONE;
@@ -172,7 +191,7 @@ export class GpuProcess implements KernelCuda {
 
   async measure() {
     await this.#call();
-    const canPark = this.#canPark && this.#childContexts.length === 0;
+    const canPark = this.#canPark;
     this.facts = { ...this.facts, usedMb: PROCESS_MB / 2, canPark };
     return { usedMb: PROCESS_MB / 2, reason: canPark ? '' : 'it cannot be parked' };
   }

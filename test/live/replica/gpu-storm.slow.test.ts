@@ -14,7 +14,7 @@ import { type Host, startOf, submitOf, World } from './world.ts';
 const SEEDS = seedCount(120);
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
-const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'cuda;managed', 'cuda;assert'];
+const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'job', 'cuda;managed', 'cuda;assert'];
 const CRASH = 'signal 9';
 /** Virtual time after which a cell counts as never answered. */
 const LIMIT_MS = 400_000;
@@ -183,7 +183,14 @@ test('kernels share two GPUs through parking, suspension, restarts and crashes',
     });
   }
   assert.is(failures.length, 0, failures.join('\n'));
-  const wanted = ['abort', 'parked', 'replaced under a lease', 'reset', 'restored', 'resumed'];
+  const wanted = [
+    'abort',
+    'parked with a job',
+    'replaced under a lease',
+    'reset',
+    'restored',
+    'resumed',
+  ];
   if (SEEDS > 1) for (const each of wanted) assert.ok(seen.has(each), `no seed reaches: ${each}`);
 });
 

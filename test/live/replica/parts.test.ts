@@ -1,10 +1,8 @@
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { Blobs, Peers } from '../../../live/agent/ports.ts';
 import {
   addressOf,
@@ -14,8 +12,6 @@ import {
   parseIdentity,
   parseSnapshot,
 } from '../../../live/agent/raft/identity.ts';
-import { type CellOf, CellRunner } from '../../../live/agent/replica/cell-runner.ts';
-import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { KernelTable } from '../../../live/agent/replica/state-table.ts';
 import { Fence, silenceOf } from '../../../live/agent/supervisor/fence.ts';
 import {
@@ -27,11 +23,10 @@ import {
   unreplicatedWith,
   withFewerInline,
 } from '../../../live/log/delta.ts';
-import type { Delta, StartEntry } from '../../../live/log/entries.ts';
-import { PATIENCE } from '../../../live/log/patience.ts';
+import type { Delta } from '../../../live/log/entries.ts';
 import { errorOf } from '../wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
-import { META, startOf, submitOf } from './world.ts';
+import { META } from './world.ts';
 
 function deltaOf(delta: Partial<Delta>): Delta {
   const nothing = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
@@ -62,31 +57,6 @@ test('a fence waits the longer, the longer the cell has run, up to a limit', () 
   assert.is(allowedMs(5_000), 800);
   assert.is(allowedMs(100_000), 9_800);
   assert.is(allowedMs(10_000_000), 59_800);
-});
-
-test('a cell that ends while its process is paused leaves none that stands still', async () => {
-  const told: string[] = [];
-  let end = (): void => undefined;
-  const process = {
-    ...{ generation: 1, prioritize: () => undefined, inStep: async () => undefined },
-    ...{ cuda: { state: 'off' }, lend: () => undefined },
-    pause: () => told.push('pause'),
-    resume: () => told.push('resume'),
-    use: (work: (runtime: object) => unknown) =>
-      work({ run: () => new Promise((resolve) => (end = () => resolve({}))) }),
-  };
-  const devices = new DeviceGuard(0, undefined, pino({ level: 'silent' })).devicesOf('k');
-  const [keeper, table] = [{ takeNotes: () => [] }, { log: {} }];
-  const parts = { process, devices, keeper, table, limits: REPLICA_LIMITS, now: () => 0 };
-  const of = parts as unknown as CellOf;
-  const cell = new CellRunner(of, startOf(0, 1, 1, 1) as StartEntry, submitOf(0, ''));
-  const outcome = cell.run();
-  await new Promise(setImmediate);
-  cell.tick(PATIENCE.leastMs);
-  assert.equal(told, ['pause']);
-  end();
-  await outcome;
-  assert.equal(told, ['pause', 'resume']);
 });
 
 test('a majority is heard as long as its slowest member', () => {

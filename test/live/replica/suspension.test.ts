@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
+import { PATIENCE } from '../../../live/log/patience.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 
@@ -50,6 +51,23 @@ test('it goes on by itself when the gateway has been silent for a minute', async
   assert.not.ok(await world.run(10_000, () => decisionOf(world, 0) !== undefined));
   world.gatewaySilentMs = 61_000;
   assert.ok(await world.run(10_000, () => decisionOf(world, 0) !== undefined));
+  await world.close();
+});
+
+test('a cell that ends just as an isolated host pauses it leaves no paused process', async () => {
+  const world = await started();
+  const { python, replica, name } = world.hosts[0]!;
+  const signals: string[] = [];
+  Object.assign(python!, {
+    pause: () => signals.push('pause'),
+    resume: () => signals.push('resume'),
+  });
+  const code = `sleep ${2 * PATIENCE.leastMs}`;
+  replica!.propose([submitOf(0, code), startOf(0, 1, nextEpoch(), 1)]).catch(() => undefined);
+  await world.run(500);
+  world.partition(name);
+  await world.run(3 * PATIENCE.leastMs, () => signals.length === 2);
+  assert.equal(signals, ['pause', 'resume']);
   await world.close();
 });
 

@@ -1,4 +1,5 @@
 import { pino } from 'pino';
+import * as assert from 'uvu/assert';
 import type { Payload } from '../../../core/raft/index.ts';
 import { DeviceGuard, type KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
@@ -6,6 +7,7 @@ import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts';
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../live/agent/replica/options.ts';
 import type { Saver } from '../../../live/agent/saving/saver.ts';
+import { brokenInvariant } from '../../../live/agent/supervisor/invariants.ts';
 import type { KernelMeta, LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
@@ -269,6 +271,12 @@ export class Host {
       now: () => world.now,
       limits: world.limits,
       saver: this.saver,
+      afterStep: (context) => {
+        const broken = brokenInvariant(context);
+        // Thrown outside the step, where no handler of the product can swallow it.
+        if (broken !== undefined)
+          queueMicrotask(() => assert.unreachable(`broken invariant: ${broken}`));
+      },
     };
   }
 }

@@ -1,0 +1,115 @@
+import { PATIENCE } from '../../log/patience.ts';
+import type { Context } from './context.ts';
+import type { Outcome } from './events.ts';
+import { Fence } from './fence.ts';
+import type { Cell, Preparing, TurnRequest } from './state.ts';
+
+export const YIELD: Outcome = { type: 'yield' };
+/** A cell is yielded if more processes than this end while it acquires its GPUs. */
+const MOST_REPLACEMENTS = 5;
+
+export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 'fault'>): void {
+  const { state, limits, now } = context;
+  const { start, submit, fault } = asked;
+  const { fenceMarginMs: marginMs, contactMs } = limits;
+  state.cell = {
+    start,
+    submit,
+    fault,
+    fence: new Fence({ patience: start.patience ?? PATIENCE, marginMs, contactMs }),
+    acceptedAt: now,
+    phase: {
+      is: 'preparing',
+      stage: 'load',
+      stageAt: now,
+      giveUpAt: now,
+      retryAt: 0,
+      replacements: 0,
+      isProbed: false,
+      borrows: false,
+    },
+    requests: [],
+    suspendedAt: undefined,
+    suspendedMs: 0,
+    isInterrupted: false,
+  };
+  if (fault === 'yield') conclude(context, YIELD);
+}
+
+export function enter({ now, limits }: Context, phase: Preparing, stage: Preparing['stage']): void {
+  phase.stage = stage;
+  phase.stageAt = now;
+  phase.giveUpAt = now + limits.devicesMs;
+}
+
+/** Proposes the cell's outcome, once. The cell keeps its lease until the log has decided. */
+export function conclude(context: Context, outcome: Outcome): void {
+  const { cell } = context.state;
+  if (cell === undefined || cell.phase.is === 'over') return;
+  close(context, cell);
+  context.effects.push({ kind: 'conclude', cell, outcome });
+}
+
+export function concludeWithResult(context: Context, { result, run, acceptedAt }: Cell): void {
+  const prepareMs = run!.at - acceptedAt;
+  conclude(context, { type: 'end', result: result!, prepareMs, cards: run!.work });
+}
+
+export function reject(context: Context, why: string): void {
+  const message = `The cell did not run: ${why}.`;
+  conclude(context, { type: 'abort', reason: 'rejected', message });
+}
+
+/** Forgets the cell. Its lease ends once nothing is being moved onto the GPUs any more. */
+export function drop(context: Context): void {
+  const { state, ledger } = context;
+  const { cell } = state;
+  if (cell === undefined) return;
+  close(context, cell);
+  state.cell = undefined;
+  // The ledger also remembers the GPUs that a suspended cell wants back.
+  if (state.lease === undefined) ledger.release(cell.start.cell);
+}
+
+function close(context: Context, cell: Cell): void {
+  const { state, ledger } = context;
+  if (cell.phase.is === 'over') return;
+  const wasSuspended = cell.phase.is === 'suspended';
+  cell.phase = { is: 'over', wasSuspended };
+  ledger.withdraw();
+  for (const request of cell.requests.splice(0)) refuse(context, request, !wasSuspended);
+  // These tasks only wait, possibly for long, and change nothing on the GPUs.
+  const to = state.task?.cell === cell ? state.task.to : undefined;
+  if (to === 'count' || to === 'run' || (to === 'load' && !state.lease?.allowsLoading))
+    state.task = undefined;
+}
+
+/** Answers a request about a cell that is neither running nor suspended. */
+export function refuse({ effects }: Context, request: TurnRequest, isResumed: boolean): void {
+  const answer = request.to === 'suspend' ? ({ refused: 'busy' } as const) : { isResumed };
+  effects.push({ kind: 'answer', request, answer });
+}
+
+/** The process is ending. A cell that has not reached it starts over with the next process. */
+export function loseProcess(context: Context, why: string): void {
+  const { cell, task } = context.state;
+  if (cell === undefined) return;
+  const { phase } = cell;
+  if (phase.is === 'preparing') {
+    enter(context, phase, 'load');
+    // The loader has its own limits for processes that end during a load.
+    if (task?.to !== 'load' && ++phase.replacements > MOST_REPLACEMENTS) conclude(context, YIELD);
+  } else if (cell.result !== undefined) concludeWithResult(context, cell);
+  else if (phase.is !== 'over') conclude(context, outcomeOfLoss(context, cell, why));
+}
+
+/** Yields a cell that had not begun, but only `maxYields` times: user code can fake that. */
+function outcomeOfLoss({ facts, replica, limits }: Context, cell: Cell, why: string): Outcome {
+  const yields = replica.log().open.get(cell.start.cell)?.yields ?? 0;
+  if (!facts.hasBegun && yields < limits.maxYields) return YIELD;
+  const when = facts.diedRecording
+    ? "while NotebookOS recorded its variables, not in the cell's own code. Unless memory ran out, please report this as a fault of NotebookOS"
+    : 'while this cell ran';
+  const message = `The kernel process died (${why}) ${when}. ${replica.survivors()}`;
+  return { type: 'abort', reason: 'executor-died', message };
+}

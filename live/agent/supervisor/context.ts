@@ -1,0 +1,63 @@
+import { assert } from '../../../core/errors.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { GpuLedger } from '../gpu/device-guard.ts';
+import type { CudaFacts } from '../kernel/cuda.ts';
+import type { SupervisorEffect } from './events.ts';
+import type { SupervisorLimits } from './options.ts';
+import type { Supervised, Task } from './state.ts';
+
+/** The facts about its replica that the supervisor reads. */
+export interface ReplicaView {
+  log(): KernelLog;
+  /** Describes what the end of the process would lose, or ''. */
+  held(): string;
+  /** Whether the log has all changes that the process has made. */
+  isSaved(): boolean;
+  /** A sentence on which variables survive the death of the process. */
+  survivors(): string;
+  /** Time without contact to those who can abort a cell; see `silenceOf`. */
+  silentMs(): number;
+  gatewaySilentMs(): number;
+}
+
+/** The facts about the current process that the supervisor reads; see KernelProcess. */
+export interface ProcessView {
+  readonly isLoaded: boolean;
+  readonly hasWaiting: boolean;
+  readonly cuda: CudaFacts;
+  readonly hasBegun: boolean;
+  readonly diedRecording: boolean;
+}
+
+/** Everything that one step may read or write. Nothing in it waits. */
+export interface Context {
+  readonly state: Supervised;
+  readonly ledger: GpuLedger;
+  readonly replica: ReplicaView;
+  readonly facts: ProcessView;
+  readonly limits: SupervisorLimits;
+  /** False if the GPUs are only simulated, so that there is nothing to open or park. */
+  readonly hasDevices: boolean;
+  readonly now: number;
+  readonly effects: SupervisorEffect[];
+}
+
+/** Delay before GPUs that could not be taken or opened are tried again. */
+export const RETRY_MS = 100;
+const MOST_NOTES = 5;
+
+export function perform({ state, effects }: Context, task: Task): void {
+  assert(state.task === undefined, 'a kernel has one task at a time');
+  state.task = task;
+  effects.push({ kind: 'perform', task });
+}
+
+/** Adds a line for the user, which is shown under the next cell. */
+export function note({ state }: Context, text: string): void {
+  if (!state.notes.includes(text)) state.notes = [...state.notes, text].slice(-MOST_NOTES);
+}
+
+/** Whether CUDA has started in the kernel's own process, as opposed to a child. */
+export function hasCuda({ facts: { cuda } }: Context): boolean {
+  return cuda.state === 'on' || cuda.state === 'broken';
+}

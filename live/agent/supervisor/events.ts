@@ -1,0 +1,75 @@
+import type { CardWork } from '../../../core/cards/kept.ts';
+import type { AbortReason } from '../../log/entries.ts';
+import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { DeviceClaim } from '../gpu/device-guard.ts';
+import type { ParkAnswer } from '../kernel/cuda.ts';
+import type { CellResult } from '../kernel/runtime.ts';
+import type { Cell, Task, TurnRequest } from './state.ts';
+
+export type SupervisorEvent =
+  | { kind: 'tick'; claim: DeviceClaim | undefined }
+  /** `wake` skips any backoff. `needed` skips it only for a replica that counts as failed. */
+  | { kind: 'wake' | 'needed' | 'rest' }
+  /** A cell is waiting for this replica, so the backoff is capped. */
+  | { kind: 'hurry' }
+  | { kind: 'stop'; isGraceful: boolean }
+  | { kind: 'started' }
+  /** `died` is reported to the gateway. `unusable` is a failed start or load. */
+  | { kind: 'died' | 'unusable'; why: string }
+  /** The loader has found the cause of the failures so far, or has got past them. */
+  | { kind: 'failures-explained' }
+  /** The process has state or modules that the log does not have. */
+  | { kind: 'outdated' }
+  /** As `outdated`, and the log no longer has the cell either. */
+  | { kind: 'reset' }
+  | ({ kind: 'cell-started' } & Pick<Cell, 'start' | 'submit' | 'fault'>)
+  | { kind: 'cell-ran'; cell: Cell; result: CellResult }
+  | { kind: 'cell-failed'; message: string }
+  /** The log has decided the cell. `isCommitted`: with an END, which holds its changes. */
+  | { kind: 'cell-decided'; isCommitted: boolean }
+  | { kind: 'interrupt' }
+  | { kind: 'turn-asked'; attempt: number; request: TurnRequest }
+  | { kind: 'task-ended'; task: Task; result: TaskResult };
+
+export interface Size {
+  readonly usedMb: number;
+  /** Why the tree cannot be parked, or ''. */
+  readonly reason: string;
+}
+
+export type TaskResult =
+  | { is: 'done' }
+  | { is: 'failed'; message: string }
+  | { is: 'counted'; gpus: number }
+  /** `fits`: a parked process has room on the GPUs. A restore without room is fatal. */
+  | { is: 'opened'; fits: boolean }
+  | { is: 'probed'; findsGpus: boolean }
+  /** `size` is undefined if the helper did not answer. */
+  | { is: 'measured'; size: Size | undefined }
+  /** `isEmpty`: no process of the tree had started CUDA. */
+  | { is: 'parked'; answer: ParkAnswer; isEmpty: boolean }
+  | { is: 'restored'; answer: ParkAnswer };
+
+export type SupervisorEffect =
+  | { kind: 'start-process'; mayUsePrewarmed: boolean }
+  | { kind: 'end-process'; why: string; isGraceful: boolean }
+  | { kind: 'pause' | 'resume' | 'interrupt' }
+  | { kind: 'perform'; task: Task }
+  | { kind: 'conclude'; cell: Cell; outcome: Outcome }
+  | { kind: 'answer'; request: TurnRequest; answer: SuspendAnswer | ResumeAnswer }
+  | { kind: 'report-death'; why: string; wasUp: boolean }
+  /** Starting has failed more than `maxStarts` times in a row. Retries continue with backoff. */
+  | { kind: 'report-failure'; why: string; times: number }
+  | { kind: 'warn'; message: string; reason: string };
+
+/** The outcome that the executor proposes for a cell. The log has the final say. */
+export type Outcome =
+  | {
+      readonly type: 'end';
+      readonly result: CellResult;
+      readonly prepareMs: number;
+      readonly cards?: CardWork | undefined;
+    }
+  /** The cell has not begun, so it may run elsewhere. `gpus`: its need, if it was given too few. */
+  | { readonly type: 'yield'; readonly gpus?: number }
+  | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };

@@ -1,0 +1,122 @@
+import type { DeviceClaim } from '../gpu/device-guard.ts';
+import { type Context, hasCuda, note, perform } from './context.ts';
+import type { Size, TaskResult } from './events.ts';
+import { measure, whyNotPark } from './park.ts';
+import { replaceProcess } from './process.ts';
+import type { Supervised, Task } from './state.ts';
+
+/** A kernel whose cell still waits for a lease is idle too, or two such kernels could deadlock. */
+function isIdle({ cell, lease }: Supervised): boolean {
+  return lease === undefined && cell?.run === undefined;
+}
+
+/** Between cells: saves the GPU state, and frees the GPUs when another kernel needs them. */
+export function tickIdle(context: Context): void {
+  const { state, ledger, facts, limits, now } = context;
+  if (!isIdle(state)) state.idleSince = now;
+  const kept = ledger.kept();
+  if (kept === undefined) return;
+  describe(context);
+  if (!isIdle(state) || state.task !== undefined || !facts.isLoaded) return;
+  // The child process that tied this kernel to its GPUs may have ended.
+  const mayBeVacant = !hasCuda(context) && kept.state !== 'parked';
+  if (mayBeVacant) ledger.vacate();
+  const isDue = now >= Math.max(state.idleSince + limits.saveIdleMs, state.stuckUntil);
+  if (facts.cuda.state === 'broken')
+    replaceProcess(context, { is: 'damaged', why: 'a CUDA error between cells made it unusable' });
+  else if (wayOut(context) === undefined) {
+    if (facts.cuda.unsaved === 'cells' && isDue) perform(context, { to: 'save' });
+  } else if (mayBeVacant) perform(context, { to: 'vacate' });
+  else giveWay(context);
+}
+
+/**
+ * Tells the ledger whether the process can be parked or replaced. A short cell without a lease only
+ * delays that; a long one prevents it.
+ */
+export function describe({ state, ledger, facts, replica, limits, now }: Context): void {
+  if (ledger.kept() === undefined) return;
+  const { usedMb, canPark } = facts.cuda;
+  const isBusy = now - (state.cell?.run?.at ?? now) > limits.devicesMs && !ledger.leasesAll();
+  const isFree = !isBusy && now >= state.stuckUntil;
+  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart: isFree && !replica.held() });
+}
+
+/** A poll has found the tree on a GPU without a lease. It is killed only as a last resort. */
+export function claimed(context: Context, { letsGo, exit }: DeviceClaim): void {
+  const { state, replica, facts, ledger } = context;
+  if (state.process === undefined) return;
+  if (letsGo && isIdle(state)) {
+    const mayPark = facts.cuda.canPark && facts.isLoaded && ledger.kept()?.state !== 'parked';
+    if (mayPark) state.process.eviction = exit;
+    if (mayPark || (replica.isSaved() && replaceProcess(context, { is: 'voluntary' }))) return;
+  }
+  replaceProcess(context, { is: 'died', why: exit });
+}
+
+function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
+  return state.process?.eviction === undefined ? ledger.wayOut() : 'park';
+}
+
+function giveWay(context: Context): void {
+  const way = context.ledger.kept() && wayOut(context);
+  if (way === 'park') measure(context);
+  else if (way === 'restart') perform(context, { to: 'verify' });
+}
+
+/** Handles the result of a task between cells. The neighbour's request may have changed since. */
+export function idleTaskEnded(context: Context, task: Task, result: TaskResult): void {
+  const { state, ledger, limits, now } = context;
+  if (result.is === 'failed') state.stuckUntil = now + limits.gpuParkMs;
+  describe(context);
+  if (task.to === 'finish-save' || (task.to === 'save' && task.before === undefined)) return;
+  if (result.is !== 'failed') goOn(context, task, result);
+  if (state.task !== undefined) return;
+  // A neighbour that still needs the GPUs asks again, and the ledger decides with the new facts.
+  ledger.dropWish();
+  endEviction(context);
+}
+
+function goOn(context: Context, task: Task, result: TaskResult): void {
+  const way = wayOut(context);
+  if (task.to === 'vacate') giveWay(context);
+  else if (task.to === 'verify' && way === 'restart') replaceProcess(context, { is: 'voluntary' });
+  else if (task.to === 'measure' && result.is === 'measured' && way === 'park')
+    measured(context, task.countedMb, result.size);
+  else if (task.to === 'save' && way === 'park') park(context);
+  else if (result.is === 'parked' && result.answer.state === 'done') {
+    context.ledger.parked();
+    if (!hasCuda(context))
+      note(
+        context,
+        'a background process of this kernel had to free its GPU for another notebook. Its GPU ' +
+          "work stands still until this kernel's next cell with a GPU.",
+      );
+  }
+}
+
+function measured(context: Context, countedMb: number, size: Size | undefined): void {
+  const { state, ledger, facts } = context;
+  // The ledger must decide again whether a larger process fits into `parkedMb`.
+  if (!state.process?.eviction && (ledger.kept()?.keptMb ?? 0) > countedMb) return;
+  const reason = size === undefined ? '' : whyNotPark(context, size);
+  if (reason !== '')
+    context.effects.push({ kind: 'warn', message: 'a process was not parked', reason });
+  // If the state is already copied to host memory, parking need not wait for its hashing.
+  else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
+  else perform(context, { to: 'save', before: 'park' });
+}
+
+function park(context: Context): void {
+  perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb });
+}
+
+function endEviction(context: Context): void {
+  const { state, ledger, replica } = context;
+  const why = state.process?.eviction;
+  if (why === undefined) return;
+  state.process!.eviction = undefined;
+  if ((ledger.kept()?.state ?? 'parked') === 'parked') return;
+  if (!replica.isSaved() || !replaceProcess(context, { is: 'voluntary' }))
+    replaceProcess(context, { is: 'died', why });
+}

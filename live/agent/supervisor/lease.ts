@@ -1,0 +1,64 @@
+import { type KernelMeta, type SubmitEntry, usualNeed } from '../../log/entries.ts';
+import type { Taken } from '../gpu/host-gpus.ts';
+import { type Context, hasCuda } from './context.ts';
+import type { Cell } from './state.ts';
+
+/** Every change of a lease is made here, in the state and in the host's ledger together. */
+
+const MILLIS_PER_GPU = 1_000;
+
+export function takeLease({ state, ledger, replica }: Context, cell: Cell): Taken {
+  const { devices: booked } = cell.start;
+  const { gpuMillis, vramMb } = needOf(cell.submit, booked.length, replica.log().meta);
+  const taken = ledger.take(cell.start.cell, booked, {
+    shared: gpuMillis < MILLIS_PER_GPU,
+    vramMb: vramMb / Math.max(1, booked.length),
+  });
+  if (typeof taken !== 'string') state.lease = { cell, gpus: taken, allowsLoading: false };
+  return taken;
+}
+
+/** A cell that got more GPUs than it asked for uses its kernel's usual share, or whole GPUs. */
+function needOf({ need }: SubmitEntry, booked: number, meta: KernelMeta | undefined) {
+  if (Math.ceil(need.gpuMillis / MILLIS_PER_GPU) >= booked) return need;
+  const usual = meta && usualNeed(meta);
+  const isUsual = usual !== undefined && Math.ceil(usual.gpuMillis / MILLIS_PER_GPU) === booked;
+  return isUsual ? usual : { gpuMillis: booked * MILLIS_PER_GPU, vramMb: 0 };
+}
+
+/** Gives up the GPUs until `reclaimLease`. `parkedMb` is undefined if nothing was parked. */
+export function suspendLease(context: Context, cell: Cell, parkedMb: number | undefined) {
+  context.state.lease = undefined;
+  return context.ledger.suspend(cell.start.cell, parkedMb);
+}
+
+/** Takes a suspended cell's own GPUs back. Undefined while they are occupied. */
+export function reclaimLease({ state, ledger }: Context, cell: Cell) {
+  const gpus = ledger.reclaim(cell.start.cell);
+  if (gpus !== undefined) state.lease = { cell, gpus, allowsLoading: false };
+  return gpus;
+}
+
+/** Binds the process to the leased GPUs if CUDA has started in it: it then cannot use others. */
+export function bind(context: Context): void {
+  const { lease } = context.state;
+  if (lease !== undefined && hasCuda(context)) context.ledger.bind(lease.gpus);
+}
+
+/**
+ * A child or thread that outlives its cell may have started CUDA since the last poll. The GPUs
+ * count as occupied until the driver has been asked, so that no neighbour leases them meanwhile.
+ */
+export function presumeOccupied({ state, ledger, hasDevices }: Context): void {
+  if (state.lease !== undefined && hasDevices) ledger.bind(state.lease.gpus, true);
+}
+
+/** Ends the lease of a decided cell, but not while variables are being moved onto its GPUs. */
+export function settleLease(context: Context): void {
+  const { state, ledger } = context;
+  const { lease } = state;
+  if (lease === undefined || lease.cell === state.cell || lease.cell === state.task?.cell) return;
+  bind(context);
+  state.lease = undefined;
+  ledger.release(lease.cell.start.cell);
+}

@@ -1,0 +1,34 @@
+import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
+import { defaultsOf, OR_ZERO } from '../../limits.ts';
+import { CARD_LIMITS } from '../limits.ts';
+
+export const SUPERVISOR = {
+  fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
+  contactMs: [500, 'time in contact after which a paused cell resumes'],
+  applyMs: [
+    60_000,
+    'how long loading variables may make no progress, plus 1 s per 10 MB; doubles with each try',
+  ],
+  spareModules: [
+    2_000,
+    'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
+    OR_ZERO,
+  ],
+  maxStarts: [5, 'consecutive failed starts after which a replica counts as failed'],
+  restartMs: [250, 'backoff before restarting a process; doubles each time'],
+  mostRestartMs: [300_000, 'longest backoff before restarting a process'],
+  healthyMs: [10_000, 'uptime after which a process counts as started successfully'],
+  devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
+  gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
+  gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
+  resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
+  parkedAnswerMs: [
+    10_000,
+    'time without an answer after which a parked kernel is restored for a cell without GPUs',
+  ],
+  // Limited because the process itself reports whether a cell had begun, and user code may lie.
+  maxYields: [2, 'yields after which a cell counts as started'],
+} as const;
+
+export const SUPERVISOR_LIMITS = { ...defaultsOf(SUPERVISOR), ...INBOX_LIMITS, ...CARD_LIMITS };
+export type SupervisorLimits = typeof SUPERVISOR_LIMITS;

@@ -1,0 +1,42 @@
+import type { ParkAnswer } from '../kernel/cuda.ts';
+import { type Context, perform } from './context.ts';
+import type { Size } from './events.ts';
+import { replaceProcess } from './process.ts';
+import type { Cell } from './state.ts';
+
+/**
+ * Parking moves the GPU memory of a process tree into host memory. An idle kernel and a running
+ * cell take the same steps with the same checks: `measure`, `park` and later `restore`.
+ */
+
+export function measure(context: Context, cell?: Cell): void {
+  perform(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
+}
+
+/** Why a tree of this size cannot be parked, or ''. */
+export function whyNotPark({ ledger }: Context, size: Size, cell?: Cell): string {
+  if (size.reason !== '') return size.reason;
+  const roomMb = ledger.roomToSuspendMb(cell?.start.cell ?? -1);
+  if (roomMb === undefined) return 'parking is off';
+  return size.usedMb > roomMb ? 'parkedMb has no room for it' : '';
+}
+
+/** Records the driver's answer, and replaces a process that the call has damaged. */
+export function checkpointed(
+  context: Context,
+  what: 'parked' | 'restored',
+  { state: answer, reason }: ParkAnswer,
+): void {
+  const { state, ledger, effects } = context;
+  if (answer === 'done') {
+    if (what === 'restored' && ledger.kept()?.state === 'parked')
+      ledger.restored(state.lease!.gpus);
+    return;
+  }
+  effects.push({ kind: 'warn', message: `a process was not ${what}`, reason });
+  ledger.checkpointFailed();
+  if (answer !== 'failed') return;
+  const occasion = what === 'parked' ? ' for a suspension' : ' after a suspension';
+  const why = `it could not be ${what}${state.cell?.run ? occasion : ''}: ${reason}`;
+  replaceProcess(context, { is: 'damaged', why });
+}

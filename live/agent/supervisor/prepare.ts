@@ -1,0 +1,165 @@
+import { parseObject } from '../../jupyter/fields.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
+import { conclude, enter, reject, YIELD } from './cell.ts';
+import { type Context, hasCuda, note, perform, RETRY_MS } from './context.ts';
+import type { TaskResult } from './events.ts';
+import { bind, takeLease } from './lease.ts';
+import { replaceProcess } from './process.ts';
+import type { Cell, Preparing, Task } from './state.ts';
+
+/** Takes a cell from its START to its process: leases the GPUs and moves the variables onto them. */
+export function prepare(context: Context, cell: Cell, phase: Preparing): void {
+  const { state, ledger, now, limits } = context;
+  if (state.task?.to === 'count' && now - phase.stageAt > limits.parkedAnswerMs) {
+    // A thread that calls CUDA while parked may block with the GIL. Only a restore frees it.
+    const kept = ledger.kept();
+    if (kept?.state !== 'parked') return;
+    state.task = undefined;
+    counted(context, cell, phase, kept.cards.length);
+  }
+  while (state.task === undefined && cell.phase === phase && now >= phase.retryAt) {
+    const next = runStage(context, cell, phase);
+    if (next === undefined) return;
+    if (typeof next === 'string') enter(context, phase, next);
+    else perform(context, { ...next, cell });
+  }
+}
+
+type Next = Task | Preparing['stage'] | undefined;
+
+/** Returns the task that this stage needs, the next stage if it needs none, or undefined to wait. */
+function runStage(context: Context, cell: Cell, phase: Preparing): Next {
+  const { state, ledger, facts, hasDevices } = context;
+  const gpus = state.lease?.gpus ?? [];
+  const kept = ledger.kept();
+  switch (phase.stage) {
+    case 'load':
+      if (!facts.isLoaded) return { to: 'load' };
+      return state.lease === undefined ? 'count' : 'open';
+    case 'count': {
+      const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
+      return mayLack ? { to: 'count', code: String(contentOf(cell)['code']) } : 'book';
+    }
+    case 'book':
+      return book(context, cell, phase);
+    case 'open':
+      return hasDevices ? { to: 'open', gpus } : 'restore';
+    case 'restore':
+      if (phase.borrows && kept?.state === 'parked')
+        return void reject(
+          context,
+          'it uses variables on a GPU, which is lent to another notebook',
+        );
+      if (gpus.length === 0) return 'run';
+      state.lease!.allowsLoading = true;
+      return kept?.state === 'parked' ? { to: 'restore', gpus } : 'probe';
+    case 'probe':
+      return facts.cuda.state === 'doubtful' && !phase.isProbed
+        ? { to: 'probe', gpus }
+        : 'load-gpu';
+    case 'load-gpu':
+      return facts.hasWaiting || !facts.isLoaded ? { to: 'load' } : 'run';
+    case 'run':
+      state.lease!.allowsLoading = false;
+      bind(context);
+      return { to: 'run' };
+  }
+}
+
+function book(context: Context, cell: Cell, phase: Preparing): Next {
+  const { ledger, limits, now } = context;
+  const taken = takeLease(context, cell);
+  if (typeof taken !== 'string') return 'open';
+  // If only a child has tied the kernel to other GPUs, that child may have ended.
+  if (taken === 'restart-process') return { to: hasCuda(context) ? 'verify' : 'vacate' };
+  // Wait a little in any case: the END of the previous cell may not have reached this host.
+  if (ledger.awaitsOthers())
+    phase.giveUpAt = Math.min(now + limits.devicesMs, phase.stageAt + limits.gpuGiveWayMs);
+  if (taken === 'unknown-device' || now >= phase.giveUpAt) conclude(context, YIELD);
+  return undefined;
+}
+
+/** Handles the result of a task that `prepare` began. */
+export function prepared(context: Context, task: Task, phase: Preparing, result: TaskResult): void {
+  const cell = task.cell!;
+  switch (result.is) {
+    case 'failed':
+      failed(context, task, phase, result.message);
+      return;
+    case 'counted':
+      counted(context, cell, phase, result.gpus);
+      return;
+    case 'opened':
+      if (result.fits) enter(context, phase, 'restore');
+      else
+        reject(
+          context,
+          'another program holds so much memory of its GPU that the variables of this kernel do ' +
+            'not fit. They are kept: run the cell again later',
+        );
+      return;
+    case 'restored':
+      if (result.answer.state === 'refused') conclude(context, YIELD);
+      return;
+    case 'probed':
+      phase.isProbed = true;
+      if (!result.findsGpus) perform(context, { to: 'verify', cell });
+      return;
+    default:
+  }
+  if (task.to === 'run') begin(context, cell);
+  else if (task.to === 'load' && phase.stage === 'load-gpu') enter(context, phase, 'run');
+  else if (task.to === 'vacate' && context.ledger.kept()) perform(context, { to: 'verify', cell });
+  else if (task.to === 'verify' && phase.stage === 'book') replaceForOtherGpus(context, cell);
+  else if (task.to === 'verify' && !replaceProcess(context, { is: 'voluntary' }))
+    note(
+      context,
+      'CUDA has started without a GPU in this kernel, and only a new process can find one. ' +
+        `That would lose ${context.replica.held()}. Delete it, and the next cell has its GPU.`,
+    );
+}
+
+function failed(context: Context, { to }: Task, phase: Preparing, why: string): void {
+  const { now, state } = context;
+  if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + RETRY_MS;
+  else if (to === 'load' && state.lease === undefined) {
+    const message = `No process could be started: ${why}.`;
+    conclude(context, { type: 'abort', reason: 'executor-died', message });
+  } else conclude(context, YIELD);
+}
+
+/** Yields a cell that uses variables on more GPUs than it was given, so that it gets more. */
+function counted(context: Context, cell: Cell, phase: Preparing, gpus: number): void {
+  const { silent, store_history } = contentOf(cell);
+  phase.borrows = gpus > cell.start.devices.length;
+  // Such requests come from extensions, not from the user, and never get GPUs.
+  const isExtension = silent === true || store_history === false;
+  if (phase.borrows && !isExtension) conclude(context, { type: 'yield', gpus });
+  else enter(context, phase, 'book');
+}
+
+/** Replaces a process that is bound to other GPUs than the cell's, or refuses the cell. */
+function replaceForOtherGpus(context: Context, cell: Cell): void {
+  const { ledger, replica } = context;
+  const own = ledger.kept()?.cards.length ?? 0;
+  if (own === 0 || replaceProcess(context, { is: 'voluntary' })) return;
+  if (own < cell.start.devices.length)
+    reject(
+      context,
+      `CUDA has started with ${own} GPU in this kernel, and a new process for more would lose ` +
+        `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}"`,
+    );
+  else if (ledger.hasDeadCard())
+    replaceProcess(context, { is: 'damaged', why: 'its GPU has failed' });
+  else conclude(context, YIELD);
+}
+
+function begin({ state, ledger, now }: Context, cell: Cell): void {
+  const { generation } = state.process!;
+  cell.phase = { is: 'running' };
+  cell.run = { generation, at: now, notes: state.notes.splice(0), work: ledger.work() };
+}
+
+function contentOf({ submit }: Cell): Record<string, unknown> {
+  return parseObject(bytesOf(submit.content)) ?? {};
+}

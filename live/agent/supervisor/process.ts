@@ -1,0 +1,117 @@
+import { loseProcess } from './cell.ts';
+import { type Context, note } from './context.ts';
+import { isCellInProcess } from './state.ts';
+
+/** Why a process is replaced by one that loads the saved variables. */
+export type Reason =
+  /** A neighbour or a cell would be better off. Refused if anything would be lost. */
+  | { readonly is: 'voluntary' }
+  /** The process has state that the log has not accepted. */
+  | { readonly is: 'outdated' }
+  /** Its GPU state is broken. The user reads `why`, and what was lost. */
+  | { readonly is: 'damaged'; readonly why: string }
+  /** It has died, or could not start or load. The next one starts after a backoff. */
+  | { readonly is: 'died' | 'unusable'; readonly why: string };
+
+/** The only way in which a wanted process ends. Returns false if the replacement is refused. */
+export function replaceProcess(context: Context, reason: Reason): boolean {
+  const { state, replica } = context;
+  if (state.mode !== 'running') return false;
+  switch (reason.is) {
+    case 'died':
+    case 'unusable':
+      fail(context, reason.why, reason.is === 'died');
+      return true;
+    case 'voluntary':
+      if (replica.held() !== '') return false;
+      break;
+    case 'damaged': {
+      if (isCellInProcess(state)) return replaceProcess(context, { ...reason, is: 'died' });
+      const held = replica.held();
+      const lost = held === '' ? 'All variables were saved' : `Lost with it: ${held}`;
+      note(context, `the kernel's process was replaced, because ${reason.why}. ${lost}.`);
+      break;
+    }
+    default:
+  }
+  endProcess(context, 'it was started anew', false);
+  state.failures = 0;
+  startProcess(context, false);
+  return true;
+}
+
+function fail(context: Context, why: string, hasDied: boolean): void {
+  const { state, limits, now, effects } = context;
+  if (state.process === undefined) return;
+  const wasUp = state.process.is !== 'starting';
+  if (hasDied) effects.push({ kind: 'report-death', why, wasUp });
+  if (hasDied && wasUp && now - state.process.startedAt >= limits.healthyMs) state.failures = 0;
+  endProcess(context, why, false);
+  state.failure = { why, at: now, restartAt: now + backoffMs(context, state.failures++) };
+  if (state.failures > limits.maxStarts)
+    effects.push({ kind: 'report-failure', why, times: state.failures });
+}
+
+function backoffMs({ limits }: Context, failures: number): number {
+  if (failures === 0) return 0;
+  return Math.min(limits.mostRestartMs, limits.restartMs * 2 ** (failures - 1));
+}
+
+/** Starts a process at once, unless there is one. */
+export function wake(context: Context, mayUsePrewarmed: boolean): void {
+  const { state } = context;
+  if (state.process !== undefined || state.mode === 'stopped') return;
+  state.mode = 'running';
+  state.failures = 0;
+  startProcess(context, mayUsePrewarmed);
+}
+
+/** Caps the current backoff at that of `maxStarts` failures. */
+export function hurry(context: Context): void {
+  const { failure } = context.state;
+  if (failure === undefined) return;
+  const soon = failure.at + backoffMs(context, context.limits.maxStarts);
+  failure.restartAt = Math.min(failure.restartAt, soon);
+}
+
+/** Ends the process and starts no other. A graceful end flushes files that the user left open. */
+export function retire(context: Context, mode: 'resting' | 'stopped', isGraceful: boolean): void {
+  const { state } = context;
+  if (state.mode !== 'stopped') state.mode = mode;
+  state.failure = undefined;
+  endProcess(context, 'it was ended', isGraceful && state.process?.is !== 'paused');
+}
+
+function startProcess({ state, now, effects }: Context, mayUsePrewarmed: boolean): void {
+  const generation = ++state.generations;
+  state.process = { is: 'starting', generation, startedAt: now };
+  effects.push({ kind: 'start-process', mayUsePrewarmed });
+}
+
+function endProcess(context: Context, why: string, isGraceful: boolean): void {
+  const { state, ledger, effects } = context;
+  if (state.process === undefined) return;
+  effects.push({ kind: 'end-process', why, isGraceful });
+  loseProcess(context, why);
+  state.process = undefined;
+  state.stuckUntil = 0;
+  // A cell's load continues in the next process. Every other task ends with this one.
+  if (state.task?.to !== 'load' || state.task.cell?.phase.is !== 'preparing')
+    state.task = undefined;
+  ledger.unbind();
+}
+
+/** Starts a process when its backoff is over, and pauses or resumes it to match its cell. */
+export function settleProcess(context: Context): void {
+  const { state, now, effects } = context;
+  const { process, cell, failure } = state;
+  if (process === undefined) {
+    if (failure !== undefined && now >= failure.restartAt) startProcess(context, false);
+    return;
+  }
+  const phase = cell?.phase.is;
+  const mustPause = phase === 'suspended' || (phase === 'running' && cell!.fence.paused);
+  if (mustPause === (process.is === 'paused')) return;
+  process.is = mustPause ? 'paused' : 'up';
+  effects.push({ kind: mustPause ? 'pause' : 'resume' });
+}

@@ -1,0 +1,242 @@
+import { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
+import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
+import type { StartEntry } from '../../log/entries.ts';
+import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { GpuLedger } from '../gpu/device-guard.ts';
+import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
+import type { Context, ReplicaView } from './context.ts';
+import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
+import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
+import { type Cell, newSupervised, type Supervised, type Task, type TurnRequest } from './state.ts';
+import { step } from './step.ts';
+import { performTask, type Saving } from './tasks.ts';
+
+export interface SupervisorDependencies extends ProcessDependencies {
+  readonly replica: ReplicaView;
+  /** A function, because the replica's saving needs the supervisor's process. */
+  saving(): Saving & { forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters };
+  /** Creates a runtime without starting it. */
+  make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
+  conclude(start: StartEntry, outcome: Outcome): void;
+  /** Tests check the invariants here. */
+  readonly afterStep?: ((context: Context) => void) | undefined;
+}
+
+export type GpuParameters = Pick<CellRun, 'devices' | 'cards'>;
+
+/**
+ * Owns one kernel's processes and GPU lease on this host. It feeds events to the state machine in
+ * `step.ts` and performs the effects. No other code starts, pauses, parks or ends those processes.
+ */
+export class Supervisor {
+  readonly process: KernelProcess;
+  readonly state: Readonly<Supervised> = newSupervised();
+  readonly #of: SupervisorDependencies;
+  readonly #ledger: GpuLedger;
+  /** The event being handled, and those that its effects have raised. */
+  readonly #events: SupervisorEvent[] = [];
+  readonly #askers = new Map<TurnRequest, (answer: never) => void>();
+  #runtime: KernelRuntime | undefined;
+  /** Resolves when all earlier processes are gone. */
+  #ended: Promise<unknown> = Promise.resolve();
+  #awaitingIdle: (() => void)[] = [];
+
+  constructor(of: SupervisorDependencies) {
+    this.#of = of;
+    this.process = new KernelProcess(of, this.state, (event) => this.send(event));
+    // The step's effects extend `#ended` before any promise settles.
+    const unbind = (): void => of.devices.unbind(Promise.resolve().then(() => this.#ended));
+    this.#ledger = Object.assign(Object.create(of.devices), { unbind });
+  }
+
+  send(event: SupervisorEvent): void {
+    const events = this.#events;
+    if (events.push(event) > 1) return;
+    try {
+      for (const each of events) this.#step(each);
+    } finally {
+      events.length = 0;
+    }
+    if (this.#awaitingIdle.length > 0 && this.state.task === undefined)
+      for (const resolve of this.#awaitingIdle.splice(0)) resolve();
+  }
+
+  #step(event: SupervisorEvent): void {
+    const { replica, limits, devices, now, afterStep } = this.#of;
+    const context: Context = {
+      state: this.state,
+      ledger: this.#ledger,
+      replica,
+      facts: this.process,
+      limits,
+      hasDevices: devices.open !== undefined,
+      now: now(),
+      effects: [],
+    };
+    step(context, event);
+    afterStep?.(context);
+    for (const effect of context.effects) this.#apply(effect);
+  }
+
+  tick(): void {
+    const { devices, now } = this.#of;
+    this.process.tick();
+    this.send({ kind: 'tick', claim: devices.watch(this.process.pid, now()) });
+  }
+
+  /** Resolves when the save, parking or replacement that is under way between cells has ended. */
+  async idle(): Promise<void> {
+    const { task } = this.state;
+    if (task !== undefined && task.cell === undefined)
+      await new Promise<void>((resolve) => this.#awaitingIdle.push(resolve));
+  }
+
+  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
+    return this.#ask(attempt, { to: 'suspend', mostMb });
+  }
+
+  resume(attempt: number): Promise<ResumeAnswer> {
+    return this.#ask(attempt, { to: 'resume' });
+  }
+
+  #ask<Answer>(attempt: number, request: TurnRequest): Promise<Answer> {
+    return new Promise<Answer>((resolve) => {
+      this.#askers.set(request, resolve);
+      this.send({ kind: 'turn-asked', attempt, request });
+    });
+  }
+
+  /** Ends the process, and starts no other until one is needed. Idempotent. */
+  async rest(): Promise<void> {
+    this.process.retire();
+    this.send({ kind: 'rest' });
+    await this.#ended;
+  }
+
+  /** Ends the process and the lease permanently. */
+  async stop(isGraceful: boolean): Promise<void> {
+    this.process.retire();
+    this.send({ kind: 'stop', isGraceful });
+    this.#of.devices.forget(this.#ended);
+    await this.#ended;
+  }
+
+  #apply(effect: SupervisorEffect): void {
+    const { kernel, log, limits, tell } = this.#of;
+    switch (effect.kind) {
+      case 'start-process':
+        this.#start(effect.mayUsePrewarmed);
+        break;
+      case 'end-process':
+        this.#end(effect.why, effect.isGraceful);
+        break;
+      case 'pause':
+      case 'resume':
+        this.#runtime?.[effect.kind]();
+        break;
+      case 'interrupt':
+        if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
+          inBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
+        break;
+      case 'perform':
+        this.#perform(effect.task);
+        break;
+      case 'conclude':
+        this.#of.conclude(effect.cell.start, effect.outcome);
+        break;
+      case 'answer':
+        this.#askers.get(effect.request)?.(effect.answer as never);
+        this.#askers.delete(effect.request);
+        break;
+      case 'report-death': {
+        const { diedRecording } = this.process;
+        log.warn(
+          { kernel, exit: effect.why, ...(diedRecording && { diedRecording }) },
+          DEATH_LOGGED,
+        );
+        if (effect.wasUp) tell({ type: 'died', exit: effect.why });
+        break;
+      }
+      case 'report-failure': {
+        const error = new NbosError(
+          'kernel-failed',
+          `the process of kernel ${kernel} ended ${effect.times} times in a row: ${effect.why}`,
+          "Look into the kernel's log with `nbos logs`.",
+        );
+        this.process.settle(error);
+        if (effect.times === limits.maxStarts + 1) tell({ type: 'failed', error });
+        break;
+      }
+      case 'warn':
+        log.warn({ kernel, reason: effect.reason }, effect.message);
+        break;
+    }
+  }
+
+  #start(mayUsePrewarmed: boolean): void {
+    const { make, tell } = this.#of;
+    const { process } = this.state;
+    const isCurrent = (): boolean => process === this.state.process;
+    const runtime = make(mayUsePrewarmed, {
+      message: (channel, message) => isCurrent() && tell({ type: 'message', channel, message }),
+      saved: (delta) => isCurrent() && tell({ type: 'saved', delta }),
+      died: (exit) => isCurrent() && this.process.died(exit),
+    });
+    this.#runtime = runtime;
+    this.process.attach(runtime);
+    runtime.start().then(
+      () => isCurrent() && this.process.started(),
+      (error: unknown) => isCurrent() && this.process.giveUp(error, messageOf(error)),
+    );
+  }
+
+  #end(why: string, isGraceful: boolean): void {
+    const { kernel, log } = this.#of;
+    this.process.detach(why);
+    const ended = this.#runtime
+      ?.stop(!isGraceful)
+      .catch((err: unknown) => log.warn({ kernel, err }, 'a kernel process did not end'));
+    this.#runtime = undefined;
+    this.#ended = this.#ended.then(() => ended);
+  }
+
+  #perform(task: Task): void {
+    const { kernel, log, devices, limits, saving } = this.#of;
+    const { process } = this;
+    const failed = (err: unknown): void => {
+      if (task !== this.state.task) return;
+      log.warn({ kernel, task: task.to, err }, 'an operation on a kernel process failed');
+      this.send({ kind: 'task-ended', task, result: { is: 'failed', message: messageOf(err) } });
+    };
+    const work =
+      task.to === 'run'
+        ? process.use((runtime) => this.#run(runtime, task, task.cell!)).catch(failed)
+        : performTask({ process, devices, limits, saving: saving() }, task).then(
+            (result) => this.send({ kind: 'task-ended', task, result }),
+            failed,
+          );
+    inBackground(log, "a task's result was not handled", work, { kernel });
+  }
+
+  async #run(runtime: KernelRuntime, task: Task, cell: Cell): Promise<void> {
+    this.send({ kind: 'task-ended', task, result: { is: 'done' } });
+    if (cell.phase.is !== 'running') return;
+    if (cell.fault === 'fail')
+      queueMicrotask(() => this.process.died('ended by a fault that was asked for'));
+    try {
+      const { cell: number, attempt, count } = cell.start;
+      const gpus = this.#of.saving().forCell(this.state.lease!.gpus, cell.run!.notes);
+      const result = await runtime.run({
+        cell: number,
+        attempt,
+        count,
+        request: cell.submit,
+        ...gpus,
+      });
+      this.send({ kind: 'cell-ran', cell, result });
+    } catch (error) {
+      if (runtime === this.#runtime) this.process.died(messageOf(error));
+    }
+  }
+}

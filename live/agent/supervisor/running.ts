@@ -1,0 +1,137 @@
+import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import { concludeWithResult } from './cell.ts';
+import { type Context, perform, RETRY_MS } from './context.ts';
+import type { Size, TaskResult } from './events.ts';
+import { bind, reclaimLease, suspendLease } from './lease.ts';
+import { checkpointed, measure, whyNotPark } from './park.ts';
+import { settleProcess } from './process.ts';
+import type { Cell, Suspended, Task } from './state.ts';
+
+/**
+ * A cell in its process. Suspending it parks the tree, pauses it and gives up the lease; resuming
+ * reverses that. Requests are handled one at a time, and repeating one changes nothing.
+ */
+
+const BUSY: SuspendAnswer = { refused: 'busy' };
+
+/** Fences a cell on an isolated host, and resumes a suspended cell if the gateway stays silent. */
+export function tickRunning(context: Context, cell: Cell): void {
+  const { replica, limits, now } = context;
+  if (cell.requests.length > 0) return;
+  if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs(), now - cell.run!.at);
+  // On an isolated host, the fence would only pause the cell again.
+  else if (cell.phase.is === 'suspended' && replica.silentMs() < limits.resumeAloneMs)
+    if (isAlone(context)) cell.requests.push({ to: 'resume-alone' });
+}
+
+function isAlone({ replica, limits }: Context): boolean {
+  return replica.gatewaySilentMs() > limits.resumeAloneMs;
+}
+
+export function settleRunning(context: Context, cell: Cell): void {
+  const { state, now, effects } = context;
+  while (state.task === undefined && cell.requests.length > 0) {
+    const first = cell.requests[0];
+    handleRequest(context, cell);
+    if (cell.requests[0] === first) break;
+  }
+  if (cell.phase.is === 'suspended' || cell.requests.length > 0) {
+    cell.suspendedAt ??= now;
+    return;
+  }
+  cell.suspendedMs += now - (cell.suspendedAt ?? now);
+  cell.suspendedAt = undefined;
+  if (cell.result !== undefined) {
+    bind(context);
+    concludeWithResult(context, cell);
+  } else if (cell.isInterrupted) effects.push({ kind: 'interrupt' });
+  cell.isInterrupted = false;
+}
+
+function handleRequest(context: Context, cell: Cell): void {
+  const { phase, requests } = cell;
+  if (requests[0]!.to !== 'suspend') {
+    if (phase.is === 'suspended') reclaim(context, cell, phase);
+    else answer(context, cell, { isResumed: true });
+  } else if (phase.is === 'suspended') answer(context, cell, phase.answer);
+  else if (cell.result !== undefined || cell.fence.paused) answer(context, cell, BUSY);
+  else if (context.hasDevices) measure(context, cell);
+  else suspend(context, cell, undefined);
+}
+
+function answer({ effects }: Context, cell: Cell, given: SuspendAnswer | ResumeAnswer): void {
+  effects.push({ kind: 'answer', request: cell.requests.shift()!, answer: given });
+}
+
+/** Handles the result of a task that a request began. */
+export function runningTaskEnded(context: Context, task: Task, result: TaskResult): void {
+  const { state, ledger, now } = context;
+  const cell = task.cell!;
+  const { phase, requests } = cell;
+  if (phase.is === 'suspended') {
+    if (result.is === 'opened' && result.fits) {
+      resume(context, cell);
+      return;
+    }
+    suspendLease(context, cell, phase.answer.usedMb);
+    phase.retryAt = now + RETRY_MS;
+  } else if (result.is === 'measured') measured(context, cell, result.size);
+  else if (task.to === 'park' && result.is === 'parked') {
+    if (result.answer.state !== 'done') refuseToPark(context, cell, result.answer.reason);
+    // The cell's code may have ended just before it was parked.
+    else if (cell.result) perform(context, { to: 'restore', cell, gpus: state.lease!.gpus });
+    else suspend(context, cell, result.isEmpty ? undefined : task.usedMb);
+  } else if (task.to === 'restore' && result.is === 'failed')
+    checkpointed(context, 'restored', { state: 'failed', reason: result.message });
+  else if (requests[0]!.to === 'suspend') answer(context, cell, BUSY);
+  else answer(context, cell, { isResumed: true, cards: ledger.work() });
+}
+
+function measured(context: Context, cell: Cell, size: Size | undefined): void {
+  if (size === undefined || cell.result !== undefined) {
+    answer(context, cell, BUSY);
+    return;
+  }
+  const [request, { usedMb }] = [cell.requests[0]!, size];
+  const reason = whyNotPark(context, size, cell);
+  if (reason !== '') refuseToPark(context, cell, reason);
+  else if (request.to === 'suspend' && usedMb > request.mostMb)
+    answer(context, cell, { refused: 'large', usedMb });
+  else perform(context, { to: 'park', cell, usedMb });
+}
+
+function refuseToPark(context: Context, cell: Cell, reason: string): void {
+  context.effects.push({ kind: 'warn', message: 'a cell cannot be suspended', reason });
+  answer(context, cell, { refused: 'unparkable', reason });
+}
+
+function suspend(context: Context, cell: Cell, usedMb: number | undefined): void {
+  const given = { devices: suspendLease(context, cell, usedMb), usedMb };
+  cell.phase = { is: 'suspended', answer: given, retryAt: 0 };
+  settleProcess(context);
+  answer(context, cell, given);
+}
+
+/** Waits for the cell's own GPUs, unless the cell has been asked to suspend again. */
+function reclaim(context: Context, cell: Cell, phase: Suspended): void {
+  const { ledger, hasDevices, now } = context;
+  const isObsolete = cell.requests[0]!.to === 'resume-alone' && !isAlone(context);
+  if (isObsolete || cell.requests.some(({ to }) => to === 'suspend')) {
+    ledger.withdraw();
+    answer(context, cell, { isResumed: false });
+    return;
+  }
+  const gpus = now < phase.retryAt ? undefined : reclaimLease(context, cell);
+  if (gpus === undefined) return;
+  if (hasDevices) perform(context, { to: 'open', cell, gpus });
+  else resume(context, cell);
+}
+
+function resume(context: Context, cell: Cell): void {
+  const { state, ledger, hasDevices } = context;
+  cell.phase = { is: 'running' };
+  // The driver cannot restore a stopped process.
+  settleProcess(context);
+  if (hasDevices) perform(context, { to: 'restore', cell, gpus: state.lease!.gpus });
+  else answer(context, cell, { isResumed: true, cards: ledger.work() });
+}

@@ -1,0 +1,136 @@
+import { pinReason } from '../../log/pins.ts';
+import { accept, conclude, drop, refuse } from './cell.ts';
+import { type Context, perform } from './context.ts';
+import type { SupervisorEvent, TaskResult } from './events.ts';
+import { claimed, describe, idleTaskEnded, tickIdle } from './idle.ts';
+import { presumeOccupied, settleLease } from './lease.ts';
+import { checkpointed } from './park.ts';
+import { prepare, prepared } from './prepare.ts';
+import { hurry, replaceProcess, retire, settleProcess, wake } from './process.ts';
+import { runningTaskEnded, settleRunning, tickRunning } from './running.ts';
+import { isCellInProcess, type Task, type TurnRequest } from './state.ts';
+
+/** The only entry: records one event, then does whatever has become possible. */
+export function step(context: Context, event: SupervisorEvent): void {
+  record(context, event);
+  settleLease(context);
+  const { cell } = context.state;
+  if (cell?.phase.is === 'preparing') prepare(context, cell, cell.phase);
+  else if (cell !== undefined && cell.phase.is !== 'over') settleRunning(context, cell);
+  settleProcess(context);
+}
+
+function record(context: Context, event: SupervisorEvent): void {
+  const { state, limits } = context;
+  switch (event.kind) {
+    case 'tick':
+      if (event.claim !== undefined) claimed(context, event.claim);
+      tickIdle(context);
+      if (state.cell !== undefined) tickRunning(context, state.cell);
+      break;
+    case 'wake':
+      wake(context, true);
+      break;
+    case 'needed':
+      if (state.mode === 'resting') wake(context, true);
+      else if (state.failures > limits.maxStarts) wake(context, false);
+      break;
+    case 'hurry':
+      hurry(context);
+      break;
+    case 'rest':
+      retire(context, 'resting', true);
+      break;
+    case 'stop': {
+      const isGraceful = event.isGraceful && state.cell?.suspendedAt === undefined;
+      drop(context);
+      retire(context, 'stopped', isGraceful);
+      break;
+    }
+    case 'started':
+      state.process!.is = 'up';
+      state.failure = undefined;
+      break;
+    case 'died':
+    case 'unusable':
+      replaceProcess(context, { is: event.kind, why: event.why });
+      break;
+    case 'failures-explained':
+      state.failures = 0;
+      break;
+    case 'reset':
+      drop(context);
+      replaceProcess(context, { is: 'outdated' });
+      break;
+    case 'outdated':
+      replaceProcess(context, { is: 'outdated' });
+      break;
+    case 'cell-started':
+      decided(context, false);
+      accept(context, event);
+      break;
+    case 'cell-ran':
+      event.cell.result = event.result;
+      break;
+    case 'cell-failed':
+      conclude(context, { type: 'abort', reason: 'executor-died', message: event.message });
+      break;
+    case 'cell-decided':
+      decided(context, event.isCommitted);
+      break;
+    case 'interrupt':
+      interrupt(context);
+      break;
+    case 'turn-asked':
+      asked(context, event.attempt, event.request);
+      break;
+    case 'task-ended':
+      if (event.task === state.task) taskEnded(context, event.task, event.result);
+      break;
+  }
+}
+
+function decided(context: Context, isCommitted: boolean): void {
+  const { state, facts, replica, now } = context;
+  const hasRun = isCellInProcess(state);
+  drop(context);
+  if (!hasRun) return;
+  state.idleSince = now;
+  // The helper has told the user of a fatal CUDA error in the cell's own output.
+  if (!isCommitted || facts.cuda.state === 'broken') {
+    replaceProcess(context, { is: 'outdated' });
+    return;
+  }
+  if (pinReason(replica.log(), 'activity') !== '') presumeOccupied(context);
+  describe(context);
+  if (facts.cuda.unsaved === 'partly-copied') perform(context, { to: 'finish-save' });
+}
+
+function interrupt(context: Context): void {
+  const { cell } = context.state;
+  if (cell?.phase.is === 'preparing') {
+    const message = 'The cell was interrupted before it ran.';
+    conclude(context, { type: 'abort', reason: 'interrupted', message });
+  } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
+  else context.effects.push({ kind: 'interrupt' });
+}
+
+function asked(context: Context, attempt: number, request: TurnRequest): void {
+  const { cell } = context.state;
+  if (cell?.start.attempt !== attempt) refuse(context, request, false);
+  else if (cell.phase.is === 'preparing') refuse(context, request, true);
+  else if (cell.phase.is === 'over') refuse(context, request, !cell.phase.wasSuspended);
+  else cell.requests.push(request);
+}
+
+function taskEnded(context: Context, task: Task, result: TaskResult): void {
+  const { state } = context;
+  const { process } = state;
+  state.task = undefined;
+  if ('answer' in result) checkpointed(context, result.is, result.answer);
+  if (state.process !== process) return;
+  const phase = task.cell?.phase;
+  if (phase === undefined) idleTaskEnded(context, task, result);
+  else if (phase.is === 'preparing') prepared(context, task, phase, result);
+  else if (phase.is !== 'over') runningTaskEnded(context, task, result);
+}

@@ -1,0 +1,116 @@
+import type { KernelDevices } from '../gpu/device-guard.ts';
+import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
+import type { Held } from '../kernel/held-process.ts';
+import type { Size, TaskResult } from './events.ts';
+import type { KernelProcess } from './kernel-process.ts';
+import type { SupervisorLimits } from './options.ts';
+import type { Task } from './state.ts';
+
+/** How the replica saves the variables of its process. Each rejects on failure. */
+export interface Saving {
+  flush(): Promise<void>;
+  flushAndVerify(): Promise<void>;
+  finishSave(): Promise<void>;
+}
+
+export interface TaskParts {
+  readonly process: KernelProcess;
+  readonly devices: KernelDevices;
+  readonly saving: Saving;
+  readonly limits: SupervisorLimits;
+}
+
+/** A tenth of the reported speed of parking, so that only a hang times out. */
+const SLOW_MB_PER_MS = 0.3;
+const NO_HELPER = 'it has no helper';
+const holds = new WeakMap<KernelCuda, Held>();
+
+/** Does the I/O of one task, and decides nothing. The runner itself performs `run`. */
+export async function performTask(parts: TaskParts, task: Task): Promise<TaskResult> {
+  const { process, devices, saving } = parts;
+  switch (task.to) {
+    case 'load':
+      await process.loadForCell();
+      break;
+    case 'count': {
+      const gpus = await process.use(async ({ cards }) => cards?.needs(task.code));
+      return { is: 'counted', gpus: gpus ?? 0 };
+    }
+    case 'vacate':
+      await devices.vacateNow();
+      break;
+    case 'open': {
+      await devices.open?.(process.pid, task.gpus);
+      const isRestored = task.gpus.length > 0 && devices.kept()?.state === 'parked';
+      return { is: 'opened', fits: !isRestored || (await devices.fits(task.gpus)) };
+    }
+    case 'probe': {
+      const finds = await process.use(async ({ cards }) => cards?.finds(devices.shown(task.gpus)));
+      return { is: 'probed', findsGpus: finds === true };
+    }
+    case 'save':
+      await saving.flush();
+      break;
+    case 'finish-save':
+      await saving.finishSave();
+      break;
+    case 'verify':
+      await saving.flushAndVerify();
+      break;
+    case 'measure':
+      return { is: 'measured', size: await measure(parts) };
+    case 'park': {
+      let isEmpty = false;
+      const answer = await checkpoint(parts, async (cuda, limitMs) => {
+        // A running cell, or the hashing of copied state, occupies the process meanwhile.
+        if (task.cell === undefined)
+          return cuda.facts.unsaved === 'copied'
+            ? cuda.park(limitMs)
+            : process.use(() => cuda.park(limitMs));
+        const held = await cuda.hold(limitMs);
+        if (held.state !== 'held') return held;
+        holds.set(cuda, held);
+        isEmpty = !held.isParked;
+        return { state: 'done', reason: '' };
+      });
+      return { is: 'parked', answer, isEmpty };
+    }
+    case 'restore': {
+      const answer = await checkpoint(parts, (cuda, limitMs) =>
+        task.cell?.run
+          ? holds.get(cuda)!.letGo(limitMs)
+          : cuda.restore(devices.shown(task.gpus), devices.pairs(task.gpus), limitMs),
+      );
+      return { is: 'restored', answer };
+    }
+    default:
+  }
+  return { is: 'done' };
+}
+
+/** The helper knows what PyTorch holds, and the driver knows about the whole tree. */
+async function measure({ process: { cards }, devices }: TaskParts): Promise<Size | undefined> {
+  if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
+  const asked = cards.measure().catch(() => undefined);
+  const [size, driverMb] = await Promise.all([asked, devices.measureMb()]);
+  return size && { ...size, usedMb: Math.max(size.usedMb, driverMb) };
+}
+
+/** Rejects only if the GPUs could not be opened, in which case the driver was not called. */
+async function checkpoint(
+  { process: { cards, pid }, devices, limits }: TaskParts,
+  call: (cuda: KernelCuda, limitMs: number) => Promise<ParkAnswer>,
+): Promise<ParkAnswer> {
+  if (cards === undefined) return { state: 'refused', reason: NO_HELPER };
+  const mb = Math.max(cards.facts.usedMb, devices.kept()?.keptMb ?? 0);
+  const limitMs = Math.round(limits.gpuParkMs + mb / SLOW_MB_PER_MS);
+  try {
+    // The driver opens all GPUs of the process, including those that no cell has leased.
+    return await devices.visit(pid, () => call(cards, limitMs), true);
+  } catch (error) {
+    const { code, message } = error as Error & { code?: string };
+    if (code === 'gpu-lease-failed') throw error;
+    const reason = code === 'kernel-timeout' ? `no answer in ${limitMs} ms` : message;
+    return { state: 'failed', reason };
+  }
+}
