@@ -91,6 +91,11 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.charged = execution.need.gpuMillis;
 }
 
+/** Whether the cell's host has lately answered that the cell cannot be parked. */
+export function isUnparkable({ now }: State, { turn }: Execution): boolean {
+  return turn !== undefined && turn.refusedUntil > now + ASK_AGAIN_MS;
+}
+
 /** The host has paused the cell's process. Releases its GPUs and puts the cell in the queue. */
 export function parked(state: State, event: ExecutionParked): void {
   const execution = asked(state, event, 'suspending');

@@ -131,6 +131,10 @@ with tempfile.NamedTemporaryFile(prefix='nccl-', dir='/dev/shm') as file:
   const isRefused = async () =>
     (await (await host.system.fetch('/nbos/journal')).text()).includes('"why":"unparkable"');
   await host.system.until('the host refuses', isRefused);
+  const { received } = (await host.neighbour()).client;
+  await host.system.until('the neighbour reads why', async () =>
+    JSON.stringify(received).includes("Another notebook's cell cannot be suspended"),
+  );
   await host.system.json(`/api/kernels/${notebook.id}/interrupt`, { method: 'POST' });
   assert.is((await training.done)['ename'], 'KeyboardInterrupt');
   await evicted;

@@ -21,6 +21,12 @@ export function tickIdle(context: Context): void {
   // The child process that tied this kernel to its GPUs may have ended.
   const mayBeVacant = !hasCuda(context) && kept.state !== 'parked';
   if (mayBeVacant) ledger.vacate();
+  if (mayBeVacant && kept.state === 'stuck' && now - state.idleSince > limits.gpuParkMs)
+    note(
+      context,
+      'a background process of this kernel has kept its GPU since the last cell, because it ' +
+        'cannot be parked. That time counts against your GPU quota.',
+    );
   const isDue = now >= Math.max(state.idleSince + limits.saveIdleMs, state.stuckUntil);
   if (facts.cuda.state === 'broken')
     replaceProcess(context, { is: 'damaged', why: 'a CUDA error between cells made it unusable' });

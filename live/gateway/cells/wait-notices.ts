@@ -1,4 +1,7 @@
+import type { Execution } from '../../../core/books/execution-book.ts';
+import { stuckGpus } from '../../../core/cards/keeping.ts';
 import { awaitsOwnCard } from '../../../core/cards/own-card.ts';
+import { isUnparkable } from '../../../core/cells/suspension.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
@@ -69,10 +72,27 @@ export class WaitNotices {
     const { sessions, executions } = this.#core.state;
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
-    const text = `${reason}\n${lacksGpus ? this.#allowance.advice(kernel, cell) : ''}`.trimEnd();
+    const obstacle = state === 'gpu-wait' ? this.#obstacleOf(kernel) : '';
+    const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
+    const text = [reason, obstacle, advice].filter(Boolean).join('\n');
     if (this.#said.get(cell) === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     this.#send(kernel, cell, text);
+  }
+
+  /** Why others on this kernel's hosts do not give way, or ''. It names no notebook or user. */
+  #obstacleOf({ session }: LiveKernel): string {
+    const { state } = this.#core;
+    const hosts = state.sessions[session]!.replicas.flatMap(({ host }) => state.hosts[host] ?? []);
+    const refuses = (cell: Execution | undefined): boolean =>
+      cell?.state === 'running' &&
+      hosts.some(({ id }) => id === cell.host) &&
+      isUnparkable(state, cell);
+    if (state.executions.slots.some(refuses))
+      return "Another notebook's cell cannot be suspended, because its GPU memory cannot be parked. It keeps its GPUs until it ends.";
+    if (hosts.some((host) => stuckGpus(host, session) > 0))
+      return 'An idle notebook keeps a GPU, because its kernel can be neither parked nor restarted without loss.';
+    return '';
   }
 
   #send(kernel: LiveKernel, cell: Cell, text: string): void {
