@@ -1,0 +1,131 @@
+/**
+ * Ten users share four pretend GPUs under `fair`: `npm run soak:gpus -- MINUTES`, as root. Exits
+ * with 1 if a process is killed, a variable is lost, a leased GPU is occupied, or an idle kernel
+ * keeps a GPU from a waiting cell. Everything in this mix can be parked.
+ */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import seedrandom from 'seedrandom';
+import type { TokenRecord } from '../../live/admin-types.ts';
+import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { DEATH_LOGGED } from '../../live/exit-diagnosis.ts';
+import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { PATIENT, System } from '../live/e2e/system.ts';
+import { LIBRARY, TORCH_WORK, WORK } from './gpu-cells.ts';
+
+const USERS = 10;
+/** The others use the driver directly, so that the test fits a small machine. */
+const TORCH_USERS = 3;
+const GPUS = 4;
+const CELL_MS = 600_000;
+/** A condition counts as a fault once it has lasted this long. Parking takes a few seconds. */
+const GRACE_MS = 20_000;
+const minutes = Number(process.argv[2] ?? 30);
+const faults = new Set<string>();
+const counts: Record<string, number> = {};
+
+function count(what: string): void {
+  counts[what] = (counts[what] ?? 0) + 1;
+}
+
+async function open(system: System, name: string): Promise<NotebookClient> {
+  const asked = { method: 'POST', body: JSON.stringify({ name }) };
+  const { token } = await system.json<TokenRecord>('/nbos/tokens', asked);
+  const response = await fetch(`${system.url}/api/kernels`, {
+    method: 'POST',
+    headers: { authorization: `token ${token}`, 'content-type': 'application/json' },
+    body: JSON.stringify({ name: 'python3', env: { KERNEL_GPUS: '1' } }),
+  });
+  if (!response.ok) throw new Error(`no kernel: ${await response.text()}`);
+  const { id } = (await response.json()) as { id: string };
+  return NotebookClient.open(system.url, token!, id);
+}
+
+async function work(client: NotebookClient, user: number, until: number): Promise<void> {
+  const random = seedrandom(String(user));
+  const kinds = Object.entries({ ...WORK, ...(user < TORCH_USERS && TORCH_WORK) });
+  const run = async (kind: string, code: string): Promise<void> => {
+    const { text, reply } = await client.run(code, { limitMs: CELL_MS });
+    if (reply['status'] !== 'ok' || text.includes('process was replaced'))
+      throw new Error(`${kind}: ${reply['ename']} ${reply['evalue']}\n${text}`);
+    count(`cells: ${kind}`);
+  };
+  await run('setup', LIBRARY);
+  await run('setup', 'import gpu, multiprocessing, os, sys, threading, time\ncells, jobs = 0, []');
+  for (let cell = 0; Date.now() < until; cell++) {
+    const [kind, code] = kinds[Math.floor(random() * kinds.length)]!;
+    const checks = `assert cells == ${cell}, 'a variable was lost'\ncells += 1\ngpu.check(jobs)`;
+    await run(kind, `${checks}\n${code}`);
+    await sleep(random() * 15_000);
+  }
+}
+
+async function watch(system: System, until: number): Promise<void> {
+  let since = new Map<string, number>();
+  for (; Date.now() < until; await sleep(1_000)) {
+    const { kernels } = await system.status();
+    const cells = kernels.flatMap(({ queue }) => queue.slice(0, 1));
+    const running = cells.filter(({ reason }) => reason === '').length;
+    const conditions = kernels.flatMap(({ id, queue, replicas }) => {
+      if (queue.length === 0 && replicas.some(({ kept }) => kept?.state === 'stuck'))
+        return [`the idle kernel ${id} is stuck`];
+      const isInLine = /waiting for 1 GPU/.test(queue[0]?.reason ?? '');
+      return isInLine && running < GPUS ? [`a cell of ${id} waits beside an unused GPU`] : [];
+    });
+    count(`polls with ${running} running cells`);
+    since = new Map(conditions.map((each) => [each, since.get(each) ?? Date.now()]));
+    for (const [condition, at] of since) if (Date.now() - at > GRACE_MS) faults.add(condition);
+  }
+}
+
+async function readRecords(system: System): Promise<void> {
+  const journal = await (await system.fetch('/nbos/journal')).text();
+  for (const [, what] of journal.matchAll(/"(execution-parked|unparkable|restored|rebuilt)"/g))
+    count(`journal: ${what}`);
+  const logs = join(system.data, 'logs');
+  for (const name of readdirSync(logs).filter((each) => each.endsWith('.ndjson')))
+    for (const line of readFileSync(join(logs, name), 'utf8').split('\n')) {
+      if (line.includes(DEATH_LOGGED)) faults.add(line);
+      if (!/"level":("warn"|"error"|40|50)/.test(line)) continue;
+      const { msg, reason = '', task = '' } = JSON.parse(line);
+      count(`warning: ${msg} ${reason}${task}`);
+    }
+}
+
+async function soak(): Promise<void> {
+  const workspace = mkdtempSync(join(tmpdir(), 'nbos-gpu-soak-'));
+  const system = await System.up([
+    ...['--hosts', '1', '--replicas', '1', '--policy', 'fair', ...PATIENT],
+    ...['timeSliceMs=5s', 'parkedMb=30000'].flatMap((option) => ['--set', option]),
+    ...['--trust-users', '--workspace', workspace, '--python', process.env['NBOS_TEST_PYTHON']!],
+    ...['--gpu-device', ...(await nvidiaGpus()).map(({ uuid }) => uuid)],
+  ]);
+  try {
+    const clients = [];
+    for (let user = 0; user < USERS; user++) clients.push(await open(system, `user${user}`));
+    const until = Date.now() + minutes * 60_000;
+    const working = clients.map((client, user) =>
+      work(client, user, until).catch(({ message }) => faults.add(`user${user}: ${message}`)),
+    );
+    await Promise.all([watch(system, until), ...working]);
+    await readRecords(system);
+  } finally {
+    for (const pid of await system.stop()) faults.add(`process ${pid} is left`);
+    rmSync(workspace, { recursive: true, force: true });
+  }
+}
+
+if (process.env['NBOS_TEST_PRETEND'] === '1') {
+  await soak();
+  for (const [what, times] of Object.entries(counts).sort()) console.log(`${times}\t${what}`);
+  console.log([...faults, `${faults.size} faults in ${minutes} minutes`].join('\n'));
+  process.exitCode = Number(faults.size > 0);
+} else {
+  if (missingMachine !== '') throw new Error(missingMachine);
+  const { status, output } = await onPretendMachine(process.argv.slice(1), { cards: GPUS });
+  console.log(output);
+  process.exitCode = status;
+}
