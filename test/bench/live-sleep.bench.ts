@@ -87,7 +87,7 @@ async function memory(): Promise<BenchResult[]> {
 /** Of gateway, agents and kernels, once each notebook has so many processes. */
 async function memoryOf(system: System, how: string, processes: number): Promise<BenchResult> {
   const areKnown = async () => (await system.status()).kernels.length === NOTEBOOKS;
-  await system.until('the gateway knows all notebooks', areKnown);
+  await system.untilAvailable('the gateway knows all notebooks', areKnown);
   const { gateway, hosts, kernels } = await system.status();
   for (const { id } of kernels) await until(system, id, processes);
   const areGone = async (): Promise<boolean> =>

@@ -76,7 +76,7 @@ async function notebooks(system: System): Promise<string[]> {
     const isReady = replicas.every(({ process }) => process === 'ready');
     return isReady && replicas.length === REPLICAS * ids.length;
   };
-  await system.until('all replicas are ready', areReady, READY_MS);
+  await system.untilAvailable('all replicas are ready', areReady, READY_MS);
   return ids;
 }
 

@@ -46,7 +46,7 @@ function get({ system, token }: Site, path: string) {
 
 async function assertVariables({ system }: Site, token: string, kernel: string) {
   const open = () => NotebookClient.open(system.url, token, kernel);
-  const client = await system.until(`kernel ${kernel} is known`, open);
+  const client = await system.untilAvailable(`kernel ${kernel} is known`, open);
   const { text, reply } = await client.run(CHECK);
   client.close(true);
   assert.is(text, 'whole\n', JSON.stringify(reply));
@@ -65,12 +65,12 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       assert.is((await get(site, `/api/kernels/${kernels.admin}`)).ok, false);
       const file = await (await get(site, `/api/contents/${site.file}`)).json();
       assert.is((file as { content: string }).content, FILE_TEXT);
-      await system.until('h4 is still drained', async () =>
+      await system.untilAvailable('h4 is still drained', async () =>
         (await system.status()).hosts.some(({ id, state }) => id === 'h4' && state === 'drained'),
       );
 
       const isSaved = async () => (await system.kernel(kernels.admin)).store?.saved;
-      await system.until('the store has the kernel', isSaved);
+      await system.untilAvailable('the store has the kernel', isSaved);
       const surface = new Set(await surfaceOf(system, kernels.admin));
       const before = readFileSync(join(RELEASES, release, 'live', 'surface.txt'), 'utf8');
       const gone = before.split('\n').filter((entry) => entry !== '' && !surface.has(entry));
@@ -118,7 +118,7 @@ testWithPart(
       const session = { method: 'POST', body };
       const { kernel } = await system.json<{ kernel: { id: string } }>('/api/sessions', session);
       await (await system.client(kernel.id)).run('x = 1');
-      await system.until(
+      await system.untilAvailable(
         'the store has it',
         async () => (await system.kernel(kernel.id)).store?.saved,
       );

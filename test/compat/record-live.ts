@@ -59,7 +59,7 @@ async function keepUp(): Promise<string> {
   const archived = await notebook(system.token, 'archived.ipynb');
   await nbos('sleep', archived);
   const list = join(system.data, 'gateway', 'stored-kernels.json');
-  await system.until('the kernel is archived', async () =>
+  await system.untilAvailable('the kernel is archived', async () =>
     readFileSync(list, 'utf8').includes(archived),
   );
   await send(system.token, 'POST', '/nbos/traces/tiny', { sessions: 1, hours: 1, pauses: 1 });

@@ -41,7 +41,7 @@ test.before(async () => {
       ...['--set', 'gpuForeignMb=1000000', ...LAGGING.flatMap((each) => ['--set', each])],
     ]);
   }
-  await system.until('all hosts are up', async () => {
+  await system.untilAvailable('all hosts are up', async () => {
     const { hosts } = await system.status();
     return hosts.filter(({ up }) => up).length === HOSTS.length;
   });

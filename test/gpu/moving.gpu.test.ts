@@ -51,7 +51,7 @@ onTwoCards('a large state lags, is saved before a move, and a crash names its ce
 
     const first = await replica();
     assert.is((await system.nbos(['hosts', 'drain', first.host], 300_000)).status, 0);
-    await system.until('it has moved', async () => (await replica()).host !== first.host);
+    await system.untilAvailable('it has moved', async () => (await replica()).host !== first.host);
     assert.is(await notebook.printed(look), '2 2.0');
     await lags('');
 

@@ -29,7 +29,7 @@ export const DAMAGES = {
     system.spawn(['agent', '--host', host.id, '--data', system.data], AS_SERVICE);
     const isBack = async (): Promise<boolean> =>
       (await system.status()).hosts.some(({ id, pid }) => id === host.id && pid !== host.pid);
-    return system.until(`${host.id} is back`, isBack, RECOVERY_MS);
+    return system.untilAvailable(`${host.id} is back`, isBack, RECOVERY_MS);
   },
   'killed gateway': async (system: System) => {
     const { port } = new URL(system.url);
@@ -79,9 +79,11 @@ export async function recovered(system: System): Promise<void> {
       );
     return hosts.filter(({ up }) => up).length === HOSTS && lacking.length === 0;
   };
-  await system.until('all hosts and kernels are whole', isWhole, RECOVERY_MS).catch((error) => {
-    throw new Error(`not whole: ${JSON.stringify(lacking)}`, { cause: error });
-  });
+  await system
+    .untilAvailable('all hosts and kernels are whole', isWhole, RECOVERY_MS)
+    .catch((error) => {
+      throw new Error(`not whole: ${JSON.stringify(lacking)}`, { cause: error });
+    });
 }
 
 async function fault(system: System, kind: 'disk-full' | 'disconnect-host', forMs: number) {

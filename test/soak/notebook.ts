@@ -141,7 +141,7 @@ export class Notebook {
 
   /** A gateway that was killed may take minutes to return on a busy machine. */
   #fromGateway<T>(ask: () => Promise<T>): Promise<T> {
-    return this.#system.until('a gateway', ask, LIMIT_MS);
+    return this.#system.untilAvailable('a gateway', ask, LIMIT_MS);
   }
 
   /** Returns the cells of this notebook that the gateway knows. */

@@ -81,7 +81,7 @@ testWithPart(
       await client.run(DEFINE);
       system.program = PROGRAM;
       await system.again([]);
-      const reopened = await system.until('the kernel is known', () => system.client(id));
+      const reopened = await system.untilAvailable('the kernel is known', () => system.client(id));
       assert.is((await reopened.run(CHECK)).text, '41 True\n');
       await assertSurvivesSleep(system, id);
     }),

@@ -112,7 +112,7 @@ live('a host is lost with its engine: state, files and packages go on elsewhere'
     startHost(host);
   }
   await machines.untilUp(...IDS);
-  await machines.system.until('what the loss left is removed', async () =>
+  await machines.system.untilAvailable('what the loss left is removed', async () =>
     (await containersOn(host)).every((line) => /running|paused/.test(line)),
   );
   assert.is((await client.run(CHECK)).text, 'True\n');

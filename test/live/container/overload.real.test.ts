@@ -132,9 +132,11 @@ async function allTrue(): Promise<void> {
     what = await untruth();
     return what === '';
   };
-  await machines.system.until('all is as it is said to be', ask, CALM_MS).catch((error) => {
-    throw new Error(`${what}\n${error.message}`);
-  });
+  await machines.system
+    .untilAvailable('all is as it is said to be', ask, CALM_MS)
+    .catch((error) => {
+      throw new Error(`${what}\n${error.message}`);
+    });
 }
 
 /** Each kernel gives the result of a cell that was sent after `from`. */

@@ -110,7 +110,10 @@ esac
       ...['gateway', '--hosts', '2', '--min-hosts', '1', '--replicas', '1', '--gpus-per-host', '1'],
       ...['--provision-command', path, '--set', 'scaleInHoldMs=3000', '--port', '0'],
     ]);
-    await own.until('the first host has reported', async () => (await own.fetch('/healthz')).ok);
+    await own.untilAvailable(
+      'the first host has reported',
+      async () => (await own.fetch('/healthz')).ok,
+    );
     const first = await own.notebook(GPU);
     assert.equal(asked(), ['up h1']);
     // Each cell holds the only GPU of a host, so no host can be released before the gate opens.

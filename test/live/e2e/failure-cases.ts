@@ -196,7 +196,7 @@ for (const deleted of [false, true]) {
       if (deleted) rmSync(join(system.data, 'gateway'), { recursive: true, force: true });
       const port = new URL(system.url).port;
       await system.start(['gateway', '--port', port, '--enable-faults']);
-      await system.until(
+      await system.untilAvailable(
         'the kernel is listed',
         async () => (await system.fetch(`/api/kernels/${id}`)).ok,
       );

@@ -14,7 +14,7 @@ export async function storeOf({ data }: System): Promise<KernelStore> {
 /** Until the store has what the last cell left under this name, and the gateway knows. */
 export async function untilSaved(system: System, kernel: string, name: string): Promise<void> {
   const from = await storeOf(system);
-  await system.until(`${name} is saved`, async () => {
+  await system.untilAvailable(`${name} is saved`, async () => {
     const units = (await from.latestTable(kernel))?.state.units ?? [];
     return units.some(({ names }) => names.includes(name));
   });

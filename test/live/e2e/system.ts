@@ -163,15 +163,24 @@ export class System {
     process.kill(pid, 'SIGKILL');
   }
 
-  /** Polls until the condition holds; its last value, or an error that names it. */
+  /** Polls until the condition holds, and returns its value. An error of `ask` fails the test. */
   async until<T>(what: string, ask: () => Promise<T | undefined | false>, limitMs = WAIT_MS) {
     const end = Date.now() + limitMs;
     for (;;) {
-      const value = await ask().catch(() => undefined);
+      const value = await ask();
       if (value) return value as T;
       if (Date.now() > end) throw new Error(`not within ${limitMs} ms: ${what}\n${this.output}`);
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
+  }
+
+  /** As `until`, for something that is starting or being replaced, and may not answer yet. */
+  untilAvailable<T>(what: string, ask: () => Promise<T | undefined | false>, limitMs = WAIT_MS) {
+    let last: unknown;
+    const tolerant = () => ask().catch((error: unknown) => void (last = error));
+    return this.until<T>(what, tolerant, limitMs).catch(({ message }: Error) => {
+      throw new Error(`${message}\nlast error: ${last}`);
+    });
   }
 
   /** Ends it and starts it again as `up`, without these folders of its data. */

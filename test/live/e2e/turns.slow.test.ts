@@ -98,7 +98,7 @@ live('it outlives its gateway, and goes on under the next', async () => {
   system.kill((await system.status()).gateway.pid);
   await system.start(['gateway', '--port', new URL(system.url).port]);
   const isAdopted = async () => /suspended/.test((await system.kernel(long.id)).queue[0]!.reason);
-  await system.until('the next gateway knows it', isAdopted);
+  await system.untilAvailable('the next gateway knows it', isAdopted);
   assert.ok(isStopped(pids[0]!));
   neighbour.open();
   end.open();

@@ -40,7 +40,7 @@ function workloadsOf(system: System) {
     change: (name: string, wanted: object) =>
       system.json<Workload>(at(name), post(wanted, 'PATCH')),
     until: (name: string, what: string, holds: (workload: Workload) => boolean) =>
-      system.until(`${name}: ${what}`, async () => {
+      system.untilAvailable(`${name}: ${what}`, async () => {
         const workload = await get(name);
         return holds(workload) && workload;
       }),

@@ -86,7 +86,7 @@ testWithPart(
     const facts =
       '[os.listdir("/datasets"), os.statvfs("/dev/shm").f_blocks * 4096 >> 20, "HF_TOKEN" in os.environ]';
     assert.equal(await first.value(facts), [['pictures'], 48, false]);
-    const ready = await site.system.until('one is prewarmed for its last user', async () =>
+    const ready = await site.system.untilAvailable('one is prewarmed for its last user', async () =>
       (await containersOf(BOB)).find(({ Config, State }) => Config.Image === IMAGE && State.Paused),
     );
     assert.is(ready.HostConfig.Memory, 700 * 2 ** 20);

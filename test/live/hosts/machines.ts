@@ -83,7 +83,7 @@ export class Machines {
 
   /** Resolves when exactly these hosts are up. */
   untilUp(...ids: string[]): Promise<true> {
-    return this.system.until(`${ids.join(', ')} are up`, async () => {
+    return this.system.untilAvailable(`${ids.join(', ')} are up`, async () => {
       const { hosts } = await this.system.status();
       const up = hosts.filter((host) => host.up).map(({ id }) => id);
       return up.sort().join() === ids.join();

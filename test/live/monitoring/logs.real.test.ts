@@ -91,7 +91,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
     };
     const { id } = notebooks[0]!;
     const arrived = () =>
-      system.until('all lines in the store', async () => {
+      system.untilAvailable('all lines in the store', async () => {
         const written = writtenOf(id, logs);
         const lines = await linesOf(id, store);
         return lines.length >= written.length && { lines, written };

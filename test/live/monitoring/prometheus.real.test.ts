@@ -99,7 +99,7 @@ async function showsEverything(system: System, prometheus: string): Promise<void
   const panels = expressions('prometheus');
   assert.ok(panels.length > 50);
   for (const { where, expr } of panels)
-    await system.until(`data for ${where}: ${expr}`, async () =>
+    await system.untilAvailable(`data for ${where}: ${expr}`, async () =>
       hasData(await ask(prometheus, filled(expr))),
     );
 }

@@ -63,7 +63,10 @@ testWithPart(
       return response.resume();
     };
     try {
-      await system.until('nginx serves', async () => (await ask('GET', '/api')).statusCode === 200);
+      await system.untilAvailable(
+        'nginx serves',
+        async () => (await ask('GET', '/api')).statusCode === 200,
+      );
       const env = { NODE_EXTRA_CA_CERTS: certificate, NBOS_URL: url, NBOS_TOKEN: system.token };
       const cell = await runProgram(process.execPath, [RUN_CELL, 'print(6 * 7)'], { env });
       assert.match(cell.output, / 42\n$/);

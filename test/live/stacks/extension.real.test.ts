@@ -85,7 +85,11 @@ test.before(async () => {
   });
   page = await browser.newPage({ viewport: { width: 1280, height: 460 } });
   page.on('pageerror', ({ stack = '' }) => stack.includes('notebookos') && errors.push(stack));
-  await system.until('JupyterLab serves', async () => (await fetch(`${url}/api`)).ok, 60_000);
+  await system.untilAvailable(
+    'JupyterLab serves',
+    async () => (await fetch(`${url}/api`)).ok,
+    60_000,
+  );
 });
 
 test.after(async () => {

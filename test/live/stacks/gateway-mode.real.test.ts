@@ -79,7 +79,11 @@ class Between {
   }
 
   async ready(): Promise<void> {
-    await system.until('the server serves', async () => (await this.fetch('/api')).ok, 60_000);
+    await system.untilAvailable(
+      'the server serves',
+      async () => (await this.fetch('/api')).ok,
+      60_000,
+    );
   }
 
   /** Such servers offer their clients the legacy framing only. */

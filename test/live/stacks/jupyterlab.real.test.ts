@@ -10,6 +10,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 import { System } from '../e2e/system.ts';
+import { kernelIsIdle } from './lab-page.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
 const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
@@ -73,7 +74,11 @@ test.before(async () => {
       labOutput += text.toString();
     });
   }
-  await system.until('JupyterLab serves', async () => (await fetch(`${labUrl}/api`)).ok, 60_000);
+  await system.untilAvailable(
+    'JupyterLab serves',
+    async () => (await fetch(`${labUrl}/api`)).ok,
+    60_000,
+  );
   browser = await chromium.launch({
     executablePath: CHROMIUM,
     args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-sync'],
@@ -91,21 +96,6 @@ test.after(async () => {
 /** Text of the outputs below the n-th cell, from 0. */
 function outputOf(index: number) {
   return page.locator('.jp-Notebook .jp-Cell').nth(index).locator('.jp-Cell-outputArea');
-}
-
-/** A page that has just connected may drop what is run in that moment: a user runs it again. */
-async function runFirst(index: number, text: string): Promise<void> {
-  for (let tries = 0; tries < 3; tries++) {
-    await runCell(index);
-    const shown = outputOf(index).getByText(text).first();
-    if (
-      await shown.waitFor({ timeout: 10_000 }).then(
-        () => true,
-        () => false,
-      )
-    )
-      return;
-  }
 }
 
 async function runCell(index: number): Promise<void> {
@@ -137,12 +127,9 @@ testWithPart(
   'a notebook runs, and goes on after its executor was killed',
   async () => {
     await open();
-    await page
-      .locator('[data-status="idle"], .jp-Notebook-ExecutionIndicator[data-status=idle]')
-      .first()
-      .waitFor({ timeout: 60_000 });
-    await runFirst(0, "{'n': 41}");
-    await shows(0, "{'n': 41}");
+    await kernelIsIdle(page, 60_000);
+    await runCell(0);
+    await shows(0, "{'n': 41}", 50_000);
     const { kernels } = await system.status();
     assert.is(kernels.length, 1);
     const { executor, replicas } = kernels[0]!;

@@ -9,6 +9,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
+import { kernelIsIdle } from './lab-page.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
 const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
@@ -61,26 +62,18 @@ async function inLab(
   const url = `http://127.0.0.1:${port}`;
   const lab = startLab(kernel, [`--ServerApp.port=${port}`, ...words]);
   try {
-    await system.until('JupyterLab serves', async () => (await fetch(`${url}/api`)).ok, PAGE_MS);
+    await system.untilAvailable(
+      'JupyterLab serves',
+      async () => (await fetch(`${url}/api`)).ok,
+      PAGE_MS,
+    );
     const page = await browser.newPage();
     await page.goto(`${url}/lab/tree/${kernel}.ipynb?token=lab-token`);
-    const idle = page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]');
-    await idle.first().waitFor({ timeout: PAGE_MS });
+    await kernelIsIdle(page, PAGE_MS);
     const found = find(page.locator('.jp-Notebook .jp-Cell-outputArea').first()).first();
-    // A page that has just connected may drop what is run in that moment: a user runs it again.
-    await system.until(
-      'the cell shows it',
-      async () => {
-        await page.locator('.jp-Notebook .cm-content').first().click();
-        await page.keyboard.press('Control+Enter');
-        const waited = found.waitFor({ timeout: SHOWN_MS });
-        return waited.then(
-          () => true,
-          () => false,
-        );
-      },
-      4 * SHOWN_MS,
-    );
+    await page.locator('.jp-Notebook .cm-content').first().click();
+    await page.keyboard.press('Control+Enter');
+    await found.waitFor({ timeout: 4 * SHOWN_MS });
     await check(found);
   } finally {
     lab.kill('SIGTERM');

@@ -25,7 +25,9 @@ test('backup, restore and gc take the store that the agent reports', async () =>
     const keys = ['--keys', join(folder, 'agents.keys'), '--data', join(folder, 'h1')];
     const own = ['--host', 'h1', '--store', `file:${store}`, '--trust-network'];
     system.spawn(['agent', '--join', link, ...keys, ...own, ...place]);
-    await system.until('h1 is up', async () => (await system.status()).hosts.some(({ up }) => up));
+    await system.untilAvailable('h1 is up', async () =>
+      (await system.status()).hosts.some(({ up }) => up),
+    );
 
     const stray = join(store, 'kernels', 'stray', 'blobs', 'a'.repeat(64));
     mkdirSync(dirname(stray), { recursive: true });

@@ -59,7 +59,7 @@ export class Pair {
   }
 
   untilWaits(one: Place, other: Place): Promise<true> {
-    return this.system.until(`${one.data} stands by`, async () => {
+    return this.system.untilAvailable(`${one.data} stands by`, async () => {
       const answer = await fetch(`${one.url}/healthz`);
       return answer.status === 503 && (await answer.text()).includes(`serves at ${other.url}`);
     });
@@ -67,7 +67,7 @@ export class Pair {
 
   async untilServes(at: number): Promise<void> {
     this.system.url = this.gateways[at]!.url;
-    await this.system.until(`gateway ${at} serves`, async () => {
+    await this.system.untilAvailable(`gateway ${at} serves`, async () => {
       const { hosts } = await this.system.status();
       return hosts.filter(({ up }) => up).length === HOSTS.length;
     });
@@ -87,7 +87,7 @@ export class Pair {
     process.kill(gateway.pid, signal);
     this.system.url = this.gateways[at]!.url;
     const connected = (): Promise<NotebookClient> => this.system.client(kernel, { session });
-    return this.system.until('a client is connected to the other gateway', connected);
+    return this.system.untilAvailable('a client is connected to the other gateway', connected);
   }
 
   /** Ends and removes everything; what was left behind. */

@@ -41,7 +41,10 @@ testWithPart(
       const restored = await system.nbos(['restore', file, '--data', data]);
       assert.is(restored.status, 0, restored.stderr);
       system.spawn(['gateway', '--data', data]);
-      await system.until('the second one serves', async () => (await system.fetch('/healthz')).ok);
+      await system.untilAvailable(
+        'the second one serves',
+        async () => (await system.fetch('/healthz')).ok,
+      );
       const again = await system.client(id);
       assert.is((await again.run('print(x + 1)')).text, '42\n');
       const authorization = `token ${added.token}`;

@@ -60,7 +60,7 @@ export class Services {
 
   /** Resolves when the host is in use, by its present process. */
   async isUp(id: string): Promise<void> {
-    await this.system.until(`${id} is up`, async () => {
+    await this.system.untilAvailable(`${id} is up`, async () => {
       const { hosts } = await this.system.status();
       const { state, pid } = hosts.find((host) => host.id === id)!;
       return state === 'up' && pid === this.#agents.get(id)?.pid;

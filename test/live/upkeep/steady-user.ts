@@ -26,7 +26,7 @@ export async function work(options: {
   const { system, kernel, codeOf, pauseMs, isOver, onCell } = options;
   const session = randomUUID();
   const connect = (): Promise<NotebookClient> =>
-    system.until('a connection', () => system.client(kernel, { session }), LIMIT_MS);
+    system.untilAvailable('a connection', () => system.client(kernel, { session }), LIMIT_MS);
   let client = await connect();
   const worked: Worked = { cells: 0, slowestMs: 0 };
   while (!isOver()) {

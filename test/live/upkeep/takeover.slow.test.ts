@@ -35,7 +35,7 @@ testWithPart(test, missingKernel, 'a second gateway takes cells and settings ove
       headers: { authorization: `token ${token}` },
     });
     assert.is(asAnn.status, 200);
-    await system.until('h4 is drained', async () =>
+    await system.untilAvailable('h4 is drained', async () =>
       (await system.status()).hosts.some((host) => host.id === 'h4' && host.state === 'drained'),
     );
 

@@ -33,7 +33,7 @@ interface Counted {
 async function count(system: System, kernel: string, counted: Counted, isOver: () => boolean) {
   const options = { session: randomUUID() };
   const connect = (): Promise<NotebookClient> =>
-    system.until('a connection', () => system.client(kernel, options));
+    system.untilAvailable('a connection', () => system.client(kernel, options));
   let client = await connect();
   while (!isOver()) {
     const { msgId, done } = client.execute(STEP);
