@@ -4,14 +4,16 @@ import { NbosError } from '../core/errors.ts';
 import { REPORTS, type ReportName } from '../core/record/columns.ts';
 import { IDEAL } from '../sim/chance/ideal.ts';
 import { DEFAULT_REPORTS } from '../sim/record/output.ts';
-import { SCENARIOS, type ScenarioName } from '../sim/scenarios.ts';
+import { modelsOf, SCENARIOS, type ScenarioName } from '../sim/scenarios.ts';
 import {
   type Arguments,
+  amount,
   commaList,
   count,
   duration,
   flag,
   isSet,
+  numberOf,
   type OptionTable,
   textOf,
   word,
@@ -33,6 +35,7 @@ export const RUN_FLAGS: OptionTable = {
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
+  'model-gb': amount('model-gb', 0.001, "size of every notebook's model, GB"),
   config: word('JSON file of options'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   reports: word('reports to write, such as summary,sessions; default all but events'),
@@ -53,7 +56,8 @@ export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
   const { parseConfig, parseSettings, readConfigFile } = await import('../traces/files/config.ts');
   const file = textOf(given, 'config');
   const scenario = textOf(given, 'scenario') as ScenarioName | undefined;
-  const flags: Record<string, unknown> = {};
+  const modelGb = numberOf(given, 'model-gb');
+  const flags: Record<string, unknown> = modelGb === undefined ? {} : modelsOf(modelGb);
   for (const [name, option] of Object.entries(FLAG_OPTIONS))
     if (given[name] !== undefined) flags[option] = given[name];
   return [

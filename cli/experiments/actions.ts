@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
@@ -18,6 +19,7 @@ import {
 } from '../../experiments/run/deprecated.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
@@ -38,6 +40,7 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { comparisonText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
+import { siteConfig, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
 
@@ -46,17 +49,25 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const policies = commaList('policies', demandedText(given, 'policies'));
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { notes, recordedOn } = await loadSource(given, source);
+  const { notes, recordedOn, site } = await loadSource(given, source);
   // Notes that affect a share of the work are printed above the table instead.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
   );
+  const chosen: PartialConfig = Object.assign({}, recordedOn, ...layers);
+  const config = { ...siteConfig(site, chosen) };
+  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
+  const replicas = chosen.replicas ?? Math.max(...(await Promise.all(policies.map(replicasOf))));
+  if (site !== undefined && chosen.hosts === undefined && config.hosts! < replicas) {
+    printNote(given, `note: simulating up to ${replicas} hosts, one for each replica of a kernel`);
+    config.hosts = replicas;
+  }
   const out = textOf(given, 'out');
   const compared = await withBar(given, {
     trace: source,
     policies,
-    config: Object.assign({}, recordedOn, ...layers),
+    config,
     seeds: numberOf(given, 'seeds'),
     resample: isSet(given, 'resample'),
     out,
@@ -70,6 +81,10 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const text = comparisonText(withoutDeprecatedMeasures(compared), compared.differingOptions);
   printResult(given, text + where, plainComparison(compared));
+}
+
+async function replicasOf(name: string): Promise<number> {
+  return (await resolvePolicy(name)).policy.defaults.replicas ?? 1;
 }
 
 function namesOf(given: Arguments): Names {

@@ -1,3 +1,4 @@
+import { NbosError } from '../../core/errors.ts';
 import { MOST_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
   type Arguments,
@@ -100,6 +101,26 @@ export function addSimulationCommands(program: Program): void {
   );
 }
 
+const SITE_FLAGS = {
+  trace: word("a site's log, from which to write one page on the servers that it needs"),
+  out: word('with --trace: folder for report.html and plan.json'),
+  replace: flag('overwrite an earlier report in that folder'),
+  ...TRACE_FLAGS,
+};
+
+async function plan(given: Arguments): Promise<void> {
+  const hasTrace = given['trace'] !== undefined;
+  const foreign = hasTrace ? ['from', 'users', 'wait'] : Object.keys(SITE_FLAGS);
+  const stray = foreign.find((name) => given[name] !== undefined && given[name] !== 'auto');
+  if (stray !== undefined) {
+    const message = `--${stray} has no meaning ${hasTrace ? 'with' : 'without'} --trace`;
+    throw new NbosError('usage', message, hasTrace ? 'Leave one out.' : 'Add --trace FILE.');
+  }
+  if (hasTrace) return (await import('./plan-site.ts')).planFromExports(given);
+  if (isSet(given, 'users')) return (await import('./plan-users.ts')).planCrowd(given);
+  return (await import('./plan.ts')).planCapacity(given);
+}
+
 function addPlan(program: Program): void {
   addCommand(
     program,
@@ -107,11 +128,13 @@ function addPlan(program: Program): void {
     'estimate the hosts that a recorded workload needs, or the users that fit on given hosts',
     {
       from: word('journal or run folder (default: the journal of the running system)'),
-      target: word("what is to be achieved, such as 'delay.p95<30s'; needed without --users"),
+      target: word(
+        "what is to be achieved, such as 'delay.p95<30s'; default with --trace: 'delay.p99<30s'",
+      ),
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),
       policies: word(
-        'names or files, joined by commas (default: reservation,notebookos, and batch-fcfs or with --users fair)',
+        'names or files, joined by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation)',
       ),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',
@@ -119,15 +142,14 @@ function addPlan(program: Program): void {
       hosts: count(
         'hosts',
         1,
-        'most hosts to try (default 1000); with --users, the hosts there are',
+        'most hosts to try (default 1000); with --users or --trace, the hosts there are',
       ),
       'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
       config: RUN_FLAGS['config']!,
       set: RUN_FLAGS['set']!,
+      'model-gb': RUN_FLAGS['model-gb']!,
+      ...SITE_FLAGS,
     },
-    async (given) =>
-      isSet(given, 'users')
-        ? (await import('./plan-users.ts')).planCrowd(given)
-        : (await import('./plan.ts')).planCapacity(given),
+    plan,
   );
 }

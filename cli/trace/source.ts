@@ -6,6 +6,7 @@ import {
   loadFile,
   type TraceSpec,
 } from '../../experiments/matrix/trace-source.ts';
+import type { Site } from '../../traces/formats/site.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { type Arguments, numberOf } from '../arguments.ts';
 import { withReadingBar } from './actions.ts';
@@ -36,6 +37,7 @@ export interface SourcedTrace {
   readonly notes: readonly ImportNote[];
   /** options of the hosts that the trace was recorded on; empty where it does not say */
   readonly recordedOn: PartialConfig;
+  readonly site: Site | undefined;
 }
 
 /** Reads a trace with a progress bar, then applies the changes in `source`. */
@@ -48,5 +50,5 @@ export async function loadSource(
     'path' in source ? await withReadingBar(given, (bar) => loadFile(source, bar)) : undefined;
   const trace = await buildTrace(source, seed, resample);
   const recordedOn = recordedHosts(file?.hostTypes);
-  return { trace, notes: file?.notes ?? [], recordedOn };
+  return { trace, notes: file?.notes ?? [], recordedOn, site: file?.site };
 }

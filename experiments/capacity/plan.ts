@@ -102,10 +102,11 @@ function firstGuess(trace: Trace, gpusPerHost: number): number {
   return Math.ceil(gpus / Math.max(1, gpusPerHost));
 }
 
-async function fewest(
+/** The fewest hosts from `least` to `most` that are enough, by doubling and then bisection. */
+export async function fewest(
   least: number,
   guess: number,
-  { most }: PlanOptions,
+  { most }: Pick<PlanOptions, 'most'>,
   isEnough: (hosts: number) => Promise<boolean>,
 ): Promise<number | undefined> {
   if (most < least)

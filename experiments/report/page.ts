@@ -88,14 +88,12 @@ export function reportPage(page: Page, { figures, looks }: DrawnFigures): string
   const rest = page.tables.filter((table) => table !== main);
   const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, looks));
   const result = inWords(page.verdicts).join(' ').replace(/(\d) /g, '$1\u00a0');
-  const remarks = page.remarks.filter((remark) => !isAboutWork(remark));
+  const remarks = page.remarks.filter((remark) => !isCaveat(remark));
   const body = [
     '<header>',
     `<h1>${escapeText(page.title)}</h1>`,
     ...(result === '' ? [] : [`<p class="result">${escapeText(result)}</p>`]),
-    ...page.remarks
-      .filter(isAboutWork)
-      .map((remark) => `<p class="caveat">${escapeText(remark)}</p>`),
+    ...page.remarks.filter(isCaveat).map((remark) => `<p class="caveat">${escapeText(remark)}</p>`),
     `<div class="notes">${remarks.map((remark) => `<p>${escapeText(remark)}</p>`).join('')}</div>`,
     '</header>',
     `<main><div class="parts">${[first, open[0], ...others, ...open.slice(1)].join('\n')}</div>`,
@@ -104,20 +102,29 @@ export function reportPage(page: Page, { figures, looks }: DrawnFigures): string
     '<p>Any moment of a run in a browser: <code>npx nbos view FOLDER</code></p>',
     '</main>',
   ].join('\n');
+  return htmlDocument(page.title, body, darkRules(body));
+}
+
+/** Wraps HTML in a page with the style of all reports, followed by the rules in `style`. */
+export function htmlDocument(title: string, body: string, style: string): string {
   return `<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>${escapeText(page.title)}</title>
+<title>${escapeText(title)}</title>
 <style>${STYLE}
-${darkRules(body)}</style>
+${style}</style>
 </head>
 <body>
 ${body}
 </body>
 </html>
 `;
+}
+
+function isCaveat(remark: string): boolean {
+  return isAboutWork(remark) || remark.startsWith('Warning: ');
 }
 
 function figureHtml({ title, caption, panels }: DrawnFigure): string {
@@ -133,7 +140,7 @@ function isShort(table: Table): boolean {
   return table.rows.length <= SHORT_ROWS;
 }
 
-function tableHtml(table: Table, looks: DrawnFigures['looks']): string {
+export function tableHtml(table: Table, looks: DrawnFigures['looks']): string {
   const size = table.columns.length > 7 ? 'whole' : 'two';
   return `<section class="${size}"><h2>${escapeText(table.title)}</h2>
 ${gridHtml(table, looks)}</section>`;

@@ -12,10 +12,13 @@ import { MOST_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
+import { comparePolicies } from '../report/conclude.ts';
 import { readComparisonIndex, writeComparisonFiles } from '../report/deprecated-files.ts';
-import type { Table } from '../report/findings.ts';
+import type { Findings, Table } from '../report/findings.ts';
+import { hostFloorWarning } from '../report/host-floor.ts';
 import { differingOptions } from '../report/overview.ts';
 import { REPORT_INDEX } from '../report/report-index.ts';
+import type { ResultRow } from './result.ts';
 import { runExperiment } from './runner.ts';
 
 export interface CompareOptions {
@@ -86,6 +89,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     matrices: [matrix],
     command: options.command ?? 'compare() of the package notebookos',
     takesOnly: false,
+    conclude,
   };
   const warnings = new Set<string>();
   const warn = (warning: string): void => {
@@ -107,6 +111,9 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   // Runs reused from the folder have not reported their warnings yet.
   for (const row of rows)
     for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
+  const floor = hostFloorWarning(rows);
+  // Scripts take an entry in `warnings` to mean that work was not done, so this is only printed.
+  if (floor !== '') options.onWarning?.(floor);
   const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);
   const runs = rows.map(({ policy, seed, summary, folder }) => {
     return { policy: policy.label, seed, summary, folder };
@@ -118,6 +125,13 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     warnings: [...warnings],
     files: [...deprecated, ...files],
   };
+}
+
+async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
+  const findings = await comparePolicies(rows);
+  const floor = hostFloorWarning(rows);
+  if (floor === '') return findings;
+  return { ...findings, remarks: [`Warning: ${floor}`, ...findings.remarks] };
 }
 
 function holdsResults(out: string): boolean {

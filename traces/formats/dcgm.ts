@@ -6,13 +6,20 @@ import { streamJsonLists } from '../tables/json-stream.ts';
 import { badMember, MS_PER_S } from './fields.ts';
 import { migShare, noteGpuName } from './gpu-names.ts';
 import type { ImportContext } from './importer.ts';
-import { Samples } from './samples.ts';
+import { intervalOf, Samples } from './samples.ts';
+import { type Labels, type Site, SiteSurvey } from './site.ts';
 
 /** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 
 const METRIC = 'DCGM_FI_DEV_GPU_UTIL';
 /** DCGM measures MIG slices only with this metric, which runs from 0 to 1. */
 const MIG_METRIC = 'DCGM_FI_PROF_GR_ENGINE_ACTIVE';
+/** GPU memory in use, in MiB. */
+const MEMORY_METRIC = 'DCGM_FI_DEV_FB_USED';
+const MOST_MIB = 1e7;
+const MB_PER_MIB = 1.048576;
+/** More missing samples in a row suggest a lost query or an outage of the exporter. */
+export const GAP_SAMPLES = 5;
 const MOST_NAMES = 0xffff;
 const MOST_SECONDS = 1e11;
 /** Prometheus renames the exporter's `pod` label where it adds one of its own. */
@@ -27,6 +34,9 @@ export interface Utilisation {
   readonly orders: Uint32Array[];
   /** by sample: the part of a card that its owner has; below 1 for MIG and time slicing */
   readonly shares: Float64Array;
+  /** the time of the first sample */
+  readonly fromMs: number;
+  readonly site: Site;
 }
 
 /** A card, or a MIG slice of a card. */
@@ -43,22 +53,38 @@ interface Device {
  * Reads the file of --gpu-metrics: one Prometheus response, or several concatenated ones.
  * @throws NbosError file-corrupt, trace-bad-header, trace-bad-value, trace-empty
  */
-export async function readUtilisation(context: ImportContext): Promise<Utilisation> {
+export async function readUtilisation(
+  context: ImportContext,
+  ownerOf = (label: Labels): string => OWNER_LABELS.map(label).find(Boolean) ?? '',
+): Promise<Utilisation> {
   const { notes, options } = context;
   const path = options.gpuMetrics;
   const samples = new Samples();
   const owners = new NameList('pods', 0xffffffff);
   const gpus = new NameList('GPUs', MOST_NAMES);
   const devices = new Map<number, Device>();
+  const survey = new SiteSurvey();
   const onElement = (series: Json, position: number): void => {
     const where = `${path}: data.result[${position}]`;
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
+    if (label('__name__') === MEMORY_METRIC) {
+      const name = ownerOf(label);
+      readValues(context, series['values'], where, MOST_MIB, (_, mib) =>
+        survey.addMemory(isUnassigned(name) ? '' : name, Math.round(mib * MB_PER_MIB)),
+      );
+      return;
+    }
+    survey.addCard(label);
     if (![METRIC, MIG_METRIC, ''].includes(label('__name__')))
-      badMember(`${where}.metric.__name__`, label('__name__'), `${METRIC} or ${MIG_METRIC}`);
+      badMember(
+        `${where}.metric.__name__`,
+        label('__name__'),
+        `${METRIC}, ${MIG_METRIC} or ${MEMORY_METRIC}`,
+      );
     for (const name of Object.keys(series['metric'] ?? {}))
       if (/gpu|(^|_)(mig|mps)(_|$)/i.test(name) && !GPU_LABELS.includes(name))
         noteGpuName(notes, 'label-ignored', name, where);
-    const owner = owners.numberOf(OWNER_LABELS.map(label).find(Boolean) ?? '');
+    const owner = owners.numberOf(ownerOf(label));
     const gpu = gpus.numberOf(
       ['Hostname', 'UUID', 'gpu', 'GPU_I_ID', 'GPU_I_PROFILE'].map(label).join('/'),
     );
@@ -69,7 +95,8 @@ export async function readUtilisation(context: ImportContext): Promise<Utilisati
     const device = devices.get(gpu) ?? { size: size ?? 1, isIdentified, where, isMeasured: !slice };
     devices.set(gpu, device);
     const isRatio = label('__name__') === MIG_METRIC;
-    readValues(context, series['values'], where, isRatio ? 1 : 100, (timeMs, percent) => {
+    readValues(context, series['values'], where, isRatio ? 1 : 100, (timeMs, value) => {
+      const percent = isRatio ? 100 * value : value;
       device.isMeasured ||= isRatio || percent > 0;
       samples.pod.push(owner);
       samples.timeMs.push(timeMs);
@@ -87,7 +114,16 @@ export async function readUtilisation(context: ImportContext): Promise<Utilisati
   for (const { isMeasured, where } of devices.values())
     if (!isMeasured) notes.add('mig-unmeasured', message, where);
   const orders = samples.byPod(owners.names.length).map((order) => samples.distinct(order));
+  const intervalMs = intervalOf({ ...context, path }, samples, orders);
+  const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
+  const fromMs = time.reduce((a, b) => Math.min(a, b));
+  const spanMs = time.reduce((a, b) => Math.max(a, b)) + intervalMs - fromMs;
+  const hasUnassigned = owners.names.some(
+    (name, at) => isUnassigned(name) && orders[at]!.length > 0,
+  );
   return {
+    fromMs,
+    site: { ...survey.facts(), hasUnassigned, spanMs, intervalMs },
     samples,
     owners: owners.names,
     orders,
@@ -95,20 +131,48 @@ export async function readUtilisation(context: ImportContext): Promise<Utilisati
   };
 }
 
-/** Reads the samples of one series. `full` is the metric's value for a fully busy GPU. */
+/** Prometheus labels a GPU that no pod has with the exporter's own pod. */
+function isUnassigned(owner: string): boolean {
+  return owner === '' || owner.includes('dcgm-exporter');
+}
+
+/** Warns of the busy samples that no session has taken, with their share of the work. */
+export function noteUnclaimed(
+  { notes, options }: ImportContext,
+  { samples, owners, orders, shares, site }: Utilisation,
+  isUsed: Uint8Array,
+  sessions: 'servers' | 'jobs',
+): void {
+  let strays = 0;
+  for (const [owner, order] of orders.entries()) {
+    const busy = order.filter(
+      (i) => isUsed[i] === 0 && samples.value.data[i]! > options.rawThresholdPct,
+    );
+    for (const i of busy) strays += shares[i]!;
+    if (busy.length > 0)
+      notes.add(
+        'work-of-others',
+        `GPU use outside the ${sessions} of the log`,
+        `"${owners[owner]}"`,
+      );
+  }
+  notes.concerns('work-of-others', 'dropped', strays * site.intervalMs * 1_000);
+}
+
+/** Reads the samples of one series. `full` is the metric's largest valid value. */
 function readValues(
   { notes, options }: ImportContext,
   values: unknown,
   where: string,
   full: number,
-  onSample: (timeMs: number, percent: number) => void,
+  onSample: (timeMs: number, value: number) => void,
 ): void {
   if (!Array.isArray(values)) badMember(`${where}.values`, values, 'the samples of query_range');
   const expected = `a time in seconds and a value from 0 to ${full}`;
   for (const [index, sample] of values.entries()) {
     const [seconds = -1, value = -1] = Array.isArray(sample) ? sample.map(Number) : [];
     if (seconds >= 0 && seconds < MOST_SECONDS && value >= 0 && value <= full) {
-      onSample(Math.round(seconds * MS_PER_S), value * (100 / full));
+      onSample(Math.round(seconds * MS_PER_S), value);
       continue;
     }
     const place = `${where}.values[${index}]`;

@@ -97,7 +97,7 @@ export const IMPORT_OPTIONS = {
     flag: 'gpu-metrics',
     type: 'text',
     default: '',
-    of: 'jupyterhub',
+    of: 'jupyterhub, Slurm, kubernetes',
     meaning: "path of Prometheus' answer to a range query for DCGM_FI_DEV_GPU_UTIL",
   },
   serverGpus: {

@@ -5,6 +5,7 @@ import type { Trace } from '../native/trace.ts';
 import type { FaultList } from '../tables/faults.ts';
 import type { ImportOptions, TraceFormat } from './import-options.ts';
 import type { Head } from './jobs/headers.ts';
+import type { Site } from './site.ts';
 
 /** Everything that an importer is given to read one source. */
 export interface ImportContext {
@@ -23,6 +24,8 @@ export interface ImportContext {
 
 export interface Imported {
   readonly trace: Trace;
+  /** what --gpu-metrics says about the cluster */
+  readonly site?: Site | undefined;
   /** seed that the trace says it was made with */
   readonly seed?: number | undefined;
   /** hosts of the cluster that the trace was recorded on */

@@ -7,10 +7,11 @@ import { PROFILES } from '../synthesize/profiles.ts';
 import { valueAt } from '../synthesize/tables.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { parseInstant } from '../tables/times.ts';
-import { ownerFinder, readUtilisation } from './dcgm.ts';
+import { GAP_SAMPLES, noteUnclaimed, ownerFinder, readUtilisation } from './dcgm.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { type Head, headOf } from './jobs/headers.ts';
-import { addSampledSession, intervalOf } from './samples.ts';
+import { addSampledSession } from './samples.ts';
+import type { Site } from './site.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const MINUTE_MS = 60_000;
@@ -18,8 +19,6 @@ const MINUTE_MS = 60_000;
 const CELL_STREAM = 0x68756273;
 /** Above this many server-hours, the estimated cells would not fit into memory. */
 const MOST_ESTIMATED_HOURS = 1e7;
-/** More missing samples in a row suggest a lost query or an outage of the exporter. */
-const GAP_SAMPLES = 5;
 
 interface ServerEvent {
   readonly atMs: number;
@@ -47,10 +46,11 @@ interface Visit {
 async function read(context: ImportContext): Promise<Imported> {
   const visits = visitsOf(await readEvents(context), context);
   const builder = new TraceBuilder();
+  let site: Site | undefined;
   if (context.options.gpuMetrics === '') addEstimated(context, builder, visits);
-  else await addMeasured(context, builder, visits);
+  else site = await addMeasured(context, builder, visits);
   const { name, source, licence } = context;
-  return { trace: builder.build({ name, source, licence, rebase: true }) };
+  return { trace: builder.build({ name, source, licence, rebase: true }), site };
 }
 
 async function readEvents({
@@ -161,13 +161,13 @@ async function addMeasured(
   context: ImportContext,
   builder: TraceBuilder,
   visits: readonly Visit[],
-): Promise<void> {
+): Promise<Site> {
   const { notes, options } = context;
-  const { samples, owners, orders, shares } = await readUtilisation(context);
-  const intervalMs = intervalOf({ ...context, path: options.gpuMetrics }, samples, orders);
+  const use = await readUtilisation(context);
+  const { samples, owners, orders, shares, fromMs, site } = use;
+  const { intervalMs } = site;
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
-  const fromMs = time.reduce((a, b) => Math.min(a, b));
-  const toMs = time.reduce((a, b) => Math.max(a, b)) + intervalMs;
+  const toMs = fromMs + site.spanMs;
   const ownerOf = ownerFinder(owners);
   const isUsed = new Uint8Array(time.length);
   for (const visit of visits) {
@@ -209,16 +209,8 @@ async function addMeasured(
         (owners.slice(1, 4).join(', ') || 'no pod or user'),
       'Expected the same days in both files, and a label pod="jupyter-NAME" or username="NAME".',
     );
-  let strays = 0;
-  for (const [owner, order] of orders.entries()) {
-    const busy = order.filter(
-      (i) => isUsed[i] === 0 && samples.value.data[i]! > options.rawThresholdPct,
-    );
-    for (const i of busy) strays += shares[i]!;
-    if (busy.length > 0)
-      notes.add('work-of-others', 'GPU use outside the servers of the log', `"${owners[owner]}"`);
-  }
-  notes.concerns('work-of-others', 'dropped', strays * intervalMs * 1_000);
+  noteUnclaimed(context, use, isUsed, 'servers');
+  return site;
 }
 
 function isEventLog({ headers: [header] }: Head): boolean {

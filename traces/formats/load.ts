@@ -16,6 +16,8 @@ import {
 } from './import-options.ts';
 import type { ImportContext } from './importer.ts';
 import { IMPORTERS } from './index.ts';
+import { JOB_LABELS, measureJobs } from './measured-jobs.ts';
+import type { Site } from './site.ts';
 
 const MS_PER_HOUR = 3_600_000;
 
@@ -38,6 +40,8 @@ export interface LoadedTrace {
   readonly format: TraceFormat;
   /** what was dropped, changed or found odd */
   readonly notes: ImportNote[];
+  /** what --gpu-metrics says about the cluster */
+  readonly site?: Site | undefined;
   /** seed that the trace says it was made with */
   readonly seed?: number | undefined;
   /** hosts of the cluster that the trace was recorded on, where the source tells */
@@ -56,10 +60,17 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   kindOf(path);
   const named = resolved.columns === '' ? format : 'columns';
   const told = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
-  if (resolved.gpuMetrics !== '' && told !== 'jupyterhub')
+  const labels = resolved.gpuMetrics === '' ? undefined : JOB_LABELS[told];
+  if (labels !== undefined && !['auto', 'jobs'].includes(resolved.sessions))
     throw new NbosError(
       'usage',
-      `--gpu-metrics: expected JupyterHub's event log, and ${path} has the format ${told}`,
+      '--sessions: with --gpu-metrics each job is a session',
+      'Leave it out.',
+    );
+  if (resolved.gpuMetrics !== '' && told !== 'jupyterhub' && labels === undefined)
+    throw new NbosError(
+      'usage',
+      `--gpu-metrics: expected JupyterHub's event log, Slurm's jobs or Kubernetes' pods, and ${path} has the format ${told}`,
     );
   const notes = new NoteList();
   const file = basename(path);
@@ -73,9 +84,10 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
     faults,
     onProgress,
   };
-  const imported = await IMPORTERS[told].read(context).catch((error) => {
+  const logged = await IMPORTERS[told].read(context).catch((error) => {
     throw emptied(error, context);
   });
+  const imported = labels ? await measureJobs(context, logged.trace, labels) : logged;
   let { trace } = imported;
   const bad = resolved.badRows === 'drop' ? faults.list() : [];
   const rows = bad.reduce((sum, { count }) => sum + count, 0);
@@ -93,6 +105,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
     notes: [...notes.list(), ...bad.map(droppedNote)],
     seed,
     hostTypes: recorded,
+    site: imported.site,
   };
 }
 

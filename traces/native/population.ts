@@ -4,6 +4,7 @@ import { TraceCopy } from './copy.ts';
 import type { Trace } from './trace.ts';
 
 const DAY_MS = 86_400_000;
+const MOST_SHIFT_MS = 7_200_000;
 
 /** Groups sessions by user. A session without a user counts as a user of its own. */
 export function sessionsByUser({ sessions }: Trace): number[][] {
@@ -36,6 +37,27 @@ export function population(trace: Trace, count: number, seed: number): Trace {
     }
   }
   return copy.build(`${count} users drawn with seed ${seed}`);
+}
+
+/**
+ * The trace with `count` further users, who copy the recorded ones in turn. A copy works up to two
+ * hours earlier or later, which keeps the daily and weekly peaks.
+ */
+export function withMoreUsers(trace: Trace, count: number, seed: number): Trace {
+  if (count === 0) return trace;
+  const uniform = streamOf(seed, 'population');
+  const users = sessionsByUser(trace);
+  const first = Math.floor(uniform() * users.length);
+  const copy = new TraceCopy(trace, new TraceBuilder());
+  for (let s = 0; s < trace.sessions.count; s++) copy.session(s, {});
+  for (let user = 0; user < count; user++) {
+    const shiftMs = Math.round((2 * uniform() - 1) * MOST_SHIFT_MS) % trace.endMs;
+    const laterMs = shiftMs < 0 ? shiftMs + trace.endMs : shiftMs;
+    for (const s of users[(first + user) % users.length]!)
+      for (const byMs of [laterMs, laterMs - trace.endMs])
+        copyShifted(trace, copy, s, `added${user}`, byMs);
+  }
+  return copy.build(`${count} users added with seed ${seed}`);
 }
 
 /** The part of a session that lies inside the trace after the shift. */

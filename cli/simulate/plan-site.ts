@@ -1,0 +1,179 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { hostTypesOf } from '../../core/config/config.ts';
+import { formatDuration } from '../../core/config/duration.ts';
+import type { Config, PartialConfig } from '../../core/config/options.ts';
+import { NbosError } from '../../core/errors.ts';
+import type { Policy } from '../../core/policies/policy.ts';
+import {
+  counted,
+  type SiteReport,
+  sitePage,
+  siteText,
+} from '../../experiments/capacity/site-page.ts';
+import { configOf, planSite, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
+import { parseTarget } from '../../experiments/capacity/target.ts';
+import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { fitToCluster } from '../../sim/fit.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
+import { SCENARIOS } from '../../sim/scenarios.ts';
+import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
+import { shortNumber } from '../../traces/files/text-table.ts';
+import type { Site } from '../../traces/formats/site.ts';
+import { NoteList, noteText, workOf } from '../../traces/native/notes.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import {
+  type Arguments,
+  commaList,
+  demandedText,
+  interruption,
+  isSet,
+  numberOf,
+  printResult,
+  textOf,
+} from '../arguments.ts';
+import { configLayers } from '../run-flags.ts';
+import { startProgress } from '../text/progress.ts';
+import { serversText, siteConfig } from '../trace/site.ts';
+import { loadSource, sourceOf } from '../trace/source.ts';
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+const POLICIES = 'notebookos,culling,culling-saved,reservation';
+const TARGET = 'delay.p99<30s';
+/** Notes that the assumptions cover. Every other note of the import is a warning. */
+const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
+
+/** `nbos plan --trace`: one page on the servers that a site needs, from its own exports. */
+export async function planFromExports(given: Arguments): Promise<void> {
+  const out = outputFolder(given);
+  const target = parseTarget(textOf(given, 'target') ?? TARGET);
+  const policies: Policy[] = [];
+  for (const name of commaList('policies', textOf(given, 'policies') ?? POLICIES))
+    policies.push((await resolvePolicy(name)).policy);
+  const layers = await configLayers(given);
+  const loaded = await loadSource(given, sourceOf(given, demandedText(given, 'trace')));
+  const { site } = loaded;
+  const chosen: PartialConfig = Object.assign({}, loaded.recordedOn, ...layers);
+  const known = siteConfig(site, chosen);
+  const config = { ...SCENARIOS.lab, ...known };
+  const usual = configOf({ policy: policies[0]!, config, hosts: demandHosts(known) });
+  const servers = serversOf(usual);
+  const fitting = new NoteList();
+  const trace = fitToCluster(loaded.trace, { container: 'session' }, usual, fitting);
+  if (trace.cells.count === 0)
+    throw new NbosError('trace-empty', `${trace.name}: no GPU was ever busy`, 'Check the metrics.');
+  const [hosts, seeds] = [servers.length, numberOf(given, 'seeds')!];
+  const question = { trace, policies, hosts, config, target, seeds, signal: interruption.signal };
+  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
+  const plan = await planSite({ ...question, onProgress: bar.update }).finally(bar.end);
+  const spanMs = site?.spanMs ?? trace.endMs;
+  const notes = [...loaded.notes, ...fitting.list()];
+  const report: SiteReport = {
+    ...plan,
+    hosts,
+    target,
+    spanMs,
+    gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
+    assumptions: assumptionsOf(question, usual, chosen, site),
+    warnings: [
+      ...notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(noteText),
+      ...doubtsOf(question, spanMs, chosen, site),
+    ],
+  };
+  if (out !== undefined) {
+    const command = `nbos ${process.argv.slice(2).join(' ')}`;
+    makeFolder(out);
+    writeWholeFile(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
+    writeWholeFile(join(out, 'report.html'), sitePage(report, command));
+  }
+  const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
+  printResult(given, siteText(report) + where, report);
+}
+
+function outputFolder(given: Arguments): string | undefined {
+  const out = textOf(given, 'out');
+  const has = (file: string): boolean => out !== undefined && existsSync(join(out, file));
+  if (isSet(given, 'replace') || !['report.html', 'plan.json'].some(has)) return out;
+  const hint = 'Name another folder, or overwrite the report with --replace.';
+  throw new NbosError('file-exists', `${out} already has a report`, hint);
+}
+
+function demandHosts({ hosts, gpusPerHost, hostTypes }: PartialConfig): number {
+  if (hosts !== undefined && (gpusPerHost || hostTypes?.length)) return hosts;
+  throw new NbosError(
+    'usage',
+    'plan: the files do not say how many servers and GPUs the site has',
+    'Add --hosts and --gpus-per-host, or --gpu-metrics with the labels Hostname and gpu.',
+  );
+}
+
+/** The GPUs of each host of a fixed cluster. */
+function serversOf(config: Config): number[] {
+  return hostTypesOf(config)
+    .flatMap(({ gpus, maxHosts }) => Array<number>(Math.min(maxHosts, config.hosts)).fill(gpus))
+    .slice(0, config.hosts);
+}
+
+function gpuHoursOf(trace: Trace, servers: number[], spanMs: number): SiteReport['gpuHours'] {
+  const { count, shape, startMs, endMs } = trace.sessions;
+  let held = 0;
+  for (let s = 0; s < count; s++)
+    held += trace.shapes[shape[s]!]!.gpuMillis * (endMs[s]! - startMs[s]!);
+  return {
+    owned: (servers.reduce((sum, gpus) => sum + gpus) * spanMs) / HOUR_MS,
+    held: held / 1000 / HOUR_MS,
+    used: workOf(trace) / 1000 / HOUR_MS,
+  };
+}
+
+function assumptionsOf(
+  { target, seeds, trace }: SiteQuestion,
+  config: Config,
+  chosen: PartialConfig,
+  site: Site | undefined,
+): string[] {
+  const goal = target.text === TARGET ? '99 % of the cells start within 30 s' : target.text;
+  const servers = serversOf(config);
+  const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
+  const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
+  const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
+  const measured = site?.modelMb === undefined ? 'a guess' : 'the median of peak GPU memory';
+  const sampling =
+    site &&
+    ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
+  return [
+    `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. The tables show the worst values.`,
+    `You have ${serversText(servers)}, ${origin}.${mixed} No server is set aside for failures.`,
+    `The record is typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling ?? ''}`,
+    `Models take ${sizes.join(', ')} GB (${chosen.modelSizesMb ? 'as given' : measured}). Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
+    `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
+    'Further users work like the recorded ones, on the same days and up to two hours earlier or later.',
+  ];
+}
+
+function doubtsOf(
+  { trace, target }: SiteQuestion,
+  spanMs: number,
+  chosen: PartialConfig,
+  site: Site | undefined,
+): string[] {
+  // A week's export begins with the first notebook on Monday, not at midnight.
+  const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
+  const doubts = [
+    tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
+  ];
+  if (site === undefined)
+    doubts.push('without --gpu-metrics, each job or cell counts as busy from start to end.');
+  if (site?.modelMb === undefined && chosen.modelSizesMb === undefined)
+    doubts.push(
+      'the size of your models is a guess. Give it with --model-gb, or append a query for DCGM_FI_DEV_FB_USED to the metrics.',
+    );
+  if (site?.hasUnassigned === false && chosen.hosts === undefined)
+    doubts.push(
+      `the metrics show ${serversText(site.servers)}, and may lack GPUs that nobody took. If you have more, add --hosts and --gpus-per-host.`,
+    );
+  if (site !== undefined && site.gpuModels.length > 1)
+    doubts.push(`these GPUs are taken to be interchangeable: ${site.gpuModels.join(', ')}.`);
+  return doubts.filter(Boolean);
+}

@@ -1,0 +1,148 @@
+import { formatDuration } from '../../core/config/duration.ts';
+import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { percentText } from '../../traces/native/notes.ts';
+import { escapeText } from '../figures/index.ts';
+import type { Table } from '../report/findings.ts';
+import { htmlDocument, tableHtml } from '../report/page.ts';
+import type { PolicySizing, SitePlan, Sizing } from './site-plan.ts';
+import type { Target } from './target.ts';
+
+/** Everything that `nbos plan --trace` reports. */
+export interface SiteReport extends SitePlan {
+  readonly hosts: number;
+  readonly target: Target;
+  readonly spanMs: number;
+  readonly gpuHours: { readonly owned: number; readonly held: number; readonly used: number };
+  readonly assumptions: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+const TITLE = 'How many GPU servers do we need?';
+const LABELS = new Map([
+  ['notebookos', 'NotebookOS'],
+  ['culling', 'Stopping idle notebooks'],
+  ['culling-saved', 'Saving and stopping idle notebooks'],
+  ['reservation', 'Reserving GPUs for each notebook'],
+]);
+const STYLE = `body { max-width: 60rem; margin: auto; } section { margin: 1.5rem 0; }
+p { max-width: none; } table { width: 100%; } thead th { white-space: normal; }
+@media (min-width: 50rem) { tbody th { white-space: nowrap; } }
+ul, .caveat { font-size: .875rem; overflow-wrap: anywhere; }
+ul { padding-left: 1.25rem; margin: 0; }
+.bar { border-top: .75rem solid var(--link); margin-bottom: .4rem; }
+@media print { html { font-size: 9pt; } section { margin: .75rem 0; } }`;
+
+export function counted(count: number, noun: string): string {
+  return `${shortNumber(count)} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+function labelOf({ name }: Sizing): string {
+  return LABELS.get(name) ?? name;
+}
+
+/** Rounds up to seconds, so that "within" stays true. */
+function within(ms: number): string {
+  return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
+}
+
+function needText(sizing: Sizing, owned: number): string {
+  const [label, servers] = [labelOf(sizing), counted(sizing.hosts, 'server')];
+  const delay = `99 % of the cells start within ${within(sizing.delayP99Ms)}`;
+  if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.`;
+  const need =
+    sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
+  const losses = counted(sizing.stateLosses, 'time');
+  const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
+  return `${label} needs ${need}, and ${delay}.${cost}`;
+}
+
+/** The answer in sentences, the main one first. */
+function answerOf({ policies, variations, hosts, users }: SiteReport): string[] {
+  const main = policies[0]!;
+  const sentences = [needText(main, hosts)];
+  if (main.moreUsers !== null)
+    sentences.push(
+      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : ''}` +
+        `${counted(main.moreUsers, 'more user')} beside today's ${users}.`,
+    );
+  const culling = policies.slice(1).find(({ name }) => name === 'culling');
+  if (culling !== undefined) sentences.push(needText(culling, hosts));
+  const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
+  if (single !== undefined && single.hosts < main.hosts)
+    sentences.push(
+      `Without standby replicas, ${labelOf(main)} needs only ${counted(single.hosts, 'server')}.`,
+    );
+  return sentences;
+}
+
+function hoursOf({ gpuHours: { owned, held, used } }: SiteReport): [text: string, share: number][] {
+  const parts = { owned, 'held by notebooks or jobs': held, 'used for computing': used };
+  return Object.entries(parts).map(([name, hours]) => [
+    `${shortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
+    hours / owned,
+  ]);
+}
+
+function hoursTitle({ spanMs }: SiteReport): string {
+  return `GPU-hours in the recorded ${formatDuration(spanMs)}`;
+}
+
+function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
+  const columns = ['servers', '99 % start within', 'hours waited', 'by worst-off user'];
+  const cells = (sizing: Sizing): string[] => [
+    labelOf(sizing),
+    sizing.isMet ? String(sizing.hosts) : `not met on ${sizing.hosts}`,
+    within(sizing.delayP99Ms),
+    sizing.waitedHours.toFixed(1),
+    sizing.worstUserHours.toFixed(1),
+  ];
+  const room = ({ moreUsers, isAtLimit }: PolicySizing): string =>
+    `${moreUsers ?? '-'}${isAtLimit ? ' or more' : ''}`;
+  return [
+    {
+      name: 'policies',
+      title: 'The alternatives',
+      columns: ['policy', ...columns, 'variables lost', `more users on ${hosts}`],
+      rows: policies.map((each) => [...cells(each), counted(each.stateLosses, 'time'), room(each)]),
+    },
+    {
+      name: 'variations',
+      title: `${labelOf(policies[0]!)}, if the assumptions are wrong`,
+      columns: ['change', ...columns],
+      rows: variations.map(cells),
+    },
+  ];
+}
+
+export function siteText(report: SiteReport): string {
+  const tables = tablesOf(report).map(({ title, columns, rows }) => [
+    title,
+    textTable(columns, rows, { right: [...columns.keys()].slice(1) }).trimEnd(),
+  ]);
+  const blocks = [
+    [...answerOf(report), ...report.warnings.map((warning) => `Warning: ${warning}`)],
+    [hoursTitle(report), ...hoursOf(report).map(([text]) => `  ${text}`)],
+    ...tables,
+    ['Assumptions', ...report.assumptions.map((text) => `* ${text}`)],
+  ];
+  return blocks.map((lines) => lines.join('\n')).join('\n\n');
+}
+
+export function sitePage(report: SiteReport, command: string): string {
+  const [answer, ...more] = answerOf(report).map(escapeText);
+  const bars = hoursOf(report).map(
+    ([text, share]) =>
+      `${text}<div class="bar" style="width:${Math.min(100, 100 * share).toFixed(1)}%"></div>`,
+  );
+  const assumptions = report.assumptions.map((text) => `<li>${escapeText(text)}</li>`);
+  const body = [
+    `<main><h1>${TITLE}</h1><p class="result">${answer!.replace(/ (?=%|s\b)/g, '&nbsp;')}</p>`,
+    ...more.map((text) => `<p>${text}</p>`),
+    ...report.warnings.map((text) => `<p class="caveat">Warning: ${escapeText(text)}</p>`),
+    `<section><h2>${hoursTitle(report)}</h2>${bars.join('\n')}</section>`,
+    ...tablesOf(report).map((table) => tableHtml(table, new Map())),
+    `<section><h2>Assumptions</h2><ul>${assumptions.join('\n')}</ul></section>`,
+    `<p><code>${escapeText(command)}</code></p></main>`,
+  ];
+  return htmlDocument(TITLE, body.join('\n'), STYLE);
+}

@@ -1,0 +1,169 @@
+import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
+import type { Config, PartialConfig } from '../../core/config/options.ts';
+import type { Policy } from '../../core/policies/policy.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import { simulate } from '../../sim/simulate.ts';
+import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { fewest } from './plan.ts';
+import { isMet, type Target } from './target.ts';
+import { mostThatFit } from './users.ts';
+
+/** The searches end at this multiple of the site's servers and users. */
+const MOST_GROWTH = 5;
+
+export interface SiteQuestion {
+  readonly trace: Trace;
+  /** the first is the subject of the plan, and the others are its alternatives */
+  readonly policies: readonly Policy[];
+  /** the servers that the site has */
+  readonly hosts: number;
+  readonly config: PartialConfig;
+  readonly target: Target;
+  readonly seeds: number;
+  readonly signal?: AbortSignal | undefined;
+  readonly onProgress?: ((done: number, total: number) => void) | undefined;
+}
+
+/** The smallest cluster that meets the target, with the worst measures of all seeds. */
+export interface Sizing {
+  /** the policy, or the assumption that was changed */
+  readonly name: string;
+  readonly isMet: boolean;
+  /** the most that were tried, if the target is not met */
+  readonly hosts: number;
+  readonly replicas: number;
+  readonly delayP99Ms: number;
+  readonly worstUserHours: number;
+  readonly waitedHours: number;
+  readonly stateLosses: number;
+}
+
+export interface PolicySizing extends Sizing {
+  /** further users who fit on all of the site's servers; null if the recorded ones do not */
+  readonly moreUsers: number | null;
+  /** the search reached its limit, so more users may fit */
+  readonly isAtLimit: boolean;
+}
+
+export interface SitePlan {
+  readonly users: number;
+  readonly policies: readonly PolicySizing[];
+  /** the first policy, with one assumption changed at a time */
+  readonly variations: readonly Sizing[];
+}
+
+interface Trial extends SiteQuestion {
+  readonly policy: Policy;
+  readonly moreUsers: number;
+}
+
+/** Options for servers with these GPUs. Further hosts are like the last server. */
+export function serverOptions(servers: readonly number[], prices: PartialConfig): PartialConfig {
+  const sizes = [...new Set(servers)];
+  const hostTypes = sizes.map((gpus) => ({
+    ...hostTypesOf(resolveConfig(prices, { gpusPerHost: gpus }))[0]!,
+    name: `${gpus}-gpus`,
+    maxHosts: gpus === sizes.at(-1) ? 1_000_000 : servers.filter((each) => each === gpus).length,
+  }));
+  return { gpusPerHost: sizes[0]!, ...(sizes.length > 1 && { hostTypes }) };
+}
+
+/** Finds the servers that a site needs, the users that it can add, and what both depend on. */
+export async function planSite(question: SiteQuestion): Promise<SitePlan> {
+  const users = sessionsByUser(question.trace).length;
+  const limit = (MOST_GROWTH - 1) * users;
+  const trials = question.policies.map((policy) => ({ ...question, policy, moreUsers: 0 }));
+  const policies: PolicySizing[] = [];
+  const variations: Sizing[] = [];
+  const varied = variationsOf(trials[0]!, users);
+  const report = (): void =>
+    question.onProgress?.(policies.length + variations.length, trials.length + varied.length);
+  for (const trial of trials) {
+    report();
+    const fits = (moreUsers: number): Promise<boolean> =>
+      meetsTarget({ ...trial, moreUsers }, question.hosts);
+    const moreUsers = (await fits(0)) ? await mostThatFit(users, limit, fits) : null;
+    const sizing = await size(trial.policy.name, trial);
+    policies.push({ ...sizing, moreUsers, isAtLimit: moreUsers === limit });
+  }
+  for (const [name, trial] of varied) {
+    report();
+    variations.push(await size(name, trial));
+  }
+  return { users, policies, variations };
+}
+
+function variationsOf(trial: Trial, users: number): [name: string, trial: Trial][] {
+  const usual = configOf(trial);
+  const changed = (config: PartialConfig): Trial => ({
+    ...trial,
+    config: { ...trial.config, ...config },
+  });
+  const models = (factor: number): Trial =>
+    changed({
+      stateMedianMb: factor * usual.stateMedianMb,
+      modelSizesMb: Object.fromEntries(
+        Object.entries(usual.modelSizesMb).map(([name, mb]) => [name, factor * mb]),
+      ),
+    });
+  const slowStore = changed({
+    storeReadMbPerS: usual.storeReadMbPerS / 4,
+    storeWriteMbPerS: usual.storeWriteMbPerS / 4,
+  });
+  const variations: [string, Trial][] = [
+    ['50 % more users', { ...trial, moreUsers: Math.ceil(users / 2) }],
+    ['twice as many users', { ...trial, moreUsers: users }],
+    ['models a quarter as large', models(1 / 4)],
+    ['models four times as large', models(4)],
+    ['storage a quarter as fast', slowStore],
+    ['the driver cannot park idle processes', changed({ parking: false })],
+  ];
+  if (usual.replicas > 1) variations.push(['no standby replicas', changed({ replicas: 1 })]);
+  return variations;
+}
+
+/** A site with fewer servers than the policy has replicas runs kernels without standbys. */
+export function configOf(trial: Pick<Trial, 'policy' | 'config' | 'hosts'>): Config {
+  const { policy, config, hosts } = trial;
+  const { replicas } = resolveConfig(policy.defaults, config);
+  const canReplicate = policy.replicated && replicas <= hosts;
+  return configFor(policy, config, { hosts, fixed: true, replicas: canReplicate ? replicas : 1 });
+}
+
+async function* runs(trial: Trial, hosts: number): AsyncGenerator<Summary> {
+  const { policy, moreUsers, signal } = trial;
+  const usual = configOf(trial);
+  for (let seed = usual.seed; seed < usual.seed + trial.seeds; seed++) {
+    const trace = withMoreUsers(trial.trace, moreUsers, seed);
+    yield (await simulate({ trace, policy, config: { ...usual, hosts, seed }, signal })).summary;
+  }
+}
+
+async function meetsTarget(trial: Trial, hosts: number): Promise<boolean> {
+  for await (const summary of runs(trial, hosts))
+    if (!isMet(trial.target, summary) || Number(summary['rejected']) > 0) return false;
+  return true;
+}
+
+async function size(name: string, trial: Trial): Promise<Sizing> {
+  const { replicas, hostTypes } = configOf(trial);
+  const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
+  const most = Math.min(allowed, MOST_GROWTH * trial.hosts);
+  const hosts = await fewest(replicas, trial.hosts, { most }, (count) => meetsTarget(trial, count));
+  const summaries: Summary[] = [];
+  for await (const summary of runs(trial, hosts ?? most)) summaries.push(summary);
+  const worst = (column: string): number =>
+    summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
+  return {
+    name,
+    isMet: hosts !== undefined,
+    hosts: hosts ?? most,
+    replicas,
+    delayP99Ms: worst('delay_p99_ms'),
+    worstUserHours: worst('worst_user_waited_hours'),
+    waitedHours: worst('waited_hours'),
+    stateLosses: worst('state_losses'),
+  };
+}

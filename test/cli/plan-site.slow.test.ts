@@ -1,0 +1,115 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { SiteReport } from '../../experiments/capacity/site-page.ts';
+import { loadTrace } from '../../traces/formats/load.ts';
+import { put, scratchFolder } from '../traces/scratch.ts';
+import { nbosHere, refuses, works } from './here.ts';
+
+// Four users hold one GPU each for five hours, and compute for one hour each, in turn.
+
+const folder = scratchFolder();
+const USERS = [0, 1, 2, 3];
+const START_S = 1_709_510_400;
+const [START, END] = ['2024-03-04T00:00:00', '2024-03-04T05:00:00'];
+type Labels = Record<string, string>;
+
+function series(metric: Labels, valueAt: (hour: number) => number): unknown {
+  const sample = (at: number): unknown => [START_S + 600 * at, String(valueAt(Math.floor(at / 6)))];
+  return { metric, values: Array.from({ length: 30 }, (_, at) => sample(at)) };
+}
+
+function metrics(name: string, labels: (user: number) => Labels, ...more: unknown[]): string {
+  const used = USERS.map((user) =>
+    series({ Hostname: `n${user}`, gpu: '0', ...labels(user) }, (hour) =>
+      hour === user + 1 ? 90 : 0,
+    ),
+  );
+  return put(join(folder, name), JSON.stringify({ data: { result: [...used, ...more] } }));
+}
+
+const podOf = (user: number): Labels => ({ namespace: 'hub', pod: `jupyter-u${user}` });
+const memory = series({ __name__: 'DCGM_FI_DEV_FB_USED', ...podOf(0) }, () => 954);
+const gpuMetrics = metrics('gpu.json', podOf, memory);
+const events = USERS.flatMap((user) =>
+  Object.entries({ start: START, stop: END }).map(([action, at]) =>
+    JSON.stringify({ __timestamp__: `${at}Z`, action, username: `u${user}` }),
+  ),
+);
+const log = ['--trace', put(join(folder, 'events.jsonl'), events.join('\n'))];
+
+async function plan(...words: string[]): Promise<SiteReport> {
+  return JSON.parse(await works(['plan', '--json', '--seeds', '3', ...words]));
+}
+
+test('the plan takes servers and models from the metrics, and writes its page once', async () => {
+  const words = [...log, '--gpu-metrics', gpuMetrics, '--out', join(folder, 'plan')];
+  const { gpuHours, policies, variations } = await plan(...words);
+  assert.equal(gpuHours, { owned: 20, held: 20, used: 4 });
+  assert.equal([policies[0]!.hosts, policies[3]!.hosts, policies[3]!.moreUsers], [3, 4, 0]);
+  assert.ok(variations.at(-1)!.hosts < 3);
+  const page = readFileSync(join(folder, 'plan', 'report.html'), 'utf8');
+  assert.match(page, 'NotebookOS needs 3 servers instead of 4');
+  assert.match(page, 'Models take 1 GB (the median');
+  await refuses(['plan', ...words], /--replace/);
+});
+
+test('the plan asks for what the files lack, and says when the target is missed', async () => {
+  await refuses(['plan', ...log], /--hosts and --gpus-per-host/);
+  await refuses(['plan', '--gpu-metrics', gpuMetrics], /without --trace/);
+  const flags = '--hosts 1 --gpus-per-host 4 --seeds 1 --target delay.p99<1ms'.split(' ');
+  const text = await works(['plan', ...log, ...flags]);
+  assert.match(text, /^NotebookOS misses the target even on 5 servers.*--model-gb/s);
+});
+
+test('unassigned GPUs are owned too, on servers of different sizes', async () => {
+  const mixed = metrics(
+    'mixed.json',
+    podOf,
+    series({ Hostname: 'n2', gpu: '1' }, () => 0),
+  );
+  const { gpuHours, policies } = await plan(
+    ...log,
+    '--gpu-metrics',
+    mixed,
+    '--policies',
+    'reservation',
+  );
+  assert.equal([gpuHours.owned, policies[0]!.hosts], [25, 3]);
+});
+
+test('compare uses the servers, and warns while the minimum of hosts decides', async () => {
+  const words = ['compare', ...log, '--gpu-metrics', gpuMetrics, '--policies', 'reservation'];
+  const { stdout, stderr } = await nbosHere([...words, '--json']);
+  assert.is(Math.round(JSON.parse(stdout).runs[0].summary.paid_gpu_hours), 20);
+  assert.match(stderr, /minimum number of hosts.*reservation \(4\)/);
+  assert.not.match((await nbosHere([...words, '--set', 'minHosts=1'])).stderr, 'minimum');
+});
+
+test("Slurm's jobs get their cells from the metrics, and work without a match is named", async () => {
+  const rows = [0, 1, 2, 9].map(
+    (id) => `1${id}|u${id}|${START}|${START}|${END}|05:00:00|gres/gpu=1`,
+  );
+  const header = 'JobID|User|Submit|Start|End|Elapsed|AllocTRES';
+  const jobs = put(join(folder, 'jobs.txt'), [header, ...rows, ''].join('\n'));
+  const byJob = metrics('slurm.json', (user) => ({ hpc_job: `1${user}` }));
+  const { trace, notes } = await loadTrace(jobs, { gpuMetrics: byJob });
+  assert.equal([...trace.cells.durationMs], Array(3).fill(3_600_000));
+  const lost = notes.slice(0, 2).map(({ code, gpuHours }) => `${code} ${gpuHours}`);
+  assert.equal(lost, ['jobs-unmeasured 5', 'work-of-others 1']);
+  await refuses(['plan', '--trace', jobs, '--gpu-metrics', gpuMetrics], /hpc_job/);
+});
+
+test('pods are matched by namespace and name', async () => {
+  const items = ['hub', 'other'].map((namespace) => ({
+    metadata: { namespace, name: 'jupyter-u1', creationTimestamp: `${START}Z` },
+    spec: { containers: [{ resources: { limits: { 'nvidia.com/gpu': '1' } } }] },
+    status: { phase: 'Running', startTime: `${START}Z` },
+  }));
+  const pods = put(join(folder, 'pods.json'), JSON.stringify({ items }));
+  const { trace } = await loadTrace(pods, { gpuMetrics });
+  assert.equal([trace.sessions.ids, [...trace.cells.submitMs]], [['hub/jupyter-u1'], [7_200_000]]);
+});
+
+test.run();

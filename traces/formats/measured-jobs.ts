@@ -1,0 +1,95 @@
+import { NbosError } from '../../core/errors.ts';
+import { TraceBuilder } from '../native/build.ts';
+import type { Trace } from '../native/trace.ts';
+import { GAP_SAMPLES, noteUnclaimed, readUtilisation } from './dcgm.ts';
+import type { TraceFormat } from './import-options.ts';
+import type { ImportContext, Imported } from './importer.ts';
+import { addSampledSession } from './samples.ts';
+import type { Labels } from './site.ts';
+
+/** How a series of DCGM names a job of the log. */
+interface JobLabels {
+  readonly idOf: (label: Labels) => string;
+  readonly expected: string;
+}
+
+const SLURM: JobLabels = {
+  idOf: (label) => label('hpc_job'),
+  expected: 'a label hpc_job with the job id (for job arrays, export JobIDRaw instead of JobID)',
+};
+
+export const JOB_LABELS: Partial<Record<TraceFormat, JobLabels>> = {
+  sacct: SLURM,
+  'sacct-json': SLURM,
+  'slurm-db': SLURM,
+  kubernetes: {
+    idOf(label) {
+      const pod = label('exported_pod') || label('pod');
+      return pod && `${label('exported_namespace') || label('namespace')}/${pod}`;
+    },
+    expected: 'the labels namespace and pod',
+  },
+};
+
+/**
+ * Turns each job into a session whose cells are the periods in which its GPUs were busy. All times
+ * come from the samples, because sacct prints local times without a zone.
+ * @throws NbosError trace-empty, and as `readUtilisation`
+ */
+export async function measureJobs(
+  context: ImportContext,
+  jobs: Trace,
+  { idOf, expected }: JobLabels,
+): Promise<Imported> {
+  const { notes, options, name, source, licence } = context;
+  const use = await readUtilisation(context, idOf);
+  const { samples, owners, orders, shares, site } = use;
+  const { intervalMs } = site;
+  const time = samples.timeMs.data;
+  const orderOf = new Map(owners.map((owner, at) => [owner, orders[at]!]));
+  const isUsed = new Uint8Array(samples.timeMs.length);
+  const builder = new TraceBuilder();
+  let unmeasured = 0;
+  for (const [job, id] of jobs.sessions.ids.entries()) {
+    // The attempts of a requeued job share their label.
+    const order = orderOf.get(id.replace(/#\d+$/, '')) ?? new Uint32Array();
+    const { gpuMillis } = jobs.shapes[jobs.sessions.shape[job]!]!;
+    if (order.length === 0 && gpuMillis > 0) {
+      notes.add('jobs-unmeasured', 'jobs without samples, weighed as if always busy', `"${id}"`);
+      unmeasured += gpuMillis * jobs.cells.durationMs[jobs.sessions.firstCell[job]!]!;
+    }
+    // Prometheus labels unassigned GPUs with the exporter's own pod, which asks for no GPU.
+    if (gpuMillis === 0 || isUsed[order[0]!] === 1) continue;
+    const user = jobs.users[jobs.sessions.user[job]!]!;
+    for (const [part, own] of splitAtGaps(order, time, GAP_SAMPLES * intervalMs).entries()) {
+      if (part > 0)
+        notes.add('metrics-gap', "gaps in a job's samples, taken as restarts", `"${id}"`);
+      const [startMs, endMs] = [time[own[0]!]!, time[own.at(-1)!]! + intervalMs];
+      const span = { id: part === 0 ? id : `${id}#${part + 1}`, user, startMs, endMs };
+      addSampledSession(builder, options, { samples, own, intervalMs, shares }, span);
+    }
+    for (const i of order) isUsed[i] = 1;
+  }
+  if (builder.sessionCount === 0)
+    throw new NbosError(
+      'trace-empty',
+      `${options.gpuMetrics}: no sample belongs to a job of ${context.path}; found GPUs of ` +
+        (owners.slice(1, 4).join(', ') || 'no job'),
+      `Expected the same days in both files, and ${expected}.`,
+    );
+  // The log's own notes are shares of the hours that jobs held, not of the busy hours.
+  notes.weigh(jobs);
+  notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
+  noteUnclaimed(context, use, isUsed, 'jobs');
+  return { trace: builder.build({ name, source, licence, rebase: true }), site };
+}
+
+function splitAtGaps(order: Uint32Array, time: Float64Array, gapMs: number): Uint32Array[] {
+  const parts: Uint32Array[] = [];
+  for (let from = 0, to = 1; to <= order.length; to++) {
+    if (to < order.length && time[order[to]!]! - time[order[to - 1]!]! <= gapMs) continue;
+    parts.push(order.subarray(from, to));
+    from = to;
+  }
+  return parts;
+}
