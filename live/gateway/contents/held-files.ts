@@ -189,7 +189,7 @@ function tooMany(path: string, most: number): Refusal {
   );
 }
 
-/** A snapshot of a directory tree. Copy and delete work from it, so they always terminate. */
+/** A snapshot of a directory tree. A copy works from it, so that it always terminates. */
 export interface Tree {
   name: string;
   stats: Stats;
@@ -250,10 +250,26 @@ export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise
   }
 }
 
-export async function deleteTree(folder: OpenFolder, { name, stats, below }: Tree): Promise<void> {
-  if (!stats.isDirectory()) return unlink(folder.at(name));
-  await inFolder({ folder, name }, async (inner) => {
-    for (const each of below) await deleteTree(inner, each);
-  });
-  await rmdir(folder.at(name));
+/**
+ * Deletes a tree, and counts `budget.entries` down. Rejects when they are used up; a later call
+ * continues with the rest.
+ */
+export async function deleteTree(
+  place: Named,
+  budget: Pick<TreeLimits, 'entries' | 'check'>,
+  depth = 0,
+): Promise<void> {
+  if (budget.entries <= 0 || depth > MOST_DEPTH + 1)
+    throw new Refusal(413, `${place.name} is in a tree that is too large to delete at once`);
+  const path = place.folder.at(place.name);
+  const stats = await lstat(path);
+  if (stats.isDirectory()) {
+    await budget.check(stats);
+    await inFolder(place, async (folder) => {
+      for await (const { name } of await opendir(folder.here))
+        await deleteTree({ folder, name }, budget, depth + 1);
+    });
+    await rmdir(path);
+  } else await unlink(path);
+  budget.entries--;
 }

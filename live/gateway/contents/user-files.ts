@@ -1,7 +1,6 @@
 import { basename } from 'node:path';
 import type { Account } from '../../grants/grant.ts';
 import { holdsFolders } from '../../open-folder.ts';
-import { succeeds } from '../../succeeds.ts';
 import { TurnsByKey } from '../../turns-by-key.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Locate, locateIn } from '../kernels/notebook.ts';
@@ -34,6 +33,9 @@ const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
   'makeCheckpoint',
   'restoreCheckpoint',
 ]);
+
+/** A large trash is emptied in rounds, because each call to an account's process has a timeout. */
+const TRASH_ROUNDS = 1_000;
 
 /** What file access needs if users have Unix accounts. */
 export interface FileAccounts {
@@ -95,7 +97,10 @@ export class UserFiles {
   /** Handles one user at a time, since each may need a process. Skips users whose access fails. */
   async expireTrash(users: readonly User[], most: number): Promise<void> {
     for (const user of users)
-      await succeeds(this.of(user).then((files) => files.expireTrash(most)));
+      for (let round = 0; round < TRASH_ROUNDS; round++) {
+        const hasMore = this.of(user).then((files) => files.expireTrash(most));
+        if (!(await hasMore.catch(() => false))) break;
+      }
   }
 
   readonly locate: Locate = async (request) => {

@@ -1,6 +1,6 @@
 import type { Stats } from 'node:fs';
 import { lstat, readlink, stat } from 'node:fs/promises';
-import { basename, relative, resolve, sep } from 'node:path';
+import { basename, dirname, relative, resolve, sep } from 'node:path';
 import { OpenFolder } from '../../open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { isIn } from '../user-folders.ts';
@@ -169,6 +169,18 @@ export function identityOf({ dev, ino }: Stats): string {
 async function identitiesOf(paths: readonly string[]): Promise<ReadonlySet<string>> {
   const found = await Promise.all(paths.map((path) => stat(path).catch(() => undefined)));
   return new Set(found.flatMap((each) => (each === undefined ? [] : [identityOf(each)])));
+}
+
+/** Whether one of the folders at `paths` lies below `folder`, found without searching `folder`. */
+export async function holdsAny(folder: Stats, paths: readonly string[]): Promise<boolean> {
+  const above: string[] = [];
+  for (const path of paths) {
+    const real = await realPathOf(path).catch(() => path);
+    for (let at = real; at !== dirname(at); at = dirname(at)) above.push(at);
+    // A gateway that has dropped root reaches its folders only through open handles.
+    for (const level of real.split(sep).keys()) above.push(path + '/..'.repeat(level));
+  }
+  return (await identitiesOf(above)).has(identityOf(folder));
 }
 
 /** Unlike `realpath`, this needs no rights to the directories above a held one. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
-import { type FileHandle, lstat, mkdir, rename, rm, unlink } from 'node:fs/promises';
+import { type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import type { OpenFolder } from '../../open-folder.ts';
 import { succeeds } from '../../succeeds.ts';
 import { Refusal } from '../http/responses.ts';
@@ -20,12 +20,22 @@ import {
   replace,
   rightsOfCopy,
   sameRightsAs,
+  type TreeLimits,
   treeOf,
   withFile,
 } from './held-files.ts';
 import { backupOf, saveInPlace } from './in-place.ts';
 import { forExpired, hideInPlace, moveToTrash } from './trash.ts';
-import { denied, identityOf, missing, type Place, partsOf, type View, Walk } from './walk.ts';
+import {
+  denied,
+  holdsAny,
+  identityOf,
+  missing,
+  type Place,
+  partsOf,
+  type View,
+  Walk,
+} from './walk.ts';
 
 const UPLOAD = '.nbos-upload-';
 /** An upload that is idle this long is removed when another begins in its folder. */
@@ -259,14 +269,14 @@ export class Workspace {
       );
     await this.#at(from, true, async (source) => {
       if (source.name === '') throw new Refusal(400, 'The workspace itself cannot be copied');
-      const tree = await this.#treeOf(source, from, limits);
+      const tree = await treeOf(source, from, { ...limits, ...this.#budget(from, limits.entries) });
       await toNew(async ({ folder, name }) => {
         const part = { folder, name: partName() };
         try {
           await copyTree(source.folder, tree, part);
           await rename(folder.at(part.name), folder.at(name));
         } catch (error) {
-          await succeeds(this.#treeOf(part, to, limits).then((made) => deleteTree(folder, made)));
+          await succeeds(deleteTree(part, this.#budget(to, limits.entries + 1)));
           throw error;
         }
       });
@@ -274,8 +284,8 @@ export class Workspace {
   }
 
   /**
-   * Deletes a link itself, not its target. A non-empty folder with up to `most` entries moves to
-   * the trash, as in Jupyter Server.
+   * Deletes a link itself, not its target. A non-empty folder of any size moves to the trash, as
+   * in Jupyter Server. At most `most` of its entries are looked at.
    */
   async remove(path: string, most: number): Promise<void> {
     if (partsOf(path).length === 0)
@@ -285,12 +295,14 @@ export class Workspace {
     await this.#changed(path, false, async (place) => {
       // Check the parent first, so that a folder is not emptied and then left behind.
       if (!(await isWritable({ ...place, name: '' }))) throw denied(path);
-      const limits = { entries: most, bytes: Number.POSITIVE_INFINITY };
-      const { folder } = place;
-      const tree = await this.#treeOf(place, path, limits);
-      if (tree.below.length === 0) await deleteTree(folder, tree);
-      else await this.#discard(place, partsOf(path), most);
-      await this.#expireIn(folder, most);
+      const limits = { ...this.#budget(path, most), bytes: Number.POSITIVE_INFINITY };
+      const tree = await treeOf(place, path, limits).catch(async (error) => {
+        if (!(error instanceof Refusal && error.status === 413)) throw error;
+        if (await holdsAny(place.found!, this.#view.hidden)) throw denied(path);
+      });
+      if (!tree || tree.below.length > 0) await this.#discard(place, partsOf(path), most);
+      else await (tree.stats.isDirectory() ? rmdir : unlink)(place.folder.at(place.name));
+      await this.#expireIn(place.folder, most);
       await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
     });
   }
@@ -307,25 +319,25 @@ export class Workspace {
     await hideInPlace(place);
   }
 
-  /** Removes what has expired from every trash of this user. */
-  async expireTrash(most: number): Promise<void> {
+  /** Removes up to `most` expired entries from this user's trashes. True if more may be left. */
+  async expireTrash(most: number): Promise<boolean> {
     const tops = this.#folders ?? ['', ...(await this.list('', most)).map(({ name }) => name)];
+    const budget = this.#budget('', most);
     for (const top of tops)
-      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, most)));
+      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, most, budget)));
+    return budget.entries <= 0;
   }
 
-  #expireIn(folder: OpenFolder, most: number): Promise<void> {
-    const limits = { entries: most, bytes: Number.POSITIVE_INFINITY };
-    return forExpired(folder, most, async (expired) =>
-      deleteTree(expired.folder, await this.#treeOf(expired, expired.name, limits)),
-    );
+  #expireIn(folder: OpenFolder, most: number, budget = this.#budget('', most)): Promise<void> {
+    return forExpired(folder, most, (expired) => deleteTree(expired, budget));
   }
 
-  #treeOf(place: Named, path: string, limits: { entries: number; bytes: number }) {
+  /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */
+  #budget(path: string, entries: number): Pick<TreeLimits, 'entries' | 'check'> {
     const check = async (stats: Stats): Promise<void> => {
       if (await this.#walk.hides(stats)) throw denied(path);
     };
-    return treeOf(place, path, { ...limits, check });
+    return { entries, check };
   }
 
   /** When the file's checkpoint was made; undefined when it has none. */

@@ -18,6 +18,7 @@ import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { Workspace } from '../../../live/gateway/contents/workspace.ts';
 import { type Served, served } from './http-server.ts';
 
 let http: Served;
@@ -191,8 +192,27 @@ test('folders are copied and deleted within limits, and no link in them is follo
   await writeFile(at('a/large'), 'x'.repeat(2_000));
   assert.is((await ask('POST', '', { copy_from: 'a' })).status, 400);
   for (let name = 0; name < 50; name++) await writeFile(at(`a/${name}`), '');
-  assert.is((await ask('DELETE', 'a')).status, 413);
-  assert.equal([(await readdir(at('a'))).length, await readdir(at(trash))], [51, []]);
+  assert.is((await ask('DELETE', 'a')).status, 204);
+  const [large] = await readdir(at(trash));
+  assert.is((await readdir(at(`${trash}/${large}`))).length, 51);
+});
+
+test("a large directory is not deleted with the system's data in it, and expires in rounds", async () => {
+  const data = at('a/b/data');
+  await mkdir(data, { recursive: true });
+  for (let name = 0; name < 12; name++) await writeFile(at(`a/${name}`), '');
+  const hiding = (hidden: string[]) =>
+    new Workspace(http.folder, { hidden, isOfOthers: () => false });
+  assert.is(
+    await hiding([data])
+      .remove('a', 5)
+      .catch(({ status }) => status),
+    403,
+  );
+  await rename(at('a'), at('.nbos-deleted-1-a'));
+  assert.is(await hiding([]).expireTrash(10), true);
+  assert.is(await hiding([]).expireTrash(10), false);
+  assert.equal(await readdir(http.folder), []);
 });
 
 test('a timer removes deleted directories after a week', async () => {
