@@ -3,6 +3,7 @@ import type { AdminService } from './admin.ts';
 import type { UserFiles } from './contents/user-files.ts';
 import type { Accounts } from './grants/accounts.ts';
 import type { Secrets } from './grants/secrets.ts';
+import { Refusal } from './http/responses.ts';
 import type { KernelService } from './kernels/service.ts';
 import { noToken, type Users } from './users.ts';
 
@@ -33,7 +34,10 @@ export async function removeUser(
   keepsKernels: boolean,
 ): Promise<void> {
   const { admin, users, secrets } = parts;
-  const hasRemains = admin.kernelsOf(name).length > 0 || (secrets?.list(name).length ?? 0) > 0;
+  const hasSecrets = (secrets?.list(name).length ?? 0) > 0;
+  // A repeated removal can tell what is left only once hosts have reported their kernels.
+  if (users.hasLeft(name) && !hasSecrets && !keepsKernels) await whenKernelsKnown(parts, name);
+  const hasRemains = admin.kernelsOf(name).length > 0 || hasSecrets;
   // Versions before 0.3.0 kept no record of removed users, except for their usage.
   const wasUser =
     users.known(name) !== undefined ||
@@ -42,8 +46,19 @@ export async function removeUser(
   await endAll(parts, name, keepsKernels);
 }
 
+/** For a user whose access is revoked already. @throws Refusal 503, which says what remains */
+async function whenKernelsKnown({ whenReady }: DepartureParts, name: string): Promise<void> {
+  await whenReady().catch(({ message, headers }: Refusal) => {
+    const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
+    throw new Refusal(503, `${done}. The user's kernels and processes may still run: ${message}`, {
+      reason: 'Run this command again when nbos hosts shows the hosts as up.',
+      headers,
+    });
+  });
+}
+
 async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean): Promise<void> {
-  const { admin, service, users, accounts, secrets, dropUser, whenReady } = parts;
+  const { admin, service, users, accounts, secrets, dropUser } = parts;
   // NAME and NAME@domain are still two users if `accounts.domain` was set after startup.
   const names = users.twins().find((pair) => pair.includes(name)) ?? [name];
   for (const each of names) {
@@ -53,7 +68,7 @@ async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean
   }
   if (keepsKernels) return;
   for (const each of names) accounts?.forget(each);
-  await whenReady();
+  await whenKernelsKnown(parts, name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));
   await Promise.all(kernels.map((kernel) => service.remove(kernel)));
   for (const each of names) await admin.endDetached(each);

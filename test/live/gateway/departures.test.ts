@@ -42,7 +42,7 @@ test.before.each(async () => {
   data = mkdtempSync(join(tmpdir(), 'nbos-people-'));
   mkdirSync(join(data, 'gateway'));
   secrets = await secretsIn(data);
-  http = await served({ secrets });
+  http = await served({ secrets, limits: { readyWaitMs: 1 } });
 });
 test.after.each(async () => {
   await http.stop();
@@ -80,6 +80,22 @@ test('a removal ends everything, and nobody gets the name with its files', async
   await token('release', 'ann');
   assert.equal(http.admin.retained, []);
   assert.is((await logIn(HEIR)).user.id, 'ann');
+});
+
+test('a removal without hosts says what is done and what remains, and can be repeated', async () => {
+  const own = await settledAnn();
+  const { admin, service } = http;
+  const ended: string[] = [];
+  service.remove = async (id) => void ended.push(id);
+  admin.state.ready = false;
+  for (const _ of [1, 2])
+    await refuses(['token', 'remove', 'ann'], env(), /no access any more.*may still run.*again/s);
+  assert.equal([http.users.withToken(own), secrets.list('ann'), ended], [undefined, [], []]);
+  admin.state.ready = true;
+  admin.kernelsOf = () => (ended.includes('k1') ? [] : ['k1']);
+  await token('remove', 'ann');
+  await refuses(['token', 'remove', 'ann'], env(), /^user-unknown/);
+  assert.equal(ended, ['k1']);
 });
 
 test('the same person comes back with her files, but without old tokens', async () => {
