@@ -5,7 +5,10 @@ import type { Agent } from '../../../live/agent/agent-options.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import { accountPlace } from '../../../live/agent/grants/account-place.ts';
-import { KernelFactory, ProcessFactory } from '../../../live/agent/kernel/processes.ts';
+import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
+import { prepareLaunch } from '../../../live/agent/kernel/launch.ts';
+import { localPlace } from '../../../live/agent/kernel/local-place.ts';
+import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { findPython } from '../../../live/agent/kernel/python.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
@@ -113,6 +116,9 @@ export async function processesOf(
     limits: cluster.limits,
     log,
   };
-  if (process.getuid?.() !== 0) return new ProcessFactory(host);
-  return new KernelFactory({ ...host, place: accountPlace(host, folder) });
+  const isRoot = process.getuid?.() === 0;
+  if (!isRoot) prepareLaunch(host);
+  const unchecked = isRoot ? accountPlace(host, folder) : localPlace(host);
+  const place = checkedPlace(unchecked, workspace, cluster.limits['mountCheckMs']);
+  return new KernelFactory({ ...host, place });
 }

@@ -12,10 +12,13 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { datasetMountsOf } from '../../../live/agent/container/dataset-mounts.ts';
 import { workspaceMountOf, writerOf } from '../../../live/agent/container/workspace-mount.ts';
+import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
+import { localPlace } from '../../../live/agent/kernel/local-place.ts';
 import { testWithPart } from '../../skip.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -75,6 +78,26 @@ testWithPart(test, missingRoot, 'other data sets are mounted by their real paths
   assert.is(await outcome([`${link('sets', 'steward')}/set`]), join(top, 'steward/set'));
 });
 
+/** The working directory of a user's plain process, or why it is not launched. */
+function launched(userId: string, cwd: string, ms: number): Promise<string> {
+  const plain = localPlace({ outer: {}, workspace, userSite: '', log: pino({ level: 'silent' }) });
+  const kernel = {
+    userId,
+    folders: [userId],
+    cwd,
+    argv: ['sh'],
+    language: 'sh',
+    hashSeed: 0,
+    env: {},
+  };
+  return checkedPlace(plain, workspace, ms)
+    .launch(kernel)
+    .then(
+      (launch) => launch.cwd,
+      (error: Error) => error.message,
+    );
+}
+
 testWithPart(test, missingRoot, 'a silent path fails its users, and is asked once', async () => {
   // Stands in for a file server: `stat` of its paths blocks until the test writes to the pipe.
   const [bin, pipe, calls] = [folder('bin'), join(top, 'pipe'), join(top, 'calls')];
@@ -100,10 +123,13 @@ testWithPart(test, missingRoot, 'a silent path fails its users, and is asked onc
     await eventually(() => readFileSync(calls, 'utf8') !== '');
     assert.is(readFileSync(calls, 'utf8'), '\n');
     assert.match(await outcome([silent], 100), `${silent} did not answer`);
+    assert.match(await launched('silent', '', 100), `${silent}/. did not answer`);
+    assert.match(await launched('ann', silent, 100), 'did not answer');
+    assert.is(await launched('ann', other, MS), other);
   } finally {
     process.env['PATH'] = PATH;
     // Opened for reading too, so that this never blocks.
-    writeFileSync(pipe, '\n\n', { flag: 'r+' });
+    writeFileSync(pipe, '\n\n\n', { flag: 'r+' });
   }
   let said = '';
   await eventually(() => {
