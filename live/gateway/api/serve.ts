@@ -6,6 +6,7 @@ import { getRequestListener } from '@hono/node-server';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
 import { bracketed } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
 import { UserFiles } from '../contents/user-files.ts';
@@ -110,14 +111,15 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const channels = new Channels({ ...shared, publicUrl });
   const streams = new Streams(() => admin.parts, limits);
   const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
+  const dropUser = (user: string, why?: string): void => {
+    channels.connections.dropUser(user, why);
+    streams.drop(user);
+  };
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
     files,
     signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),
-    dropUser: (user) => {
-      channels.connections.dropUser(user);
-      streams.drop(user);
-    },
+    dropUser,
   });
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
   const server = newServer(options, limits, (request, response) => {
@@ -137,10 +139,19 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     await channels.close(0);
     throw error;
   }
-  const trashTimer = setInterval(() => {
+  const trashTimer = repeated(limits.trashCheckMs, log, () => {
     const all = new Map(users.list().map(({ name, admin }) => [name, { id: name, admin }]));
-    void files.expireTrash([...all.values()], limits.folderEntries);
-  }, limits.trashCheckMs).unref();
+    return files.expireTrash([...all.values()], limits.folderEntries);
+  });
+  const accountTimer =
+    accounts &&
+    repeated(limits.accountCheckMs, log, async () => {
+      for (const user of new Set([...channels.connections.users(), ...streams.users()]))
+        await accounts.refuseDisabled(user).catch((error: Error) => {
+          log.warn({ user }, `connections are closed: ${error.message}`);
+          dropUser(user, 'the Unix account has expired or may not log in');
+        });
+    });
   const { port } = server.address() as AddressInfo;
   const direct = `${options.tls === undefined ? 'http' : 'https'}://${bracketed(host)}:${port}${basePath}`;
   return {
@@ -152,10 +163,21 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     },
     close: (graceful) => {
       clearInterval(trashTimer);
+      clearInterval(accountTimer);
       streams.drop();
       return close(server, channels, graceful ? limits.closeMs : 0);
     },
   };
+}
+
+/** Starts `check` every `ms`, unless its last run is still going. */
+function repeated(ms: number, log: Logger, check: () => Promise<void>): NodeJS.Timeout {
+  let running: Promise<void> | undefined;
+  return setInterval(() => {
+    if (running !== undefined) return;
+    running = check().finally(() => (running = undefined));
+    inBackground(log, 'a periodic check failed', running);
+  }, ms).unref();
 }
 
 /**

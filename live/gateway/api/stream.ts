@@ -46,6 +46,11 @@ export class Streams {
     ];
   }
 
+  /** The user of each open stream. */
+  users(): string[] {
+    return [...this.#open.values()];
+  }
+
   /** Closes one user's streams. Without a user, closes all streams and refuses new ones. */
   drop(user?: string): void {
     this.#isClosed ||= user === undefined;

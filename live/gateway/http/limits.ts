@@ -6,7 +6,7 @@ const TOKEN_LIFE = { type: 'integer', max: 36_500 } as const;
 const HTTP = {
   bodyBytes: [MIB, 'largest request body, except files'],
   contentsBytes: [64 * MIB, 'largest file that clients can open or save'],
-  folderEntries: [20_000, 'most entries of a directory that can be listed, copied or deleted'],
+  folderEntries: [20_000, 'most entries of a directory that can be listed or copied'],
   copyBytes: [500 * MIB, 'largest directory that clients can copy'],
   trashCheckMs: [21_600_000, "interval at which users' trash is searched for expired directories"],
   uploads: [10_000, 'most unfinished uploads in chunks; the oldest is given up'],
@@ -15,6 +15,7 @@ const HTTP = {
   accountIdleMs: [60_000, 'idle time after which the file process of an account ends'],
   accountAnswerMs: [300_000, 'timeout of a file operation with the rights of an account'],
   accountCacheMs: [30_000, "cache time of the system directory's answer about an account", OR_ZERO],
+  accountCheckMs: [10_000, 'interval at which connections of disabled accounts are closed'],
   secretsPerUser: [50, 'most secrets of a user', OR_ZERO],
   secretBytes: [16_384, 'largest secret', { max: 100_000 }],
   filesAtOnce: [4, 'concurrent file reads and saves per user'],

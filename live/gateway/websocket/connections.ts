@@ -49,10 +49,15 @@ export class Connections {
     if (this.#bySession.get(key) === connection) this.#bySession.delete(key);
   }
 
+  /** The user of each open connection. */
+  users(): string[] {
+    return [...this.#open].map(({ user }) => user.id);
+  }
+
   /** Ends the connections of a user who has lost access. */
-  dropUser(user: string): void {
+  dropUser(user: string, why = 'the token is no longer valid'): void {
     for (const connection of this.#open)
-      if (connection.user.id === user) connection.drop('user', 'the token is no longer valid');
+      if (connection.user.id === user) connection.drop('user', why);
   }
 
   /** Closes with 1012 (service restart), so that clients reconnect. */

@@ -2,7 +2,9 @@ import { createConnection } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
+import { Accounts } from '../../../live/gateway/grants/accounts.ts';
 import { pathSecret } from '../../../live/gateway/users.ts';
+import { ACCOUNTS } from '../../../live/grants/settings.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../../../live/jupyter/websocket-v1.ts';
@@ -367,6 +369,33 @@ test('what is no HTTP gets 400, and nobody else notices', async () => {
   assert.match(await answerTo(upgrade('//')), /^HTTP\/1\.1 40[04] /);
   assert.is((await http.ask('/api')).status, 200);
   assert.match(await http.registry.metrics(), /nbos_http_refused_total\{why="garbage"\} 2/);
+});
+
+test('the connections of an account that expires are closed, and no others', async () => {
+  const ann = { name: 'ann', uid: 2000, gid: 2000, groups: [], home: '', expiresAt: Infinity };
+  const accounts = new Accounts({
+    settings: () => ACCOUNTS.parse({}),
+    directory: { user: async () => ann, gidOf: async () => undefined },
+    workspace: '/',
+    own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },
+    file: { read: () => undefined, write: () => undefined },
+  });
+  const on = await served({ accounts, limits: { accountCheckMs: 10, streamBeatMs: 10 } });
+  try {
+    const added = await on.ask('/nbos/tokens', { method: 'POST', json: { name: 'ann' } });
+    const headers = { authorization: `token ${(await added.json()).token}` };
+    const { id } = await (await on.ask('/api/kernels', { method: 'POST', headers })).json();
+    const hers = await opened(connect(id, { on, headers }));
+    const admins = await opened(connect(id, { on }));
+    const stream = await on.ask('/nbos/stream', { headers });
+    assert.is(stream.status, 200);
+    ann.expiresAt = 1;
+    await Promise.all([closed(hers), stream.text()]);
+    assert.match(on.log.join(), 'the account ann of ann expired');
+    assert.is(admins.readyState, WebSocket.OPEN);
+  } finally {
+    await on.stop();
+  }
 });
 
 test.run();
