@@ -198,6 +198,10 @@ export interface UserUsage {
 /** A setting or option of a running gateway. */
 export interface EffectiveSetting {
   name: string;
+  /** its full name in the site file, such as `gateway.tlsCert`; left out if it is only a flag */
+  siteName?: string | undefined;
+  /** the gateway's flag for it, if it has one of its own */
+  flag?: string;
   /** URLs are shown without credentials */
   value: unknown;
   /** `remembered`: from an earlier start. `default` includes what the policy chooses. */

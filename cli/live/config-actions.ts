@@ -5,13 +5,14 @@ import { connect } from './inspect/inspect-actions.ts';
 /** `nbos config --effective`: what the running gateway uses, and where each value came from. */
 export async function showEffective(given: Arguments): Promise<void> {
   const report = await connect().settings();
-  const rows = report.settings.map(({ name, from, value }) => [
-    name,
+  const rows = report.settings.map(({ name, siteName, flag, from, value }) => [
+    siteName ?? (flag === undefined ? name : ''),
+    flag ?? '',
     from,
     typeof value === 'string' && value !== '' ? value : JSON.stringify(value),
   ]);
   const lines = [
-    textTable(['setting', 'from', 'value'], rows),
+    textTable(['setting', 'flag', 'from', 'value'], rows),
     'Options that are not listed have the values of nbos config --defaults.',
     ...report.warnings.map((warning) => `warning: ${warning}`),
   ];

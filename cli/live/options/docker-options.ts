@@ -3,10 +3,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import {
-  type DockerSettings,
-  STANDARD_DOCKER,
-} from '../../../live/agent/container/docker-settings.ts';
+import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
 import { takePrecedence } from '../../../live/agent/container/precedence.ts';
 import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
@@ -15,6 +12,7 @@ import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { DOCKER, type Name, type Settings } from '../site/settings.ts';
+import { mergedSection } from '../site/stored.ts';
 import { workspaceFolder } from './workspace-folder.ts';
 
 export const DOCKER_SHAPE = z.object({
@@ -53,27 +51,15 @@ export function describedDocker(
       'Add --docker.',
     );
   }
-  const known = before ?? STANDARD_DOCKER;
-  return {
-    engine: fitting('docker', engine ?? known.engine, ENGINE, 'unix:///PATH or tcp://HOST:PORT'),
-    image: given.image ?? known.image,
-    network: given.network ?? known.network,
-    user: fitting('container-user', given['container-user'] ?? known.user, USER, 'UID:GID'),
-    cpus: given.cpus ?? known.cpus,
-    memoryMb: given['memory-mb'] ?? known.memoryMb,
-    pids: given.pids ?? known.pids,
-    shmMb: given['shm-mb'] ?? known.shmMb,
-    mount: fitting(
-      'workspace-mount',
-      given['workspace-mount'] ?? known.mount,
-      MOUNT,
-      'nfs:HOST:/PATH or volume:NAME',
-    ),
-  };
+  const docker = mergedSection('docker', given, before);
+  check('docker', docker.engine, ENGINE, 'unix:///PATH or tcp://HOST:PORT');
+  check('container-user', docker.user, USER, 'UID:GID');
+  check('workspace-mount', docker.mount, MOUNT, 'nfs:HOST:/PATH or volume:NAME');
+  return docker;
 }
 
-function fitting(option: string, text: string, shape: RegExp, expected: string): string {
-  if (text === '' || shape.test(text)) return text;
+function check(option: string, text: string, shape: RegExp, expected: string): void {
+  if (text === '' || shape.test(text)) return;
   throw new NbosError('usage', `--${option}: expected ${expected}, found "${text}"`);
 }
 

@@ -14,8 +14,9 @@ import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/add
 import { freePort } from '../../../live/wire/free-port.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import { type ClusterFile, readCluster } from '../serve/cluster-file.ts';
-import { GATEWAY, type Settings } from '../site/settings.ts';
+import type { Settings } from '../site/settings.ts';
 import { ALL_OPTIONS, readSite } from '../site/site-file.ts';
+import { mergedSection } from '../site/stored.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
@@ -49,37 +50,31 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   const link = await describedLink(given, before);
   const { joins } = link;
   const hosts = joins === undefined ? await describedHosts(given, before) : (before?.hosts ?? []);
-  const policy = policyPath(given.policy ?? before?.policy ?? GATEWAY.policy.default!);
-  const python = given.python ?? before?.python ?? '';
   const docker = describedDocker(given, before?.docker);
   const most = Math.max(joins?.most ?? 1, hosts.length);
   const elastic = describedElastic(given, before?.elastic, most);
   const second = describedSecond(given, before?.second, joins !== undefined);
-  const workspace = given.workspace ?? before?.workspace ?? process.cwd();
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);
+  const checked: Settings = {
+    ...given,
+    host: given.host && unbracketed(given.host),
+    policy: given.policy && policyPath(given.policy),
+    store: describedStore(given.store),
+    traces: describedTraces(given),
+    'kernel-env': describedKernelEnv(given),
+  };
+  const top = mergedSection('', checked, before);
   return {
+    ...top,
     v: 1,
-    http: {
-      host: unbracketed(given.host ?? before?.http.host ?? GATEWAY.host.default!),
-      port: given.port ?? before?.http.port ?? 0,
-    },
+    workspace: resolve(top.workspace),
+    http: mergedSection('http', checked, before?.http),
     ...link,
     hosts,
-    policy,
     config: { ...before?.config, ...options.config },
     limits: consistentLimits({ ...before?.limits, ...options.limits }),
-    python,
-    kernelEnv: describedKernelEnv(given) ?? before?.kernelEnv ?? [],
-    kernelSpec: given['kernel-spec'] ?? before?.kernelSpec ?? '',
-    workspace: resolve(workspace),
-    store: describedStore(given.store) ?? before?.store ?? '',
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
-    enableFaults: given['enable-faults'] ?? before?.enableFaults ?? false,
-    moveEveryCell: given['move-every-cell'] ?? before?.moveEveryCell ?? false,
-    sharedWorkspace: given['shared-workspace'] ?? before?.sharedWorkspace ?? false,
-    traces: describedTraces(given) ?? before?.traces ?? [],
-    trustUsers: given['trust-users'] ?? before?.trustUsers ?? false,
     ...(docker === undefined ? {} : { docker }),
     ...(Object.values(grants).some(Boolean) ? { grants } : {}),
     ...(elastic === undefined ? {} : { elastic }),

@@ -38,7 +38,6 @@ const ACCESS = z
   })
   .partial();
 export type Access = z.infer<typeof ACCESS>;
-export const ACCESS_NAMES: readonly string[] = ACCESS.keyof().options;
 
 /** The site file of the last start. */
 const SITE_IN_USE = z.object({

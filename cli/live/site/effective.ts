@@ -3,11 +3,21 @@ import type { Config } from '../../../core/config/options.ts';
 import { TURN_OPTIONS } from '../../../core/config/turn-options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/admin-types.ts';
 import type { GivenLimits } from '../../../live/options.ts';
+import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../serve/cluster-file.ts';
 import type { GatewayStart } from './remembered.ts';
-import { type DOCKER, type Name, NONE, OF_GATEWAY, type Settings } from './settings.ts';
+import {
+  AGENT,
+  memberOf,
+  type Name,
+  NONE,
+  OF_GATEWAY,
+  type Settings,
+  siteNameOf,
+} from './settings.ts';
 import { ALL_OPTIONS, type Site } from './site-file.ts';
+import { storedSettings } from './stored.ts';
 
 /** The configuration of a running gateway. */
 export interface InForce {
@@ -51,7 +61,12 @@ const REMEMBERED =
 export function effectiveSettings(inForce: InForce): EffectiveSettings {
   const warnings: string[] = [];
   const warn = (name: string, text: string): void => void warnings.push(`${name} ${text}`);
-  const settings = [...settingRows(inForce, warn), ...optionRows(inForce, warn)];
+  const settings = [
+    ...settingRows(inForce, (name, text) => warn(siteNameOf(name) ?? name, text)),
+    ...agentRows(inForce),
+    ...grantRows(inForce),
+    ...optionRows(inForce, warn).map((row) => ({ ...row, siteName: row.name })),
+  ];
   return { settings, warnings };
 }
 
@@ -59,7 +74,12 @@ type Warn = (name: string, text: string) => void;
 
 function settingRows({ start, data, cluster, site }: InForce, warn: Warn): EffectiveSetting[] {
   const { given, overruled, isNew } = start;
-  const values: Settings = { ...storedSettings(cluster), data };
+  const values: Settings = {
+    ...storedSettings(cluster),
+    ...hostLayout(cluster),
+    ...(given.keys && { keys: given.keys }),
+    data,
+  };
   const inFile = start.site?.gateway ?? {};
   for (const name of Object.keys({ ...inFile, ...site?.gateway }) as Name[])
     if (!overruled.includes(name) && !isDeepStrictEqual(inFile[name], site?.gateway[name]))
@@ -70,59 +90,50 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
     warn('gpu-device', 'has no effect: give it to the hosts that join');
   if (site?.portable['agents'] !== undefined && cluster.joins === undefined)
     warn('agents', 'has no effect: no host can join without gateway.listen');
-  const rows = Object.entries(values).map(([name, value]): EffectiveSetting => {
+  return Object.entries(values).map(([name, value]): EffectiveSetting => {
+    // Where hosts join, the file's Python is theirs, and the gateway has none.
+    if (name === 'python' && !value && site?.hosts.python !== undefined)
+      return { name, siteName: name, value: site.hosts.python, from: 'site file' };
     const standard = OF_GATEWAY[name as keyof typeof OF_GATEWAY].default;
     const isDefault = value === standard || !value || String(value) === '';
     if (!isDefault && cluster.site?.deleted?.includes(name)) warn(name, REMEMBERED);
     const unstated = isNew || isDefault ? 'default' : 'remembered';
     const from = overruled.includes(name) ? 'flag' : name in inFile ? 'site file' : unstated;
-    return { name, value: value ? withoutCredentials(value) : (EMPTY_MEANS[name] ?? value), from };
+    const shown = value ? withoutCredentials(value) : (EMPTY_MEANS[name] ?? value);
+    return { name, siteName: siteNameOf(name), flag: `--${name}`, value: shown, from };
   });
-  // Only the names, since an environment's variables may hold secrets.
-  for (const [name, section] of Object.entries(cluster.grants ?? {}))
-    if (section !== undefined) {
-      const value = name === 'accounts' ? section : Object.keys(section);
-      rows.push({ name, value, from: site === undefined ? 'remembered' : 'site file' });
-    }
-  return rows;
 }
 
-/** Converts a system's cluster.json back into settings. */
-function storedSettings(cluster: ClusterFile): Settings {
-  const { http, joins, hosts, docker, elastic, second, access } = cluster;
-  const containers: Pick<Settings, keyof typeof DOCKER> | undefined = docker && {
-    docker: docker.engine,
-    image: docker.image,
-    network: docker.network,
-    'container-user': docker.user,
-    cpus: docker.cpus,
-    'memory-mb': docker.memoryMb,
-    pids: docker.pids,
-    'shm-mb': docker.shmMb,
-    'workspace-mount': docker.mount,
-  };
+/** The settings that cluster.json holds as a list of hosts, or as limits for hosts that join. */
+function hostLayout({ joins, hosts, linkPort }: ClusterFile): Settings {
   return {
-    ...(cluster.site && { config: cluster.site.path }),
-    workspace: cluster.workspace,
-    store: cluster.store,
-    python: cluster.python,
-    'kernel-env': cluster.kernelEnv,
-    ...containers,
-    ...http,
-    ...access,
-    policy: cluster.policy,
     hosts: joins?.most ?? hosts.length,
     'gpus-per-host': joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus)),
-    'kernel-spec': cluster.kernelSpec,
-    'shared-workspace': cluster.sharedWorkspace,
-    'trust-users': cluster.trustUsers,
-    'enable-faults': cluster.enableFaults,
-    'move-every-cell': cluster.moveEveryCell,
-    traces: cluster.traces,
-    ...(joins && { listen: `${joins.host}:${cluster.linkPort}` }),
-    ...(elastic && { 'min-hosts': elastic.minHosts, 'provision-command': elastic.command }),
-    ...(second && { voters: second.voters, 'other-gateway': second.other }),
+    ...(joins && { listen: `${bracketed(joins.host)}:${linkPort}` }),
   };
+}
+
+/** What the site file gives to a host that starts now. The host's own flags are not known. */
+function agentRows({ site, cluster }: InForce): EffectiveSetting[] {
+  if (site === undefined || cluster.joins === undefined) return [];
+  const written = (site.portable['agents'] ?? {}) as object;
+  return Object.entries(AGENT).flatMap(([key, row]): EffectiveSetting[] => {
+    const [member, value] = [memberOf(key, row), site.hosts[key as Name]];
+    if (member === false || value === undefined) return [];
+    const name = `agents.${member}`;
+    return [{ name, siteName: name, value, from: member in written ? 'site file' : 'default' }];
+  });
+}
+
+function grantRows({ site, cluster }: InForce): EffectiveSetting[] {
+  const { accounts, environments = {}, datasets = {} } = cluster.grants ?? {};
+  const values: Record<string, unknown> = accounts === undefined ? {} : { accounts };
+  // Only the names of variables, since their values may be secrets.
+  for (const [name, environment] of Object.entries(environments))
+    values[`environments.${name}`] = { ...environment, env: Object.keys(environment.env) };
+  for (const [name, dataset] of Object.entries(datasets)) values[`datasets.${name}`] = dataset;
+  const from = site === undefined ? 'remembered' : 'site file';
+  return Object.entries(values).map(([name, value]) => ({ name, siteName: name, value, from }));
 }
 
 /** Removes the user, password and query from a URL. */

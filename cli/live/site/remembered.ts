@@ -3,7 +3,6 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Arguments } from '../../arguments.ts';
 import {
-  ACCESS_NAMES,
   type Access,
   type ClusterFile,
   dataFolder,
@@ -13,7 +12,9 @@ import {
 import { settingsOf } from './flags.ts';
 import { DOCKER, NONE, OF_GATEWAY, only, type Settings, withoutContainers } from './settings.ts';
 import { gatewayData, readSite, type Site } from './site-file.ts';
+import { namesStoredIn } from './stored.ts';
 
+const ACCESS_NAMES = namesStoredIn('access');
 const ACCESS_FILES = ['tls-cert', 'tls-key', 'openid'] as const;
 
 const WHEN_DELETED: Settings = Object.fromEntries(

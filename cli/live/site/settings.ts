@@ -1,9 +1,9 @@
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
 
 /**
- * The table of all settings of a live system. Flags, the site file, its JSON Schema and the
- * reference are derived from it. A setting has the name of its flag; in the site file it is written
- * in camel case, so `tls-cert` is `tlsCert`.
+ * The table of all settings of a live system. Flags, the site file, its JSON Schema, the
+ * reference and the merge with cluster.json are derived from it. A setting has the name of its
+ * flag; in the site file it is written in camel case, so `tls-cert` is `tlsCert`.
  */
 
 /** The kinds of settings, and their types. In a site file, paths start at the file's directory. */
@@ -39,6 +39,8 @@ export interface Setting<K extends Kind = Kind> {
    * The others are remembered, because a lost line must not switch off TLS or containers.
    */
   readonly whenDeleted?: Values[K];
+  /** Where a gateway remembers it in cluster.json: MEMBER or SECTION.MEMBER. */
+  readonly stored?: string;
 }
 export type Table = Readonly<Record<string, Setting>>;
 
@@ -52,26 +54,31 @@ function setting<K extends Kind>(
 
 export const NONE = 'none';
 const FLAG_ONLY = { member: false } as const;
-const REVERTS_TO_NONE = { whenDeleted: NONE };
-const REVERTS_TO_OFF = { whenDeleted: false };
 
 /** For gateways and hosts; at the top level of the site file. */
 export const SHARED = {
-  config: setting('text', 'site file (default for a gateway: the previous one)', FLAG_ONLY),
+  config: setting('text', 'site file (default for a gateway: the previous one)', {
+    member: false,
+    stored: 'site.path',
+  }),
   set: setting('texts', 'options as key=value …', FLAG_ONLY),
   workspace: setting(
     'path',
     'directory of notebooks, the same on all machines (default: the current one)',
+    { stored: 'workspace' },
   ),
-  store: setting('store', 'state store: file:DIR, s3://, redis://, webhdfs:// or none'),
+  store: setting('store', 'state store: file:DIR, s3://, redis://, webhdfs:// or none', {
+    stored: 'store',
+  }),
   python: setting(
     'nameOrPath',
     'Python of kernels that are processes (default: the first with ipykernel)',
+    { stored: 'python' },
   ),
   'kernel-env': setting(
     'texts',
     "names of variables that kernels get from their agent's environment, or none",
-    { whenDeleted: [NONE] },
+    { whenDeleted: [NONE], stored: 'kernelEnv' },
   ),
 };
 
@@ -82,21 +89,39 @@ export const DOCKER = {
   docker: setting(
     'optionalText',
     'run kernels in containers; may name the engine (unix:///PATH, tcp://HOST:PORT), or none',
-    { member: 'engine' },
+    { member: 'engine', stored: 'docker.engine' },
   ),
   image: setting('text', 'image of kernels; nbos image build makes the usual one', {
     default: image,
+    stored: 'docker.image',
   }),
-  network: setting('text', 'Docker network of kernels', { default: NONE, whenDeleted: NONE }),
+  network: setting('text', 'Docker network of kernels', {
+    default: NONE,
+    whenDeleted: NONE,
+    stored: 'docker.network',
+  }),
   'container-user': setting(
     'text',
     "UID:GID of kernels (default: the agent's; 1000:1000 for root)",
+    { stored: 'docker.user' },
   ),
-  cpus: setting('amount', 'CPUs of a kernel (default: three quarters of its machine)'),
-  'memory-mb': setting('count', 'memory of a kernel, MB (default: half of its machine)'),
-  pids: setting('count', 'processes and threads of a kernel', { default: pids }),
-  'shm-mb': setting('count', 'shared memory of a kernel, MB', { default: shmMb }),
-  'workspace-mount': setting('text', 'nfs:HOST:/PATH or volume:NAME to mount as the workspace'),
+  cpus: setting('amount', 'CPUs of a kernel (default: three quarters of its machine)', {
+    stored: 'docker.cpus',
+  }),
+  'memory-mb': setting('count', 'memory of a kernel, MB (default: half of its machine)', {
+    stored: 'docker.memoryMb',
+  }),
+  pids: setting('count', 'processes and threads of a kernel', {
+    default: pids,
+    stored: 'docker.pids',
+  }),
+  'shm-mb': setting('count', 'shared memory of a kernel, MB', {
+    default: shmMb,
+    stored: 'docker.shmMb',
+  }),
+  'workspace-mount': setting('text', 'nfs:HOST:/PATH or volume:NAME to mount as the workspace', {
+    stored: 'docker.mount',
+  }),
 };
 
 const GPU_DEVICE =
@@ -105,36 +130,44 @@ const GPU_DEVICE =
 /** For `nbos up` and `nbos gateway`; the section `gateway`. */
 export const GATEWAY = {
   data: setting('path', 'data directory (default ~/.local/share/nbos)'),
-  host: setting('text', 'address on which users are served; :: for all', { default: '127.0.0.1' }),
+  host: setting('text', 'address on which users are served; :: for all', {
+    default: '127.0.0.1',
+    stored: 'http.host',
+  }),
   port: setting(
     'port',
     'port on which users are served (default: the previous one, else a free one)',
+    { stored: 'http.port' },
   ),
-  url: setting(
-    'url',
-    'where users and new hosts find the gateway; it may have a path',
-    REVERTS_TO_NONE,
-  ),
-  'tls-cert': setting('pathOrNone', 'PEM file of the certificate, or none; needed beyond loopback'),
-  'tls-key': setting('pathOrNone', 'PEM file of its key'),
-  'behind-proxy': setting(
-    'switch',
-    'serve beyond loopback without TLS, which a proxy provides',
-    REVERTS_TO_OFF,
-  ),
-  openid: setting(
+  url: setting('url', 'where users and new hosts find the gateway; it may have a path', {
+    whenDeleted: NONE,
+    stored: 'access.url',
+  }),
+  'tls-cert': setting(
     'pathOrNone',
-    'JSON file that names an OpenID provider for logins, or none',
-    REVERTS_TO_NONE,
+    'PEM file of the certificate, or none; needed beyond loopback',
+    { stored: 'access.tls-cert' },
   ),
-  jupyterhub: setting('url', 'URL of a JupyterHub whose tokens are accepted', REVERTS_TO_NONE),
-  'jupyterhub-admins': setting(
-    'switch',
-    "the hub's administrators are administrators here too",
-    REVERTS_TO_OFF,
-  ),
+  'tls-key': setting('pathOrNone', 'PEM file of its key', { stored: 'access.tls-key' }),
+  'behind-proxy': setting('switch', 'serve beyond loopback without TLS, which a proxy provides', {
+    whenDeleted: false,
+    stored: 'access.behind-proxy',
+  }),
+  openid: setting('pathOrNone', 'JSON file that names an OpenID provider for logins, or none', {
+    whenDeleted: NONE,
+    stored: 'access.openid',
+  }),
+  jupyterhub: setting('url', 'URL of a JupyterHub whose tokens are accepted', {
+    whenDeleted: NONE,
+    stored: 'access.jupyterhub',
+  }),
+  'jupyterhub-admins': setting('switch', "the hub's administrators are administrators here too", {
+    whenDeleted: false,
+    stored: 'access.jupyterhub-admins',
+  }),
   policy: setting('nameOrPath', 'name of a policy, or path of a .ts or .js file', {
     default: 'notebookos',
+    stored: 'policy',
   }),
   replicas: setting(
     'positive',
@@ -145,30 +178,35 @@ export const GATEWAY = {
     'positive',
     'number of hosts (default 4); with --listen, the most that may join (16)',
   ),
-  'min-hosts': setting('count', 'fewest hosts in use, with autoscaling (default: all)'),
+  'min-hosts': setting('count', 'fewest hosts in use, with autoscaling (default: all)', {
+    stored: 'elastic.minHosts',
+  }),
   'gpus-per-host': setting(
     'count',
     'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
   ),
   'gpu-device': setting('texts', GPU_DEVICE, FLAG_ONLY),
-  'kernel-spec': setting('text', 'kernelspec for clients that name none'),
+  'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
   'shared-workspace': setting(
     'switch',
     'give every user all of the workspace, not only NAME/ and shared/',
-    REVERTS_TO_OFF,
+    { whenDeleted: false, stored: 'sharedWorkspace' },
   ),
-  'trust-users': setting(
-    'switch',
-    'allow several users although kernels are plain processes',
-    REVERTS_TO_OFF,
-  ),
-  'enable-faults': setting('switch', 'allow nbos fault', REVERTS_TO_OFF),
-  'move-every-cell': setting(
-    'switch',
-    'run each cell on another host than the last, if possible',
-    FLAG_ONLY,
-  ),
-  traces: setting('paths', 'directories whose traces administrators may play as workloads'),
+  'trust-users': setting('switch', 'allow several users although kernels are plain processes', {
+    whenDeleted: false,
+    stored: 'trustUsers',
+  }),
+  'enable-faults': setting('switch', 'allow nbos fault', {
+    whenDeleted: false,
+    stored: 'enableFaults',
+  }),
+  'move-every-cell': setting('switch', 'run each cell on another host than the last, if possible', {
+    member: false,
+    stored: 'moveEveryCell',
+  }),
+  traces: setting('paths', 'directories whose traces administrators may play as workloads', {
+    stored: 'traces',
+  }),
 };
 
 /** For `nbos gateway`, whose hosts may be other machines; also in the section `gateway`. */
@@ -178,9 +216,14 @@ export const CLUSTER = {
   'provision-command': setting(
     'pathOrNone',
     'program that is run as PATH up HOST and PATH down HOST, or none',
+    { stored: 'elastic.command' },
   ),
-  voters: setting('commaList', '3 or 5 hosts that decide which of two gateways serves, or none'),
-  'other-gateway': setting('url', 'URL of the second gateway, which a standby tells its clients'),
+  voters: setting('commaList', '3 or 5 hosts that decide which of two gateways serves, or none', {
+    stored: 'second.voters',
+  }),
+  'other-gateway': setting('url', 'URL of the second gateway, which a standby tells its clients', {
+    stored: 'second.other',
+  }),
 };
 
 /** For `nbos agent`; the section `agents`. */
@@ -221,6 +264,14 @@ export type Settings = { readonly [N in Name]?: Values[All[N]['kind']] | undefin
 /** The name of a setting in its section of the site file; false if it is only a flag. */
 export function memberOf(name: string, { member }: Setting): string | false {
   return member ?? name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+}
+
+/** A gateway setting's full name in the site file, such as `gateway.tlsCert`, if it has one. */
+export function siteNameOf(name: string): string | undefined {
+  const row = (OF_GATEWAY as Table)[name];
+  const member = row && memberOf(name, row);
+  if (!member) return undefined;
+  return name in SHARED ? member : `${name in DOCKER ? 'docker' : 'gateway'}.${member}`;
 }
 
 /** The settings whose names pass a test. */

@@ -8,7 +8,9 @@ import { writeCluster } from '../../../cli/live/serve/cluster-file.ts';
 import { effectiveSettings } from '../../../cli/live/site/effective.ts';
 import { commandLineOf } from '../../../cli/live/site/flags.ts';
 import { gatewayStart } from '../../../cli/live/site/remembered.ts';
+import { OF_GATEWAY, type Settings } from '../../../cli/live/site/settings.ts';
 import { hostSettings, readSite } from '../../../cli/live/site/site-file.ts';
+import { storedSettings } from '../../../cli/live/site/stored.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { testWithPart } from '../../skip.ts';
 import { refuses, works } from '../commands/run-here.ts';
@@ -153,6 +155,56 @@ test('the values in force say where they came from, and show no secret', async (
   assert.equal(report.warnings, []);
 });
 
+test("the values in force have the file's names, and include hosts and data sets", async () => {
+  write({
+    python: '/opt/python',
+    docker: { shmMb: 9 },
+    gateway: { listen: '[::1]:7400', trustUsers: true },
+    agents: { gpusPerHost: 3 },
+    datasets: { images: { path: '/sets/images' } },
+  });
+  const { settings } = (await inForce({ config }))();
+  const expected = {
+    python: ['/opt/python', 'site file'],
+    'docker.shmMb': [9, 'site file'],
+    'gateway.listen': ['[::1]:7400', 'site file'],
+    'gateway.trustUsers': [true, 'site file'],
+    'agents.gpusPerHost': [3, 'site file'],
+    'agents.join': [['[::1]:7400'], 'default'],
+    'datasets.images': [{ path: '/sets/images', writable: false }, 'site file'],
+  };
+  for (const [name, shown] of Object.entries(expected)) {
+    const row = settings.find(({ siteName }) => siteName === name);
+    assert.equal([row?.value, row?.from], shown, name);
+  }
+});
+
+test('every setting with a place in cluster.json is remembered there', async () => {
+  write({ gateway: {} });
+  const special: Settings = {
+    config,
+    store: 'none',
+    docker: 'unix:///engine',
+    'container-user': '5:5',
+    'workspace-mount': 'volume:work',
+    'kernel-env': ['NAME'],
+    traces: [folder],
+    voters: ['a', 'b', 'c'],
+  };
+  const byKind: Record<string, unknown> = {
+    switch: true,
+    count: 2,
+    amount: 3,
+    port: 4,
+    url: 'https://example.org',
+  };
+  const stored = Object.entries(OF_GATEWAY).filter(([, row]) => row.stored !== undefined);
+  const usual = stored.map(([name, { kind }]) => [name, byKind[kind] ?? at(name)]);
+  const values = { ...Object.fromEntries(usual), ...special };
+  await started({ ...values, voters: 'a,b,c', listen: '127.0.0.1:7400' });
+  assert.equal(storedSettings(await started()), values);
+});
+
 test('containers with default settings do not look switched off', async () => {
   write({ docker: true });
   const { shown } = (await inForce({ config }))();
@@ -168,7 +220,7 @@ test('settings without effect, and deleted ones that are remembered, give warnin
     'userWeights has no effect without the policy fair',
   ]);
   write({ gateway: {}, userWeights: {} });
-  const remembered = ['kernel-spec', 'gpusPerUser'].map(
+  const remembered = ['gateway.kernelSpec', 'gpusPerUser'].map(
     (name) => `${name} is not in the site file`,
   );
   for (const _ of [1, 2]) assert.equal((await inForce())().warnings, remembered);
@@ -184,7 +236,7 @@ test('a changed file says what waits for a restart', async () => {
   assert.equal([shown.get('hosts')![0], shown.get('gpusPerUser')![0]], [3, 4]);
   assert.equal(
     warnings,
-    ['hosts', 'queueLimit'].map((name) => `${name} has changed in the site file`),
+    ['gateway.hosts', 'queueLimit'].map((name) => `${name} has changed in the site file`),
   );
 });
 
