@@ -43,7 +43,9 @@ export class Forgotten {
       if (stored.wasAwake)
         kernel.notice =
           'NotebookOS: the gateway and its hosts ended while this kernel was awake. Its variables ' +
-          'are as they were last saved; changes of the last cells may be missing.\n';
+          (stored.meta.language === 'python'
+            ? 'are as they were last saved; changes of the last cells may be missing.\n'
+            : 'are lost, because only those of Python are saved: run its cells again.\n');
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;

@@ -8,6 +8,7 @@ import { missing, resetApplied, returned } from './agents.ts';
 import { dismissSurplus } from './changes.ts';
 import type { Of } from './events.ts';
 import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
+import { isBoundToProcess } from './status.ts';
 import { type Turn, tellCore } from './turn.ts';
 import { pinEventOf, takeStateReport } from './verification.ts';
 
@@ -53,7 +54,7 @@ export function beginAdoption(turn: Turn, reports: Reports): void {
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
     tellCore(turn, { kind: 'session-adopted', ...about });
   }
-  if (kernel.pinned.length > 0) tellCore(turn, pinEventOf(kernel));
+  if (kernel.pinned.length > 0 || isBoundToProcess(kernel)) tellCore(turn, pinEventOf(kernel));
   const own = [...reports.values()].find(({ member }) => member === kernel.executor);
   if (own?.verification !== undefined) takeStateReport(turn, own);
 }

@@ -7,7 +7,7 @@ import type { Of, ReplicaNotice } from './events.ts';
 import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
 import { restarted } from './restart.ts';
 import { found } from './starts.ts';
-import { isOnItsWay } from './status.ts';
+import { isBoundToProcess, isOnItsWay } from './status.ts';
 import { type Turn, tellCore } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
@@ -32,7 +32,7 @@ export function noticed(turn: Turn, notice: ReplicaNotice): void {
       break;
     case 'process-died':
       died(turn, replica);
-      if (kernel.meta.language !== 'python' && !kernel.visits) stateDied(turn, notice.exit);
+      if (isBoundToProcess(kernel)) stateDied(turn, notice.exit);
       break;
     case 'lost-quorum':
       kernel.stall = { index: kernel.appliedIndex, hasLeader: false };

@@ -2,6 +2,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Change, Member } from '../kernels/life.ts';
 import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
+import { newProcessNotice } from './status.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
 import { askToVerify } from './verification.ts';
 
@@ -152,6 +153,7 @@ export function reportJoined(turn: Turn): void {
       dismiss(turn, replica);
       continue;
     }
+    turn.kernel.notice = newProcessNotice(turn.kernel, replica.host) || turn.kernel.notice;
     const migrationMs = turn.coreMs - catchUp.at;
     tellCore(turn, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     dismissSurplus(turn);

@@ -3,7 +3,9 @@ import type { KernelReport } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { restarted } from './restart.ts';
+import { isBoundToProcess } from './status.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
+import { pinEventOf } from './verification.ts';
 
 /** State transitions of one replica, shared by all event handlers. */
 
@@ -47,6 +49,7 @@ export function announce(turn: Turn, replica: Member): void {
 export function use(turn: Turn, replica: Member): void {
   const { kernel, effects } = turn;
   const { life } = kernel;
+  if (isBoundToProcess(kernel)) tellCore(turn, pinEventOf(kernel));
   effects.push({ kind: 'use', replica });
   const run = life.runs.get(replica.container);
   if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)

@@ -5,7 +5,7 @@ import type { Member, Restore, Start } from '../kernels/life.ts';
 import { isCounted } from '../kernels/request.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
-
+import { newProcessNotice } from './status.ts';
 import { ask, type Turn } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
@@ -113,7 +113,9 @@ function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void
   life.log = { is: 'on-hosts' };
   replica.joined = true;
   replica.position = { ...report };
-  if (!life.beginsEmpty) kernel.notice = lossNotice(kernel, answer) || kernel.notice;
+  if (!life.beginsEmpty)
+    kernel.notice =
+      newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
   const { unreplicated, stateBytes } = kernel;
   takeStateReport(turn, { unreplicated, stateBytes, pinned: [] });

@@ -9,6 +9,20 @@ export function cannotSleep(kernel: LiveKernel): boolean {
   return restoring || minority !== undefined;
 }
 
+/** Whether the kernel's process has the only copy of its variables, since it is not Python. */
+export function isBoundToProcess({ meta, visits }: LiveKernel): boolean {
+  return meta.language !== 'python' && !visits;
+}
+
+/** Tells the user of such a kernel that a new process has no variables; '' if nothing was lost. */
+export function newProcessNotice(kernel: LiveKernel, host: string): string {
+  if (!isBoundToProcess(kernel) || kernel.executed === 0 || kernel.count === 0) return '';
+  return (
+    `NotebookOS: this kernel had to leave its host, and has a new process on ${host}. Its ` +
+    'variables are lost, because only those of Python are saved: run its cells again.\n'
+  );
+}
+
 /** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
 export function whyAwake(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';

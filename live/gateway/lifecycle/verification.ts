@@ -3,6 +3,7 @@ import type { Occurrence } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { Of } from './events.ts';
+import { isBoundToProcess } from './status.ts';
 import { ask, type Turn, tellCore } from './turn.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
@@ -18,9 +19,10 @@ export function takeStateReport(turn: Turn, report: StateReport): void {
 }
 
 export function pinEventOf(kernel: LiveKernel): Occurrence {
-  const { session, pinned, verification, hasUntested } = kernel;
+  const { session, verification, hasUntested } = kernel;
+  const pinned = kernel.pinned.length > 0 || isBoundToProcess(kernel);
   const stays = verification === 'failed' ? 'required' : hasUntested ? 'preferred' : undefined;
-  return { kind: 'session-pinned', session, pinned: pinned.length > 0, ...(stays && { stays }) };
+  return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }
 
 /** Asks the executor to verify now. `joining` is the replica whose move waits for the answer. */

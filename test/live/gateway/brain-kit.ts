@@ -24,6 +24,7 @@ const SPECS = {
       spec: { argv: ['python3', '{connection_file}'], env: {}, language: 'python', metadata: {} },
       folder: '',
     },
+    bash: { name: 'bash', spec: { argv: ['bash'], language: 'bash' }, folder: '' },
   },
 };
 const WORKSPACE = { folder: '/', reached: '/', isShared: false, isContained: false, hidden: [] };
@@ -132,9 +133,13 @@ export function stopKit({ agents, brain }: Kit): void {
   agents.close();
 }
 
-export async function create({ brain }: Kit, env: Record<string, string> = {}): Promise<string> {
+export async function create(
+  { brain }: Kit,
+  env: Record<string, string> = {},
+  spec = 'python3',
+): Promise<string> {
   const session = { path: 'a.ipynb', name: 'a', type: 'notebook', id: 's' };
-  const model = await brain.kernels.create({ spec: 'python3', user: USER, env, ...session });
+  const model = await brain.kernels.create({ spec, user: USER, env, ...session });
   return model.id;
 }
 

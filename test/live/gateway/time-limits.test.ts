@@ -98,4 +98,36 @@ test('the next gateway knows an awake kernel, and adopts it if its host lives', 
   await runs();
 });
 
+const ENDINGS: Record<string, () => Promise<void>> = {
+  'its host is replaced': async () => {
+    minutesLeft(29);
+    kit.agents.hello('h2');
+    await until(() => kit.brain.hosts.isUp('h2'), 'the successor is up');
+    minutesLeft(27);
+    await until(() => !kit.brain.hosts.isUp('h1'), 'the old host is released');
+  },
+  'its host ends without a successor': async () => {
+    minutesLeft(1);
+    kit.agents.kill('h1');
+    await until(() => !kit.brain.hosts.isUp('h1'), 'the host is lost');
+    kit.agents.hello('h2');
+  },
+};
+
+for (const [when, end] of Object.entries(ENDINGS))
+  test(`a kernel of another language is pinned, and tells of its loss when ${when}`, async () => {
+    const bash = await create(kit, {}, 'bash');
+    const other = new Client('b').attach(kit.brain, bash);
+    const printed = async (): Promise<string> => {
+      const cell = other.run('print 1');
+      assert.is((await other.reply(cell))['status'], 'ok');
+      return other.text(cell);
+    };
+    assert.not.match(await printed(), 'lost');
+    assert.ok(kit.brain.loop.core.state.sessions[kit.brain.table.get(bash)!.session]!.pinned);
+    await end();
+    assert.match(await printed(), 'new process on h2. Its variables are lost');
+    assert.not.match(await printed(), 'lost');
+  });
+
 test.run();
