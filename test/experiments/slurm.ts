@@ -136,8 +136,8 @@ export class OneNodeSlurm {
 
   /** Ends all jobs, then the daemons, in the reverse order of their start. */
   async stop(): Promise<void> {
-    this.tryCall('scancel', ['--user=root', '--signal=KILL', '--full']);
-    this.tryCall('scancel', ['--user=root']);
+    this.tryCall('scancel', ['--partition=all', '--signal=KILL', '--full']);
+    this.tryCall('scancel', ['--partition=all']);
     for (let tries = 0; tries < 50; tries++) {
       if (this.tryCall('squeue', ['--noheader'])?.trim() === '') break;
       await sleep(200);
