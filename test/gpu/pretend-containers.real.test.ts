@@ -9,7 +9,12 @@ testWithPart(
   test,
   missingMachine || missingEngines || missingDevices,
   'the tests of real cards pass in containers with enforced leases',
-  () => passOnPretendMachine(['gpu/parking', 'gpu/rebuilding'], {}, { NBOS_TEST_CONTAINERS: '1' }),
+  () =>
+    passOnPretendMachine(
+      ['gpu/parking', 'gpu/processes', 'gpu/rebuilding'],
+      {},
+      { NBOS_TEST_CONTAINERS: '1' },
+    ),
 );
 
 test.run();

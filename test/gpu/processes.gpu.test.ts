@@ -2,7 +2,7 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../live/e2e/notebook-client.ts';
-import { CELL_MS, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
+import { CELL_MS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 
 /** These use the driver directly, so that a new process need not import PyTorch. */
 const test = suite('the processes of a kernel');
@@ -10,7 +10,8 @@ let host: OneHost;
 let notebook: Notebook;
 
 const LIBRARY = `%%writefile gpu.py
-from ctypes import CDLL, byref, c_size_t, c_uint64, c_void_p
+import os, time
+from ctypes import CDLL, PyDLL, byref, c_size_t, c_uint64, c_void_p
 cuda = CDLL('libcuda.so.1')
 
 def allocate(mb, call='cuMemAlloc_v2'):
@@ -18,7 +19,33 @@ def allocate(mb, call='cuMemAlloc_v2'):
     assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(byref(context), 0) == 0
     cuda.cuCtxSetCurrent(context)
     assert getattr(cuda, call)(byref(c_uint64()), c_size_t(mb << 20), 1) == 0
+
+def wait_for(name):
+    while not os.path.exists(name): time.sleep(0.02)
+
+def train(name, call='cuMemAlloc_v2'):
+    allocate(1, call)
+    with open(name + '.began', 'w') as file: file.write(str(os.getpid()))
+    wait_for(name + '.go')
+    open(name + '.calls', 'w').close()
+    # This call keeps the GIL while it blocks.
+    assert PyDLL('libcuda.so.1').cuCtxSynchronize() == 0
+    open(name + '.done', 'w').close()
 `;
+/** Starts a job that is no child of the kernel, and waits until it has memory on the GPU. */
+const job = (name: string, call = 'cuMemAlloc_v2'): string => `import os, sys
+os.system(f'''setsid {sys.executable} -c "import gpu; gpu.train('${name}', '${call}')" &''')
+gpu.wait_for('${name}.began')`;
+const finish = (name: string): string =>
+  `open('${name}.go', 'w').close(); gpu.wait_for('${name}.done')`;
+
+async function evictAll(): Promise<void> {
+  const usedMb = await host.evict();
+  if (IS_PRETEND) assert.is(usedMb, 0);
+}
+
+const untilStatusHas = (text: string): Promise<unknown> =>
+  host.system.until(text, async () => JSON.stringify(await host.system.status()).includes(text));
 const FORK = `import multiprocessing
 child = multiprocessing.get_context('fork').Process(target=gpu.allocate, args=[1])
 child.start(); child.join(); print('exit', child.exitcode); del child`;
@@ -39,21 +66,37 @@ test('forked trainers can use CUDA until the notebook itself has started it', as
   assert.match(await notebook.printed(`gpu.allocate(1)\n${FORK}`), 'exit 1');
 });
 
-test('a cell whose script uses CUDA is not suspended, and frees the GPU by ending', async () => {
+test('a cell whose script uses CUDA is suspended, and goes on', async () => {
   const pid = await notebook.printed(`import sys; ${PID}`);
-  const script = "import gpu, time; gpu.allocate(1); print('trains', flush=True); time.sleep(3600)";
+  const script = "import gpu; gpu.allocate(1); print('trains', flush=True); gpu.train('script')";
   const training = notebook.client.execute(
-    `# nbos: background\n!{sys.executable} -c "${script}"; true`,
+    `# nbos: background\n!{sys.executable} -c "${script}" && echo finished`,
     { limitMs: CELL_MS },
   );
   await host.system.until('it trains', async () => textOf(training.outputs).includes('trains'));
-  const evicted = host.evict();
-  await host.system.until('the host refuses', async () =>
-    (await (await host.system.fetch('/nbos/journal')).text()).includes('"why":"unparkable"'),
-  );
-  await host.system.json(`/api/kernels/${notebook.id}/interrupt`, { method: 'POST' });
-  await Promise.all([training.done, evicted]);
+  await evictAll();
+  await (await host.neighbour()).printed("open('script.go', 'w').close()");
+  await training.done;
+  assert.match(textOf(training.outputs), 'finished');
   assert.is(await notebook.printed(PID), pid);
+});
+
+test('a detached job is counted and parked, although the kernel has no CUDA', async () => {
+  await notebook.printed(job('alone'));
+  await untilStatusHas('"resident"');
+  await evictAll();
+  assert.match(await notebook.printed(finish('alone')), /process \d+ could not use its GPU/);
+});
+
+test('a thread that calls CUDA with the GIL while parked does not cost the process', async () => {
+  const pid = await notebook.printed(`import threading
+threading.Thread(target=gpu.train, args=['thread']).start()
+gpu.wait_for('thread.began'); ${PID}`);
+  await evictAll();
+  await (await host.neighbour()).printed(
+    "import gpu; open('thread.go', 'w').close(); gpu.wait_for('thread.calls')",
+  );
+  assert.is(await notebook.printed(`${finish('thread')}; ${PID}`), pid);
 });
 
 test('an idle kernel with the shared memory of NCCL is rebuilt, not parked', async () => {
@@ -80,15 +123,23 @@ write_unmarked(result)`);
   assert.match(await notebook.printed("print('value', result[1 << 21])"), 'value 7');
 });
 
-onPretend(test, 'a kernel that survives a failed checkpoint is warned', async () => {
+test('no checkpoint is tried on a kernel with managed memory', async () => {
   await notebook.printed(
     "gpu.allocate(1, 'cuMemAllocManaged'); begun = (n for n in range(3)); next(begun)",
   );
   const evicted = host.evict();
-  await host.system.until('it is stuck', async () =>
-    JSON.stringify(await host.system.status()).includes('"stuck"'),
-  );
-  assert.match(await notebook.printed('# nbos: gpus=0\ndel begun'), 'may have damaged');
+  await untilStatusHas('"stuck"');
+  assert.not.match(await notebook.printed('# nbos: gpus=0\ndel begun'), 'may have damaged');
+  await evicted;
+});
+
+onPretend(test, "a job's failed checkpoint restores the kernel, which is warned", async () => {
+  await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocManaged')}`);
+  const evicted = host.evict();
+  await untilStatusHas('"stuck"');
+  const code = `# nbos: gpus=0\nassert gpu.cuda.cuCtxSynchronize() == 0; ${finish('managed')}
+while os.path.exists(f"/proc/{open('managed.began').read()}/exe"): gpu.time.sleep(0.02)`;
+  assert.match(await notebook.printed(code), 'may have damaged');
   await evicted;
 });
 

@@ -3,6 +3,7 @@ import { describeExit } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { startTime } from '../kernel/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
+import { runInContainer } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';
@@ -76,6 +77,12 @@ export class ContainerProcess implements StartedProcess {
 
   resume(): void {
     this.#hold(false);
+  }
+
+  async runBeside(argv: readonly string[], limitMs: number): Promise<string> {
+    // The engine may not have carried out the last `resume` yet.
+    await this.#settling;
+    return runInContainer(this.#parts.engine, this.#parts.id, argv, limitMs);
   }
 
   prioritize(): void {

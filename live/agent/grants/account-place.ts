@@ -97,6 +97,7 @@ async function startAs(account: Account, options: ProcessOptions, data: string) 
   const share = await StateShare.make(home, account, STATE);
   const files: ProcessFiles = {
     inherited: [sockets, home],
+    asItsUser: (argv) => commandOf(account, { ...options, argv, cwd: '/' }).argv,
     answers: () => takeBack(sockets),
     give: (name, text) => share.give(name, text),
     cache: async () => '',

@@ -1,7 +1,22 @@
 import { isCount } from '../../log/value-checks.ts';
-import { type Held, holdProcess, type ParkAnswer } from './held-process.ts';
+import type { CheckpointOrder } from './checkpointer.ts';
 
-export type { ParkAnswer };
+/** Result of parking. After `refused` the process is unchanged; after `failed` it is unusable. */
+export interface ParkAnswer {
+  readonly state: 'done' | 'refused' | 'failed';
+  readonly reason: string;
+  /** No process had started CUDA, so no memory was moved. */
+  readonly isEmpty?: boolean;
+}
+
+/** A process that is suspended in the middle of a cell. */
+export interface Held {
+  readonly state: 'held';
+  /** False if CUDA had not started, so that there was nothing to park. */
+  readonly isParked: boolean;
+  /** Restores the process and resumes its cell. The caller must unpause the process first. */
+  letGo(limitMs: number): Promise<ParkAnswer>;
+}
 
 const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
 const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
@@ -11,9 +26,11 @@ export interface CudaFacts {
   /**
    * `doubtful`: code has run without a lease, and may have started CUDA without any GPU. `on`: CUDA
    * has started with GPUs. `broken`: a fatal error has occurred, which only a new process clears.
+   * An idle kernel is `on` while it is parked, even if only its children use CUDA.
    */
   readonly state: (typeof STATES)[number];
   readonly usedMb: number;
+  /** False if something is known to prevent parking the kernel's processes. */
   readonly canPark: boolean;
   /**
    * GPU state that is not recorded yet. `unchecked`: there may be changes to variables that no cell
@@ -39,37 +56,63 @@ export interface KernelCuda {
   needs(code: string): Promise<number>;
   /** False if CUDA has started without GPUs, and so cannot find these. */
   finds(shown: ShownDevices): Promise<boolean>;
-  /** May be called while the process does other work. */
+  /**
+   * Parks all of the kernel's processes that use CUDA, or none. During a cell with GPUs it also
+   * stops the others. Neither this nor `restore`, which must follow `done`, works during a pause.
+   */
   park(limitMs: number): Promise<ParkAnswer>;
   /** `pairs`: the old and the new UUID of every visible card; none for the same cards. */
   restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
-  /** While a cell runs: its GPU memory now, and why it cannot be parked, or ''. */
-  measure(): Promise<{ usedMb: number; reason: string }>;
+  /**
+   * The GPU memory of the kernel's own process, and why the tree cannot be parked, or ''. `heldMb`:
+   * the driver's figure for the whole tree, which must fit into the free host memory.
+   */
+  measure(heldMb?: number): Promise<{ usedMb: number; reason: string }>;
   /** Parks the process in the middle of its cell. */
   hold(limitMs: number): Promise<Held | ParkAnswer>;
 }
 
-/** Longest timer delay. Stands in for no timeout, since a suspension may last indefinitely. */
-const LONGEST_MS = 2 ** 31 - 1;
 /** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
 const MEASURE_MS = 5_000;
+const CHECK_MS = 30_000;
+/** How long a restore waits for a helper that may be unable to get the GIL. */
+const LEND_MS = 1_000;
+/** A kernel that has not started CUDA may have children that have. */
+const UNTRIED: CudaFacts = { ...NO_CUDA, canPark: true };
 
 type Answer = Record<string, unknown>;
 type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number) => Promise<Answer>;
 
-/** KernelCuda over the helper's messages. */
+export interface CudaDependencies {
+  readonly ask: Ask;
+  checkpoint(python: string, order: CheckpointOrder, limitMs: number): Promise<Answer>;
+  /** Whether a cell with GPUs is running. */
+  isLeased(): boolean;
+}
+
+/** `parked` and `stopped` are the checkpointer's lists of processes. */
+interface ParkedTree {
+  readonly python: string;
+  readonly isInCell: boolean;
+  readonly parked: unknown;
+  readonly stopped: unknown;
+}
+
+/** KernelCuda over the helper's messages and the checkpointer. */
 export class HelperCuda implements KernelCuda {
   readonly #ask: Ask;
-  readonly #spool: () => string;
-  #facts = NO_CUDA;
+  readonly #of: CudaDependencies;
+  #facts = UNTRIED;
+  #tree: ParkedTree | undefined;
 
-  constructor(ask: Ask, spool: () => string) {
-    this.#ask = ask;
-    this.#spool = spool;
+  constructor(of: CudaDependencies) {
+    this.#ask = of.ask;
+    this.#of = of;
   }
 
   get facts(): CudaFacts {
-    return this.#facts;
+    const isOn = this.#tree?.isInCell === false && this.#facts.state !== 'broken';
+    return isOn ? { ...this.#facts, state: 'on' } : this.#facts;
   }
 
   /** Updates the facts from the `gpu` field of a record or reply. User code can forge it. */
@@ -77,9 +120,13 @@ export class HelperCuda implements KernelCuda {
     const { state, usedMb, canPark, unsaved } = (told ?? {}) as CudaFacts;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
       this.#facts = { state, usedMb, canPark: canPark === true, unsaved };
+    // The cell may have ended the child that prevented parking.
+    else if (this.#facts.state === 'off') this.#facts = UNTRIED;
   }
 
   async needs(code: string): Promise<number> {
+    // A thread that waits for CUDA with the GIL blocks every cell until the process is restored.
+    if (this.#tree !== undefined && !(await this.#askBriefly('ping', {}, MEASURE_MS))) return 1;
     const { cards } = await this.#ask('shell', 'nbos_needs_request', { code });
     return isCount(cards) ? (cards as number) : 0;
   }
@@ -91,30 +138,75 @@ export class HelperCuda implements KernelCuda {
   }
 
   async park(limitMs: number): Promise<ParkAnswer> {
-    const asked = { lockMs: Math.ceil(limitMs / 2) };
-    const answer = answerOf(await this.#ask('control', 'nbos_park_request', asked, limitMs));
+    if (this.#tree !== undefined) return { state: 'done', reason: '' };
+    const isInCell = this.#of.isLeased();
+    const plan = isInCell
+      ? await this.#askBriefly('park', { isInCell }, limitMs)
+      : await this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
+    if (plan === undefined)
+      return { state: 'refused', reason: 'the cell keeps the interpreter for itself' };
+    const isReady = plan['state'] === 'done';
+    const answer = isReady ? await this.#checkpoint(plan, isInCell, limitMs) : answerOf(plan);
     if (answer.state === 'refused') this.#facts = { ...this.#facts, canPark: false };
     return answer;
   }
 
-  async restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number) {
-    const asked = { ...shown, pairs };
-    return answerOf(await this.#ask('control', 'nbos_restore_request', asked, limitMs));
+  async #checkpoint(plan: Answer, isInCell: boolean, limitMs: number): Promise<ParkAnswer> {
+    const { roots, known } = plan;
+    const python = String(plan['python']);
+    const order = { roots, known, stops: isInCell, lock_ms: Math.ceil(limitMs / 2) };
+    const told = await this.#of.checkpoint(python, { action: 'park', ...order }, limitMs);
+    const { parked, stopped, mayBeDamaged } = told;
+    const answer = answerOf(told);
+    if (answer.state === 'done') this.#tree = { python, isInCell, parked, stopped };
+    else if (answer.state === 'refused') {
+      const refusal = { isInCell, refusal: answer.reason, mayBeDamaged };
+      await this.#askBriefly('unparked', refusal, limitMs);
+    }
+    return Array.isArray(parked) && parked.length === 0 ? { ...answer, isEmpty: true } : answer;
   }
 
-  async measure(): Promise<{ usedMb: number; reason: string }> {
-    const answer = await this.#ask('control', 'nbos_measure_request', {}, MEASURE_MS);
+  async restore(
+    shown: ShownDevices,
+    pairs: readonly string[][],
+    limitMs: number,
+  ): Promise<ParkAnswer> {
+    if (this.#tree === undefined) return { state: 'done', reason: '' };
+    const { python, isInCell, parked, stopped } = this.#tree;
+    if (!isInCell) await this.#askBriefly('restore', shown, LEND_MS);
+    const order = { action: 'restore', parked, stopped, pairs } as const;
+    const answer = answerOf(await this.#of.checkpoint(python, order, limitMs));
+    if (answer.state !== 'done') return { ...answer, state: 'failed' };
+    this.#tree = undefined;
+    if (!isInCell) await this.#ask('control', 'nbos_unparked_request', { isInCell, parked });
+    return answer;
+  }
+
+  async measure(heldMb = 0): Promise<{ usedMb: number; reason: string }> {
+    const answer = await this.#ask('control', 'nbos_measure_request', { heldMb }, MEASURE_MS);
     const usedMb = isCount(answer['usedMb']) ? (answer['usedMb'] as number) : 0;
-    const { reason } = answerOf(answer);
+    let { reason } = answerOf(answer);
+    const python = answer['checkWith'];
+    if (reason === '' && typeof python === 'string')
+      ({ reason } = answerOf(await this.#of.checkpoint(python, { action: 'check' }, CHECK_MS)));
     this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
     return { usedMb, reason };
   }
 
-  hold(limitMs: number): Promise<Held | ParkAnswer> {
-    const lockMs = Math.ceil(limitMs / 2);
-    const ask = async (name: string): Promise<ParkAnswer> =>
-      answerOf(await this.#ask('control', 'nbos_suspend_request', { name, lockMs }, LONGEST_MS));
-    return holdProcess(this.#spool(), ask, limitMs);
+  async hold(limitMs: number): Promise<Held | ParkAnswer> {
+    const failed = (error: Error): ParkAnswer => ({ state: 'failed', reason: error.message });
+    const answer = await this.park(limitMs).catch(failed);
+    if (answer.state !== 'done') return answer;
+    const letGo = (ms: number) => this.restore({ devices: [] }, [], ms).catch(failed);
+    return { state: 'held', isParked: answer.isEmpty !== true, letGo };
+  }
+
+  /** Undefined if the helper does not answer in time. It then handles the request later. */
+  #askBriefly(what: string, content: object, ms: number): Promise<Answer | undefined> {
+    return this.#ask('control', `nbos_${what}_request`, content, ms).catch((error) => {
+      if (error.code !== 'kernel-timeout') throw error;
+      return undefined;
+    });
   }
 }
 

@@ -1,4 +1,5 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { closeSync, existsSync, openSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,7 +9,13 @@ import { isOverWithin } from '../../within.ts';
 import { writeWhole } from '../../write-whole.ts';
 import { CpuShare, SHARES } from './cpu-share.ts';
 import { compiledCache } from './injection.ts';
-import type { ProcessOptions, StartedProcess, StateFolders } from './place.ts';
+import {
+  BESIDE_BYTES,
+  BESIDE_GRACE_MS,
+  type ProcessOptions,
+  type StartedProcess,
+  type StateFolders,
+} from './place.ts';
 import { ownFolders } from './state-folders.ts';
 import { type ProcessTree, signalProcess, type TreeAnchor } from './tree/tree.ts';
 import { endTree, startTree } from './tree/trees.ts';
@@ -21,6 +28,8 @@ export interface ProcessFiles
   extends Pick<StartedProcess, 'answers' | 'give' | 'cache' | 'folders'> {
   /** Directories that the process inherits as file descriptors 3, 4, … */
   inherited: readonly string[];
+  /** The command that runs `argv` as the user of the process. */
+  asItsUser(argv: readonly string[]): readonly string[];
   /** Deletes the files after the process has ended. */
   remove(): Promise<void>;
 }
@@ -29,6 +38,7 @@ export interface ProcessFiles
 function ownFiles(directory: string): ProcessFiles {
   return {
     inherited: [],
+    asItsUser: (argv) => argv,
     answers: async () => {},
     give: async (name, text) => {
       const path = join(directory, name);
@@ -126,6 +136,27 @@ export class KernelProcess implements StartedProcess {
 
   resume(): void {
     if (this.running) this.#tree.resume();
+  }
+
+  async runBeside(argv: readonly string[], limitMs: number): Promise<string> {
+    const [program, ...words] = this.#files.asItsUser(argv);
+    // In a session of its own, it cannot reach the agent's terminal.
+    const child = spawn(program!, words, {
+      env: this.#options.env,
+      cwd: '/',
+      detached: true,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+    let output = '';
+    child.stdout?.setEncoding('utf8').on('data', (text: string) => {
+      output += text;
+      if (output.length > BESIDE_BYTES) child.stdout.destroy();
+    });
+    const closed = once(child, 'close').catch((error: Error) => (output = error.message));
+    await isOverWithin(closed, limitMs + BESIDE_GRACE_MS);
+    child.kill('SIGKILL');
+    child.stdout?.destroy();
+    return output;
   }
 
   prioritize(): void {

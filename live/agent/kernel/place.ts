@@ -67,6 +67,10 @@ export interface Launch {
   hostPython?: string | undefined;
 }
 
+/** Most output of `runBeside`, and how long after its limit it gives up. */
+export const BESIDE_BYTES = 2 ** 20;
+export const BESIDE_GRACE_MS = 1_000;
+
 /** A kernel's process together with its children. */
 export interface StartedProcess {
   readonly pid: number;
@@ -77,6 +81,11 @@ export interface StartedProcess {
   signal(name: NodeJS.Signals): void;
   pause(): void;
   resume(): void;
+  /**
+   * Runs a program with the kernel's user, namespaces and devices, and with no more rights, since
+   * the kernel may have chosen it. Resolves with its output, or with why it did not start.
+   */
+  runBeside(argv: readonly string[], limitMs: number): Promise<string>;
   /** Normal priority from now on, where the system allows that. */
   prioritize(): void;
   /** More of a busy CPU for the first `ms` of a cell, where that can be changed cheaply. */

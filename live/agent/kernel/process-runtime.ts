@@ -12,6 +12,7 @@ import type { Delta, Unit } from '../../log/entries.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
 import { asksToExit, requestOf } from './cell-request.ts';
+import { runCheckpointer } from './checkpointer.ts';
 import type { KernelChannel } from './client.ts';
 import { HelperCuda, type KernelCuda } from './cuda.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
@@ -51,6 +52,7 @@ type Secrets = NonNullable<Grant['secrets']>;
 
 interface Running {
   msgId: string;
+  hasGpus: boolean;
   reply: JupyterMessage | undefined;
   idle: boolean;
   timer: NodeJS.Timeout | undefined;
@@ -78,11 +80,12 @@ export class ProcessRuntime implements KernelRuntime {
   #mayBeBusy = false;
   readonly #mark = new BegunMark();
   readonly #subshells = new Subshells();
-  readonly #cuda = new HelperCuda(
-    (channel, type, content, ms = this.#limits.loadMs) =>
+  readonly #cuda = new HelperCuda({
+    ask: (channel, type, content, ms = this.#limits.loadMs) =>
       this.#kernel!.ask(channel, type, content, ms),
-    () => this.#exchange!.folders.spool,
-  );
+    checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
+    isLeased: () => this.#running?.hasGpus === true,
+  });
   #isPaused = false;
   /** True while state is being loaded. Output printed meanwhile is discarded. */
   #applying = false;
@@ -227,6 +230,7 @@ export class ProcessRuntime implements KernelRuntime {
     const ended = new Promise<void>((done, fail) => {
       this.#running = {
         msgId: cell.request.msgId,
+        hasGpus: cell.devices.length > 0,
         reply: undefined,
         idle: false,
         timer: undefined,

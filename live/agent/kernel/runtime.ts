@@ -51,7 +51,7 @@ export interface KernelRuntime {
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
   interrupt(): Promise<void>;
-  /** SIGSTOP and SIGCONT, for fencing and suspension. */
+  /** Pauses and resumes all of the kernel's processes, for fencing and suspension. */
   pause(): void;
   resume(): void;
   /** Normal priority from now on. */

@@ -12,7 +12,7 @@ import { within } from '../../within.ts';
 const STEP_MS = 60_000;
 const SOCKET = 'trial.sock';
 /** The files of the helper's `gpu` package that the trial consists of. */
-const MODULES = ['driver', 'trial'];
+const MODULES = ['checkpointer', 'driver', 'trial'];
 
 /** A Python process that was started like a kernel's. */
 export interface Started {

@@ -4,9 +4,13 @@
 #include <cuda.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "machine.h"
@@ -17,7 +21,7 @@ enum { MOST_BLOCKS = 65536, CONTEXT_BYTES = 414 << 20 };
 struct block {
   char *address, *content;
   size_t bytes;
-  int device;
+  int device, is_managed;
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -25,7 +29,7 @@ static pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
 static CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
 static CUprocessState state = CU_PROCESS_STATE_RUNNING;
 static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
-static int has_managed_memory, has_communicator, is_poisoned;
+static int has_communicator, is_poisoned, listener = -1;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
 static size_t allocated[MOST_CARDS], bytes_to_host;
@@ -101,6 +105,8 @@ static void poison_fork(void) {
   mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
   started = CUDA_ERROR_NOT_INITIALIZED;
   is_poisoned = 1;
+  close(listener);
+  listener = -1;
 }
 
 static void *handle_events(void *unused) {
@@ -108,16 +114,25 @@ static void *handle_events(void *unused) {
   return NULL;
 }
 
-// [backtraces] A process with a context has a thread of this name.
-static void start_event_thread(void) {
+static pthread_t start_thread(void *(*run)(void *)) {
   pthread_t thread;
   sigset_t all, before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  if (pthread_create(&thread, NULL, handle_events, NULL)) abort();
+  if (pthread_create(&thread, NULL, run, NULL)) abort();
   pthread_sigmask(SIG_SETMASK, &before, NULL);
-  pthread_setname_np(thread, "cuda-EvtHandlr");
+  return thread;
 }
+
+// [UVM] Managed memory and the driver's own semaphore pools are mappings of /dev/nvidia-uvm.
+static void map_from_uvm(void *address, size_t bytes) {
+  int file = memfd_create("/dev/nvidia-uvm", MFD_CLOEXEC);
+  int flags = MAP_SHARED | (address ? MAP_FIXED : 0);
+  if (mmap(address, bytes, PROT_NONE, flags, file, 0) == MAP_FAILED) abort();
+  close(file);
+}
+
+static void start_restore_thread(void);
 
 // [PyTorch] The variable is read once, also when it names no card.
 CUresult cuInit(unsigned flags) {
@@ -125,6 +140,7 @@ CUresult cuInit(unsigned flags) {
   if (started != CUDA_ERROR_NOT_INITIALIZED || is_poisoned) return started;
   pthread_atfork(NULL, NULL, poison_fork);
   find_devices();
+  if (device_count > 0) start_restore_thread();
   return started = device_count > 0 ? CUDA_SUCCESS : CUDA_ERROR_NO_DEVICE;
 }
 
@@ -176,7 +192,9 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device) {
     if (!can_open(card_of[device])) return CUDA_ERROR_DEVICE_UNAVAILABLE;
     if (room_on(card_of[device]) < CONTEXT_BYTES) return CUDA_ERROR_OUT_OF_MEMORY;
     has_context[device] = 1;
-    start_event_thread();
+    // [backtraces] A process with a context has a thread of this name.
+    pthread_setname_np(start_thread(handle_events), "cuda-EvtHandlr");
+    map_from_uvm(NULL, 2 << 20);
     publish_usage();
   }
   *context = (CUcontext)&has_context[device];
@@ -233,8 +251,22 @@ CUresult cuMemAlloc(CUdeviceptr *pointer, size_t bytes) {
 }
 
 CUresult cuMemAllocManaged(CUdeviceptr *pointer, size_t bytes, unsigned flags) {
-  has_managed_memory = 1;
-  return cuMemAlloc(pointer, bytes);
+  CUresult result = cuMemAlloc(pointer, bytes);
+  if (result != CUDA_SUCCESS) return result;
+  LOCKED;
+  block_at(*pointer)->is_managed = 1;
+  map_from_uvm((void *)*pointer, bytes);
+  return CUDA_SUCCESS;
+}
+
+// [API] An address that CUDA has not allocated is an invalid value.
+CUresult cuPointerGetAttribute(void *data, CUpointer_attribute attribute, CUdeviceptr pointer) {
+  ENTER;
+  if (attribute != CU_POINTER_ATTRIBUTE_IS_MANAGED) return CUDA_ERROR_NOT_SUPPORTED;
+  struct block *block = block_at(pointer);
+  if (!block) return CUDA_ERROR_INVALID_VALUE;
+  *(unsigned *)data = block->is_managed;
+  return CUDA_SUCCESS;
 }
 
 CUresult cuMemFree(CUdeviceptr pointer) {
@@ -292,11 +324,8 @@ void pretend_communicator(void) { has_communicator = 1; }
 // [checkpoint] Driver 570 has the API, and 580 can restore on other cards.
 #if DRIVER >= 570
 
-// This driver serves a process only about itself.
-#define ENTER_IN(expected)                                          \
-  LOCKED;                                                           \
-  if (pid != getpid()) return CUDA_ERROR_INVALID_VALUE;             \
-  if (started != CUDA_SUCCESS) return CUDA_ERROR_NOT_INITIALIZED; \
+#define ENTER_IN(expected) \
+  LOCKED;                  \
   if (state != expected) return CUDA_ERROR_ILLEGAL_STATE
 
 // Parking and restoring take the time of one copy of all memory.
@@ -308,22 +337,17 @@ static void copy_all_memory(void) {
   }
 }
 
-CUresult cuCheckpointProcessGetState(int pid, CUprocessState *answer) {
-  ENTER_IN(state);
-  *answer = state;
-  return CUDA_SUCCESS;
-}
-
-CUresult cuCheckpointProcessLock(int pid, CUcheckpointLockArgs *arguments) {
+static CUresult lock(void) {
   ENTER_IN(CU_PROCESS_STATE_RUNNING);
   state = CU_PROCESS_STATE_LOCKED;
   return CUDA_SUCCESS;
 }
 
-CUresult cuCheckpointProcessCheckpoint(int pid, CUcheckpointCheckpointArgs *arguments) {
+static CUresult checkpoint(void) {
   ENTER_IN(CU_PROCESS_STATE_LOCKED);
   // [checkpoint] Managed memory is not supported. [reports] A communicator makes the call hang.
-  if (has_managed_memory) return CUDA_ERROR_NOT_SUPPORTED;
+  for (struct block *block = blocks; block < blocks + block_count; block++)
+    if (block->is_managed) return CUDA_ERROR_NOT_SUPPORTED;
   while (has_communicator) pause();
   copy_all_memory();
   state = CU_PROCESS_STATE_CHECKPOINTED;
@@ -351,7 +375,7 @@ static int read_pairs(const CUcheckpointRestoreArgs *arguments, int target[MOST_
   return sources == all && targets == all;
 }
 
-CUresult cuCheckpointProcessRestore(int pid, CUcheckpointRestoreArgs *arguments) {
+static CUresult restore(CUcheckpointRestoreArgs *arguments) {
   ENTER_IN(CU_PROCESS_STATE_CHECKPOINTED);
   int target[MOST_CARDS];
   memcpy(target, card_of, sizeof target);
@@ -375,11 +399,90 @@ CUresult cuCheckpointProcessRestore(int pid, CUcheckpointRestoreArgs *arguments)
   return CUDA_SUCCESS;
 }
 
-CUresult cuCheckpointProcessUnlock(int pid, CUcheckpointUnlockArgs *arguments) {
+static CUresult unlock(void) {
   ENTER_IN(CU_PROCESS_STATE_LOCKED);
   state = CU_PROCESS_STATE_RUNNING;
   pthread_cond_broadcast(&unlocked);
   return CUDA_SUCCESS;
 }
+
+struct request {
+  enum { LOCK, CHECKPOINT, RESTORE, UNLOCK } action;
+  unsigned pair_count;
+  CUcheckpointGpuPair pairs[MOST_CARDS];
+};
+
+// [reports] The caller finds the process through /proc, so a pid counts in the caller's namespace.
+static struct sockaddr_un address_of(int pid) {
+  struct sockaddr_un address = {AF_UNIX};
+  struct stat space;
+  if (stat("/proc/self/ns/pid", &space)) abort();
+  sprintf(address.sun_path + 1, "pretend-cuda-%lu-%d", (unsigned long)space.st_ino, pid);
+  return address;
+}
+
+static CUresult carry_out(struct request *request) {
+  CUcheckpointRestoreArgs moves = {.gpuPairs = request->pairs, .gpuPairsCount = request->pair_count};
+  if (request->action == RESTORE) return restore(&moves);
+  return request->action == LOCK ? lock() : request->action == UNLOCK ? unlock() : checkpoint();
+}
+
+// [API] A CUDA process has a restore thread. [CRIU] A call hangs while that process is frozen.
+static void *serve_requests(void *unused) {
+  for (int link; (link = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; close(link)) {
+    struct request request;
+    struct ucred caller;
+    socklen_t size = sizeof caller;
+    if (recv(link, &request, sizeof request, MSG_WAITALL) != sizeof request) continue;
+    if (getsockopt(link, SOL_SOCKET, SO_PEERCRED, &caller, &size)) continue;
+    // [reports] The way through /proc is open only to the same user and to root.
+    int is_allowed = caller.uid == 0 || caller.uid == getuid();
+    CUresult result = is_allowed ? carry_out(&request) : CUDA_ERROR_OPERATING_SYSTEM;
+    send(link, &result, sizeof result, MSG_NOSIGNAL);
+  }
+  return NULL;
+}
+
+static void start_restore_thread(void) {
+  struct sockaddr_un address = address_of(getpid());
+  listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 8)) abort();
+  start_thread(serve_requests);
+}
+
+// [API] The calls take the id of any CUDA process.
+static CUresult ask(int pid, struct request request) {
+  struct sockaddr_un address = address_of(pid);
+  CUresult result = CUDA_ERROR_NOT_INITIALIZED;
+  int link = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (!connect(link, (struct sockaddr *)&address, sizeof address) &&
+      send(link, &request, sizeof request, MSG_NOSIGNAL) > 0)
+    recv(link, &result, sizeof result, MSG_WAITALL);
+  close(link);
+  return result;
+}
+
+CUresult cuCheckpointProcessLock(int pid, CUcheckpointLockArgs *arguments) {
+  return ask(pid, (struct request){LOCK});
+}
+
+CUresult cuCheckpointProcessCheckpoint(int pid, CUcheckpointCheckpointArgs *arguments) {
+  return ask(pid, (struct request){CHECKPOINT});
+}
+
+CUresult cuCheckpointProcessRestore(int pid, CUcheckpointRestoreArgs *arguments) {
+  struct request request = {RESTORE, arguments ? arguments->gpuPairsCount : 0};
+  if (request.pair_count > MOST_CARDS) return CUDA_ERROR_INVALID_VALUE;
+  for (unsigned at = 0; at < request.pair_count; at++) request.pairs[at] = arguments->gpuPairs[at];
+  return ask(pid, request);
+}
+
+CUresult cuCheckpointProcessUnlock(int pid, CUcheckpointUnlockArgs *arguments) {
+  return ask(pid, (struct request){UNLOCK});
+}
+
+#else
+
+static void start_restore_thread(void) {}
 
 #endif

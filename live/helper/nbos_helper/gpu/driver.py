@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
-import glob
 import os
-from collections.abc import Sequence
 
-NAME = 'libcuda.so.1'
+from .checkpointer import NAME, can_checkpoint, read
+
 # CUresult values after which all further work of the process fails.
 FATAL_ERRORS = {
     214: 'uncorrectable ECC error', 226: 'contained hardware error',
@@ -16,16 +14,7 @@ FATAL_ERRORS = {
     714: 'hardware stack error', 715: 'illegal instruction', 716: 'misaligned address',
     717: 'invalid address space', 718: 'invalid program counter', 719: 'launch failure',
 }
-OUT_OF_MEMORY = 2
-# The CUDA version that driver 575 reports.
-CUDA_12_9 = 12090
-
-
-class CheckpointArguments(ctypes.Structure):
-    """The 64 bytes that each checkpoint call takes: a timeout in ms, or pairs and their count."""
-
-    _fields_ = [('first', ctypes.c_uint64), ('count', ctypes.c_uint32),
-                ('rest', ctypes.c_char * 52)]
+POINTER_IS_MANAGED = 8
 
 
 class Driver:
@@ -63,47 +52,17 @@ class Driver:
         return 0, used
 
     def can_checkpoint(self) -> bool:
-        """Driver 570 has the calls too, but they fail when some GPUs of the host are hidden."""
-        version = ctypes.c_int()
-        self.library.cuDriverGetVersion(ctypes.byref(version))
-        return version.value >= CUDA_12_9 and hasattr(self.library, 'cuCheckpointProcessCheckpoint')
+        return can_checkpoint(self.library)
 
-    def is_running(self) -> bool:
-        """Neither locked nor parked, and no checkpoint call has failed for good."""
-        state = ctypes.c_int()
-        self.library.cuCheckpointProcessGetState(os.getpid(), ctypes.byref(state))
-        return state.value == 0
-
-    def lock(self, timeout_ms: int) -> int:
-        return self.call('Lock', timeout_ms)
-
-    def checkpoint(self) -> int:
-        return self.call('Checkpoint')
-
-    def restore(self, pairs: Sequence[Sequence[str]]) -> int:
-        """`pairs`: the old and the new UUID of every visible card; none for the same cards."""
-        digits = ''.join(uuid[-36:].replace('-', '') for pair in pairs for uuid in pair)
-        held = ctypes.create_string_buffer(bytes.fromhex(digits))
-        return self.call('Restore', ctypes.addressof(held) if pairs else 0, len(pairs))
-
-    def unlock(self) -> int:
-        return self.call('Unlock')
-
-    def call(self, name: str, first: int = 0, count: int = 0) -> int:
-        function = getattr(self.library, 'cuCheckpointProcess' + name)
-        return function(os.getpid(), ctypes.byref(CheckpointArguments(first, count)))
-
-
-def uses_cuda(pid: int) -> bool:
-    """Whether the process has threads of the driver, such as cuda-EvtHandlr.
-
-    A mapped library proves nothing: workers inherit or import it. Threads are not inherited.
-    """
-    for path in glob.glob(f'/proc/{pid}/task/*/comm'):
-        with contextlib.suppress(OSError), open(path, 'rb') as file:
-            if file.read().startswith(b'cuda'):
-                return True
-    return False
+    def has_managed_memory(self) -> bool:
+        """Managed memory is mapped from /dev/nvidia-uvm, but so are the driver's semaphores."""
+        for line in read('/proc/self/maps').splitlines():
+            if b'/dev/nvidia-uvm' in line:
+                answer, start = ctypes.c_uint(), ctypes.c_uint64(int(line.partition(b'-')[0], 16))
+                self.library.cuPointerGetAttribute(ctypes.byref(answer), POINTER_IS_MANAGED, start)
+                if answer.value:
+                    return True
+        return False
 
 
 def loaded_driver() -> Driver | None:

@@ -1,15 +1,20 @@
-"""Moves all GPU state of the process into host memory and back, with the driver's checkpoints."""
+"""The kernel's part in parking: checks and preparations. checkpointer.py does the parking."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+import os
+import sys
 
 from ..naming import loaded
 from ..shell.jobs import descendants
-from .cards import CARDS, host_room, torch_cuda
-from .driver import OUT_OF_MEMORY, uses_cuda
+from .cards import CARDS, OTHER_LIBRARIES, host_room, torch_cuda
+from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
 from .torch_settings import TorchCuda
+
+# Unlike sys.executable, this survives the removal of a package environment.
+PYTHON = os.path.realpath(sys.executable)
+NO_ROOM = 'the host or the container has too little free memory'
 
 
 class Parking:
@@ -20,61 +25,91 @@ class Parking:
 def why_not_park() -> str:
     """'' when an idle or running process can be parked, as far as that is known without trying."""
     for pid in filter(uses_cuda, descendants()):
-        return f'its process {pid} uses CUDA'
+        if has_communicator(pid):
+            return f'its process {pid} has an NCCL communicator'
+        if is_stopped(pid):
+            return f'its process {pid} is stopped'
     if not CARDS.has_started:
-        return ''
+        return Parking.refusal
     if CARDS.driver is None or not CARDS.driver.can_checkpoint():
-        return 'parking needs driver 575 or later'
+        return OLD_DRIVER
     # An NCCL communicator makes the checkpoint hang.
     distributed = loaded('torch.distributed')
     if distributed is not None and distributed.is_available() and distributed.is_initialized():
         return 'it has a process group'
-    if has_communicator():
+    if has_communicator(os.getpid()):
         return 'it has an NCCL communicator'
     return Parking.refusal
 
 
-def has_communicator() -> bool:
+def has_communicator(pid: int) -> bool:
     """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
-    with open('/proc/self/maps', 'rb') as file:
-        return b'/dev/shm/nccl-' in file.read()
+    return b'/dev/shm/nccl-' in read(f'/proc/{pid}/maps') or has_thread(pid, b'pt_nccl_')
 
 
-def park(lock_ms: int) -> dict:
+def why_not_park_now() -> str:
+    """Also asks the driver, which is too slow to do after every cell."""
+    CARDS.look(may_have_tried=False)
+    driver = CARDS.driver if CARDS.has_started and not CARDS.is_parked else None
+    if driver is not None and driver.has_managed_memory():
+        Parking.refusal = 'it has managed memory'
+    return why_not_park()
+
+
+def measure(held_mb: int) -> dict:
+    """Does not wait for the cards: that would break a CUDA graph that the cell is capturing."""
+    reason, cuda = why_not_park_now(), torch_cuda()
+    if not CARDS.has_started or CARDS.is_parked or CARDS.driver is None:
+        used = CARDS.used_bytes
+    elif cuda is not None and OTHER_LIBRARIES.isdisjoint(sys.modules):
+        used = sum(map(cuda.memory_reserved, range(len(cuda.default_generators))))
+    else:
+        used = CARDS.driver.synchronize(waits=False)[1]
+    # An idle process empties its caches first, so `prepare` judges its size.
+    needed = max(used, held_mb << 20) - (0 if CARDS.lease else used)
+    if not reason and needed > host_room():
+        reason = NO_ROOM
+    # The checkpointer asks for the driver's version if this process has no reason to load it.
+    is_unchecked = not CARDS.has_started and any(map(uses_cuda, descendants()))
+    return {'reason': reason, 'usedMb': used >> 20, 'checkWith': PYTHON if is_unchecked else None}
+
+
+def prepare(is_in_cell: bool) -> dict:
+    """Says which processes to park. An idle helper then makes no CUDA call until `unparked`."""
     with CARDS.lock:
-        reason = why_not_park()
-        if reason or CARDS.driver is None:
+        reason = why_not_park_now()
+        if reason:
             return {'state': 'refused', 'reason': reason}
-        TorchCuda.remember()
-        empty_caches()
-        CARDS.synchronize()
-        if CARDS.error:
-            return {'state': 'failed', 'reason': CARDS.error}
-        if CARDS.used_bytes > host_room():
-            return refused('the host or the container has too little free memory')
-        code = CARDS.driver.lock(lock_ms)
-        if code != 0:
-            return refused(f'the driver did not lock it (CUDA error {code})')
-        code = CARDS.driver.checkpoint()
-        CARDS.is_parked = code == 0
-        if CARDS.is_parked:
-            return {'state': 'done'}
-        reason = f'the driver did not checkpoint it (CUDA error {code})'
-        is_usable = CARDS.driver.unlock() == 0
-        return checkpoint_failed(reason) if is_usable else {'state': 'failed', 'reason': reason}
+        if not is_in_cell:
+            TorchCuda.remember()
+            empty_caches()
+            CARDS.synchronize()
+            if CARDS.error:
+                return {'state': 'failed', 'reason': CARDS.error}
+            if CARDS.used_bytes > host_room():
+                Parking.refusal = NO_ROOM
+                return {'state': 'refused', 'reason': NO_ROOM}
+            CARDS.is_parked = True
+    own = [os.getpid()]
+    return {'state': 'done', 'python': PYTHON, 'roots': own + descendants(),
+            'known': own if CARDS.has_started else []}
 
 
-def refused(reason: str) -> dict:
-    Parking.refusal = reason
-    return {'state': 'refused', 'reason': reason}
-
-
-def checkpoint_failed(reason: str) -> dict:
-    """The process runs on, but NVIDIA does not promise that it is still intact."""
-    CARDS.notes.append(
-        f'this kernel could not free its GPU for another notebook: {reason}. Managed memory is the '
-        'usual cause. The attempt may have damaged its GPU state, so check its results.')
-    return refused(reason)
+def unparked(outcome: dict) -> None:
+    """The checkpointer has restored the processes, or has refused to park them."""
+    CARDS.is_parked = False
+    refusal = outcome.get('refusal', '')
+    if outcome.get('mayBeDamaged') or not outcome['isInCell']:
+        Parking.refusal = refusal
+    # The process runs on, but NVIDIA does not promise that it is still intact.
+    if outcome.get('mayBeDamaged'):
+        CARDS.notes.append(
+            f'this kernel could not free its GPU for another notebook: {refusal}. Managed memory '
+            'is the usual cause. The attempt may have damaged its GPU state, so check its results.')
+    CARDS.notes += (
+        f'process {pid} could not use its GPU while that was lent to another notebook. A job runs '
+        'on a GPU reliably only while a cell waits for it.'
+        for pid, _ in outcome.get('parked', ()) if pid != os.getpid())
 
 
 def empty_caches() -> None:
@@ -85,15 +120,3 @@ def empty_caches() -> None:
         cupy = loaded('cupy')
         if cupy is not None:
             cupy.get_default_memory_pool().free_all_blocks()
-
-
-def restore(pairs: Sequence[Sequence[str]]) -> dict:
-    with CARDS.lock:
-        if not CARDS.is_parked or CARDS.driver is None:
-            return {'state': 'done'}
-        code = CARDS.driver.restore(pairs) or CARDS.driver.unlock()
-        CARDS.is_parked = code != 0
-    if code == 0:
-        return {'state': 'done'}
-    cause = 'out of memory' if code == OUT_OF_MEMORY else f'CUDA error {code}'
-    return {'state': 'failed', 'reason': f'the driver did not restore it ({cause})'}

@@ -11,15 +11,19 @@ import importlib
 import json
 import os
 import socket
+import subprocess
 import sys
 import time
 import uuid
 from collections.abc import Sequence
 
-from .driver import NAME, Driver, uses_cuda
+from . import checkpointer
+from .checkpointer import NAME, uses_cuda
+from .driver import Driver
 
 CHUNK_BYTES = 16 << 20
 LOCK_MS = 10_000
+CHECKPOINT_MS = 120_000
 
 
 class Trial:
@@ -28,6 +32,7 @@ class Trial:
         self.chunks: list[ctypes.c_uint64] = []
         self.pattern = b''
         self.batches: object = None
+        self.parked: list = []
 
     def call(self, name: str, *arguments: object) -> None:
         require(name, getattr(self.driver.library, name)(*arguments))
@@ -99,15 +104,26 @@ class Trial:
 
     def park(self) -> dict:
         started = time.perf_counter()
-        require('cuCheckpointProcessLock', self.driver.lock(LOCK_MS))
-        require('cuCheckpointProcessCheckpoint', self.driver.checkpoint())
+        if self.driver.has_managed_memory():
+            raise RuntimeError('ordinary memory is mistaken for managed memory')
+        own = [os.getpid()]
+        self.parked = checkpoint('park', roots=own, known=own, lock_ms=LOCK_MS)['parked']
         return {'ms': (time.perf_counter() - started) * 1000}
 
     def restore(self, pairs: Sequence[Sequence[str]] = ()) -> dict:
         started = time.perf_counter()
-        require('cuCheckpointProcessRestore', self.driver.restore(pairs))
-        require('cuCheckpointProcessUnlock', self.driver.unlock())
+        checkpoint('restore', parked=self.parked, pairs=pairs)
         return {'ms': (time.perf_counter() - started) * 1000}
+
+
+def checkpoint(action: str, **order: object) -> dict:
+    """Runs the checkpointer as a separate process, as the agent does."""
+    argument = json.dumps({'action': action, 'limit_ms': CHECKPOINT_MS, **order})
+    command = [sys.executable, '-I', '-S', checkpointer.__file__, argument]
+    answer = json.loads(subprocess.check_output(command))
+    if answer['state'] != 'done':
+        raise RuntimeError(answer['reason'])
+    return answer
 
 
 def require(call: str, result: int) -> None:

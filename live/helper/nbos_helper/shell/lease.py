@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
-from ..gpu.parking import Parking, park, restore
+from ..gpu.parking import Parking, measure, prepare, unparked
 from ..gpu.reach import cards_needed
-from ..gpu.suspension import hold, measure
 from ..gpu.torch_settings import DefaultDevice
 from ..kernel import HELPER
 from .records import REGISTRY, cuda_facts
@@ -83,16 +81,24 @@ def handle_check(content: dict) -> dict:
 
 
 def handle_park(content: dict) -> dict:
-    return park(content['lockMs'])
+    return prepare(content['isInCell'])
+
+
+def handle_measure(content: dict) -> dict:
+    return measure(content.get('heldMb', 0))
 
 
 def handle_restore(content: dict) -> dict:
-    with lent_for(content):
-        return restore(content.get('pairs') or ())
+    """Shows the cards for the restore, in case the driver reads the environment again."""
+    lend(content)
+    return {}
 
 
-def handle_suspend(content: dict) -> dict:
-    return hold(os.path.join(HELPER.directory, 'spool', content['name']), content['lockMs'])
+def handle_unparked(content: dict) -> dict:
+    unparked(content)
+    if 'refusal' not in content:
+        end_lease()
+    return {}
 
 
 def not_while_parked(do_inspect: Callable) -> Callable:
@@ -114,6 +120,6 @@ def add_gpu_requests(answering: Callable) -> None:
     # On the control channel, because the shell may be hashing, or blocked in a call of CUDA.
     kernel.control_handlers['nbos_park_request'] = answering(handle_park)
     kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)
-    kernel.control_handlers['nbos_measure_request'] = answering(lambda _: measure())
-    kernel.control_handlers['nbos_suspend_request'] = answering(handle_suspend)
+    kernel.control_handlers['nbos_measure_request'] = answering(handle_measure)
+    kernel.control_handlers['nbos_unparked_request'] = answering(handle_unparked)
     kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -30,7 +30,7 @@ from ..process.untested import find_untested, untested_libraries
 from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies, PutOff
-from ..gpu.parking import why_not_park
+from ..gpu.parking import Parking, why_not_park
 from ..gpu.reach import LastOutputs
 from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
@@ -152,9 +152,10 @@ def delta_after_cell(reached):
 
 def cuda_facts() -> dict:
     """The `CudaFacts` of live/agent/kernel/cuda.ts."""
-    is_on = CARDS.state() == 'on'
+    # Looking at the children costs time, so a kernel without CUDA leaves that to `measure`.
+    obstacle = CARDS.error or (why_not_park() if CARDS.has_started else Parking.refusal)
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),
-            'canPark': is_on and not why_not_park()}
+            'canPark': not obstacle}
 
 
 def make_record(take_delta):

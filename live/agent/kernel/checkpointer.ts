@@ -1,0 +1,32 @@
+import { within } from '../../within.ts';
+import { helperProgram } from './injection.ts';
+import type { StartedProcess } from './place.ts';
+
+/** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
+export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<string, unknown>;
+
+let source: string | undefined;
+
+/**
+ * Runs the checkpointer beside a kernel, and returns its unchecked answer. The state is `refused`
+ * if the program did not begin, and `failed` if it did not finish.
+ */
+export async function runCheckpointer(
+  kernel: Pick<StartedProcess, 'runBeside'>,
+  python: string,
+  order: CheckpointOrder,
+  limitMs: number,
+): Promise<Record<string, unknown>> {
+  source ??= JSON.parse((await helperProgram()).archive)['nbos_helper.gpu.checkpointer'] as string;
+  const argument = JSON.stringify({ ...order, limit_ms: Math.ceil(limitMs) });
+  try {
+    const running = kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);
+    const output = await within<string | undefined>(running, limitMs, () => undefined);
+    if (output === undefined) return { state: 'failed', reason: `no answer in ${limitMs} ms` };
+    if (output.startsWith('\n')) return { ...JSON.parse(output) };
+    return { state: 'refused', reason: `the checkpointer did not start: ${output || python}` };
+  } catch (error) {
+    const cause = error instanceof SyntaxError ? 'it gave no answer' : (error as Error).message;
+    return { state: 'failed', reason: `the checkpointer failed: ${cause}` };
+  }
+}
