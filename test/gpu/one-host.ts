@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'uvu';
@@ -75,7 +75,9 @@ export class OneHost {
 
   static async up(options: readonly string[] = [], hosts = 1): Promise<OneHost> {
     const engines = IS_CONTAINED ? await startEngines(1) : undefined;
-    const workspace = engines?.folder ?? mkdtempSync(join(tmpdir(), 'nbos-gpu-work-'));
+    const workspace = mkdtempSync(join(engines?.folder ?? tmpdir(), 'nbos-gpu-work-'));
+    // Kernels in containers run as another user.
+    if (engines) chmodSync(workspace, 0o777);
     const place = engines
       ? ['--docker', engines.all[0]!.engine]
       : ['--python', await pythonWithTorch()];

@@ -10,7 +10,7 @@ let host: OneHost;
 let notebook: Notebook;
 
 const LIBRARY = `%%writefile gpu.py
-import os, time
+import functools, operator, os, time
 from ctypes import CDLL, PyDLL, byref, c_size_t, c_uint64, c_void_p
 cuda = CDLL('libcuda.so.1')
 
@@ -27,9 +27,10 @@ def train(name, call='cuMemAlloc_v2'):
     allocate(1, call)
     with open(name + '.began', 'w') as file: file.write(str(os.getpid()))
     wait_for(name + '.go')
-    open(name + '.calls', 'w').close()
-    # This call keeps the GIL while it blocks.
-    assert PyDLL('libcuda.so.1').cuCtxSynchronize() == 0
+    # The GIL is kept from the first call until the second one returns.
+    calls = [functools.partial(PyDLL(None).mkdir, name.encode() + b'.calls', 0o777),
+             PyDLL('libcuda.so.1').cuCtxSynchronize]
+    assert list(map(operator.methodcaller('__call__'), calls)) == [0, 0]
     open(name + '.done', 'w').close()
 `;
 /** Starts a job that is no child of the kernel, and waits until it has memory on the GPU. */
@@ -96,7 +97,8 @@ gpu.wait_for('thread.began'); ${PID}`);
   await (await host.neighbour()).printed(
     "import gpu; open('thread.go', 'w').close(); gpu.wait_for('thread.calls')",
   );
-  assert.is(await notebook.printed(`${finish('thread')}; ${PID}`), pid);
+  // Even a cell without GPUs needs the restore, which the periodic saves must not hold up.
+  assert.match(await notebook.printed(`# nbos: gpus=0\n${finish('thread')}; ${PID}`), pid);
 });
 
 test('an idle kernel with the shared memory of NCCL is rebuilt, not parked', async () => {

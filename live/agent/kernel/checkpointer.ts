@@ -1,9 +1,7 @@
 import { within } from '../../within.ts';
+import type { CheckpointOrder } from './cuda.ts';
 import { helperProgram } from './injection.ts';
 import type { StartedProcess } from './place.ts';
-
-/** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
-export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<string, unknown>;
 
 let source: string | undefined;
 

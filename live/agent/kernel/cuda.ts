@@ -1,5 +1,6 @@
+import { NbosError } from '../../../core/errors.ts';
 import { isCount } from '../../log/value-checks.ts';
-import type { CheckpointOrder } from './checkpointer.ts';
+import { isOverWithin } from '../../within.ts';
 
 /** Result of parking. After `refused` the process is unchanged; after `failed` it is unusable. */
 export interface ParkAnswer {
@@ -75,6 +76,8 @@ export interface KernelCuda {
 /** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
 const MEASURE_MS = 5_000;
 const CHECK_MS = 30_000;
+/** Work that has begun may itself hold the GIL for a while. */
+const BLOCKED_MS = 30_000;
 /** How long a restore waits for a helper that may be unable to get the GIL. */
 const LEND_MS = 1_000;
 /** A kernel that has not started CUDA may have children that have. */
@@ -82,6 +85,9 @@ const UNTRIED: CudaFacts = { ...NO_CUDA, canPark: true };
 
 type Answer = Record<string, unknown>;
 type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number) => Promise<Answer>;
+
+/** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
+export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<string, unknown>;
 
 export interface CudaDependencies {
   readonly ask: Ask;
@@ -124,10 +130,23 @@ export class HelperCuda implements KernelCuda {
     else if (this.#facts.state === 'off') this.#facts = UNTRIED;
   }
 
+  /**
+   * Does `work`, which waits for the helper. In a parked process, a thread may be waiting for CUDA
+   * with the GIL. The result is then that of `blocked`, so that `work` does not delay the restore.
+   */
+  async unlessBlocked<T>(work: () => Promise<T>, blocked: () => T = refuseBlocked): Promise<T> {
+    if (this.#tree === undefined) return work();
+    if (!(await this.#askBriefly('ping', {}, MEASURE_MS))) return blocked();
+    const working = work();
+    while (!(await isOverWithin(working, MEASURE_MS)) && this.#tree !== undefined)
+      if (!(await this.#askBriefly('ping', {}, BLOCKED_MS))) return blocked();
+    return working;
+  }
+
   async needs(code: string): Promise<number> {
-    // A thread that waits for CUDA with the GIL blocks every cell until the process is restored.
-    if (this.#tree !== undefined && !(await this.#askBriefly('ping', {}, MEASURE_MS))) return 1;
-    const { cards } = await this.#ask('shell', 'nbos_needs_request', { code });
+    const ask = (): Promise<Answer> => this.#ask('shell', 'nbos_needs_request', { code });
+    // A blocked process can run no cell until it is restored.
+    const { cards } = await this.unlessBlocked(ask, () => ({ cards: 1 }));
     return isCount(cards) ? (cards as number) : 0;
   }
 
@@ -208,6 +227,14 @@ export class HelperCuda implements KernelCuda {
       return undefined;
     });
   }
+}
+
+function refuseBlocked(): never {
+  throw new NbosError(
+    'kernel-timeout',
+    'the parked kernel does not answer, probably because a thread is waiting for its GPU',
+    'Run a cell, which gives the GPU back.',
+  );
 }
 
 function answerOf({ state, reason, evalue }: Answer): ParkAnswer {

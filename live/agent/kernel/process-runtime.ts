@@ -378,8 +378,14 @@ export class ProcessRuntime implements KernelRuntime {
     return { ...(answer['outcomes'] as Record<string, CompareOutcome>) };
   }
 
+  #askAboutState(kernel: BareKernel, what: string, content: object) {
+    return this.#cuda.unlessBlocked(() =>
+      kernel.ask('shell', `nbos_${what}_request`, content, this.#limits.loadMs),
+    );
+  }
+
   async #askOk(kernel: BareKernel, what: string, content: object) {
-    const answer = await kernel.ask('shell', `nbos_${what}_request`, content, this.#limits.loadMs);
+    const answer = await this.#askAboutState(kernel, what, content);
     if (answer['status'] === 'ok') return answer;
     const error = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
     throw new NbosError('kernel-failed', `kernel process ${this.pid} could not ${what}: ${error}`);
@@ -399,7 +405,7 @@ export class ProcessRuntime implements KernelRuntime {
     if (!this.#helper) return null;
     const record = await this.#exchange?.collected(async (again) => {
       const asked = { ...again, flush };
-      const answer = await kernel.ask('shell', 'nbos_collect_request', asked, this.#limits.loadMs);
+      const answer = await this.#askAboutState(kernel, 'collect', asked);
       this.#cuda.learn(answer['gpu']);
       return answer;
     });
