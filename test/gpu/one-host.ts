@@ -48,8 +48,8 @@ export class Notebook {
     this.client = client;
   }
 
-  async printed(code: string): Promise<string> {
-    const { text, reply } = await this.client.run(code, { limitMs: CELL_MS });
+  async printed(code: string, metadata: Record<string, unknown> = {}): Promise<string> {
+    const { text, reply } = await this.client.run(code, { limitMs: CELL_MS, metadata });
     assert.is(reply['status'], 'ok', `${code}\n${text}${JSON.stringify(reply)}`);
     return text.trim();
   }
@@ -111,8 +111,10 @@ export class OneHost {
   async evict(): Promise<number> {
     const used =
       "subprocess.getoutput('nvidia-smi --query-gpu=memory.used --format=csv,noheader,nounits')";
-    const code = `# nbos: gpus=${CARDS.length}\nimport subprocess\nprint(sum(map(int, ${used}.split())))`;
-    return Number((await (await this.neighbour()).printed(code)).split('\n').at(-1));
+    const code = `# nbos: gpus=${CARDS.length}\nimport subprocess\nprint('in use:', sum(map(int, ${used}.split())))`;
+    // Only a cell from a notebook's front end is told why it waits.
+    const text = await (await this.neighbour()).printed(code, { cellId: 'evict' });
+    return Number(/in use: (\d+)/.exec(text)?.[1]);
   }
 
   /** A new notebook's cell holds one card until `end`; `card` is its CUDA_VISIBLE_DEVICES. */
