@@ -70,11 +70,13 @@ async function library({ root }: Build): Promise<string[]> {
   const trace = synthesize({ profile: 'adobe-15s', sessions: 4, hours: 2, seed: 1 });
   const config = { hosts: 8 };
   const compared = await compare({ trace, policies: ['reservation', 'lcp'], config, seeds: 2 });
+  const overloaded = await compare({ trace, policies: ['reservation'], config: { hosts: 1 } });
   const measures: { measure: { name: string } }[] = compared.policies[0].measures;
   return [
     ...entries,
     ...fieldsOf(await simulate({ trace, policy: 'notebookos', config }), 'simulate()'),
     ...fieldsOf(compared, 'compare()'),
+    ...fieldsOf({ warnings: overloaded.warnings }, 'compare()'),
     ...measures.map(({ measure }) => `compare() measures ${measure.name}`),
   ];
 }
@@ -126,6 +128,9 @@ async function results(build: Build, scratch: string): Promise<string[]> {
     `--trace trace ${CLUSTER} --policies reservation,lcp --seeds 2 --out comparison`,
   );
   await run('report', 'comparison');
+  const overloaded = '--trace trace --hosts 1 --policies reservation';
+  const warned = await jsonFields(build, scratch, 'compare', overloaded);
+  entries.push(...warned.filter((field) => field.includes(' .warnings')));
   await run('experiment validate', 'e.json');
   await run('experiment run', 'e.json --out experiment');
   await run('experiment show', 'e.json --out experiment');
