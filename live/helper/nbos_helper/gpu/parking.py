@@ -78,6 +78,9 @@ def prepare(is_in_cell: bool) -> dict:
     """Says which processes to park. An idle helper then makes no CUDA call until `unparked`."""
     with CARDS.lock:
         reason = why_not_park_now()
+        # A checkpoint does not free a device that is open for something else, such as rendering.
+        if not (reason or is_in_cell or CARDS.has_started or any(map(uses_cuda, descendants()))):
+            reason = Parking.refusal = 'it holds its GPU without CUDA'
         if reason:
             return {'state': 'refused', 'reason': reason}
         if not is_in_cell:
