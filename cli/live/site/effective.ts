@@ -155,8 +155,11 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
     const value = used[name] ?? option.default;
     const isDefault = isDeepStrictEqual(value, option.default);
     const isInFile = name in inFile && !(name in flags);
-    if (isInFile && !isReloaded && !isDeepStrictEqual(inFile[name], stored[name]))
+    const isPending = isInFile && !isReloaded && !isDeepStrictEqual(inFile[name], stored[name]);
+    if (isPending) {
       warn(name, RESTART);
+      warnIfUnused(name, inFile[name], inForce, warn);
+    }
     // The settings of the same names decide these three.
     const isListed = ['hosts', 'gpusPerHost', 'minHosts'].includes(name);
     if (!(name in stored)) return isDefault || isListed ? [] : [{ name, value, from: 'default' }];
@@ -167,10 +170,21 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
     }
     const from = name in flags ? 'flag' : isInFile ? 'site file' : 'remembered';
     if (!isDefault && from === 'remembered' && site !== undefined) warn(name, REMEMBERED);
-    if (!isDefault && name in TURN_OPTIONS && config.queueOrder !== 'fair')
-      warn(name, 'has no effect without the policy fair');
-    if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
-      warn(name, 'has no effect without a store');
+    if (!isPending) warnIfUnused(name, value, inForce, warn);
     return [{ name, value, from }];
   });
+}
+
+/** Warns about an option whose value this system's policy or lack of a store leaves unused. */
+function warnIfUnused(
+  name: string,
+  value: unknown,
+  { config, cluster }: InForce,
+  warn: Warn,
+): void {
+  const ofTurns = Object.entries(TURN_OPTIONS).find(([each]) => each === name)?.[1];
+  if (ofTurns && !isDeepStrictEqual(value, ofTurns.default) && config.queueOrder !== 'fair')
+    warn(name, 'has no effect without the policy fair');
+  if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
+    warn(name, 'has no effect without a store');
 }

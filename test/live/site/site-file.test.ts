@@ -240,6 +240,16 @@ test('a changed file says what waits for a restart', async () => {
   );
 });
 
+test('a change that a restart alone would not make effective says so', async () => {
+  write({ gateway: {} });
+  const report = await inForce({ config });
+  write({ gateway: {}, userWeights: { ann: 2 } });
+  assert.equal(report().warnings, [
+    'userWeights has changed in the site file',
+    'userWeights has no effect without the policy fair',
+  ]);
+});
+
 test('a child process gets every kind of setting', () => {
   const words = commandLineOf({ docker: '', port: 0, 'trust-users': false, set: ['a=1', 'b=2'] });
   assert.is(words.join(' '), '--docker --port 0 --no-trust-users --set a=1 b=2');
