@@ -62,6 +62,12 @@ function usageError(message: string, at: Program): NbosError {
   const option = nearestWord(word, known.options);
   const command = nearestWord(word, known.commands);
   const asOption = process.argv.some((given) => given.replace(/=.*/, '') === `--${word}`);
+  if (asOption && word === 'data')
+    return new NbosError(
+      'usage',
+      'unknown option --data: this command reads no data directory',
+      'Commands for a running system use the one that you started last, or that of NBOS_URL.',
+    );
   const near = asOption ? option && `--${option}` : (command ?? (option && `--${option}`));
   return new NbosError(
     'usage',
