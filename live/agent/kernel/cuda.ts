@@ -10,15 +10,6 @@ export interface ParkAnswer {
   readonly isEmpty?: boolean;
 }
 
-/** A process that is suspended in the middle of a cell. */
-export interface Held {
-  readonly state: 'held';
-  /** False if CUDA had not started, so that there was nothing to park. */
-  readonly isParked: boolean;
-  /** Restores the process and resumes its cell. The caller must unpause the process first. */
-  letGo(limitMs: number): Promise<ParkAnswer>;
-}
-
 const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
 const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
 
@@ -27,7 +18,6 @@ export interface CudaFacts {
   /**
    * `doubtful`: code has run without a lease, and may have started CUDA without any GPU. `on`: CUDA
    * has started with GPUs. `broken`: a fatal error has occurred, which only a new process clears.
-   * An idle kernel is `on` while it is parked, even if only its children use CUDA.
    */
   readonly state: (typeof STATES)[number];
   readonly usedMb: number;
@@ -69,8 +59,6 @@ export interface KernelCuda {
    * the driver's figure for the whole tree, which must fit into the free host memory.
    */
   measure(heldMb?: number): Promise<{ usedMb: number; reason: string }>;
-  /** Parks the process in the middle of its cell. */
-  hold(limitMs: number): Promise<Held | ParkAnswer>;
 }
 
 /** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
@@ -117,8 +105,7 @@ export class HelperCuda implements KernelCuda {
   }
 
   get facts(): CudaFacts {
-    const isOn = this.#tree?.isInCell === false && this.#facts.state !== 'broken';
-    return isOn ? { ...this.#facts, state: 'on' } : this.#facts;
+    return this.#facts;
   }
 
   /** Updates the facts from the `gpu` field of a record or reply. User code can forge it. */
@@ -210,14 +197,6 @@ export class HelperCuda implements KernelCuda {
       ({ reason } = answerOf(await this.#of.checkpoint(python, { action: 'check' }, CHECK_MS)));
     this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
     return { usedMb, reason };
-  }
-
-  async hold(limitMs: number): Promise<Held | ParkAnswer> {
-    const failed = (error: Error): ParkAnswer => ({ state: 'failed', reason: error.message });
-    const answer = await this.park(limitMs).catch(failed);
-    if (answer.state !== 'done') return answer;
-    const letGo = (ms: number) => this.restore({ devices: [] }, [], ms).catch(failed);
-    return { state: 'held', isParked: answer.isEmpty !== true, letGo };
   }
 
   /** Undefined if the helper does not answer in time. It then handles the request later. */

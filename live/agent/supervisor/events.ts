@@ -46,9 +46,7 @@ export type TaskResult =
   | { is: 'probed'; findsGpus: boolean }
   /** `size` is undefined if the helper did not answer. */
   | { is: 'measured'; size: Size | undefined }
-  /** `isEmpty`: no process of the tree had started CUDA. */
-  | { is: 'parked'; answer: ParkAnswer; isEmpty: boolean }
-  | { is: 'restored'; answer: ParkAnswer };
+  | { is: 'parked' | 'restored'; answer: ParkAnswer };
 
 export type SupervisorEffect =
   | { kind: 'start-process'; mayUsePrewarmed: boolean }

@@ -90,15 +90,7 @@ function goOn(context: Context, task: Task, result: TaskResult): void {
   else if (task.to === 'measure' && result.is === 'measured' && way === 'park')
     measured(context, task.countedMb, result.size);
   else if (task.to === 'save' && way === 'park') park(context);
-  else if (result.is === 'parked' && result.answer.state === 'done') {
-    context.ledger.parked();
-    if (!hasCuda(context))
-      note(
-        context,
-        'a background process of this kernel had to free its GPU for another notebook. Its GPU ' +
-          "work stands still until this kernel's next cell with a GPU.",
-      );
-  }
+  else if (result.is === 'parked' && result.answer.state === 'done') context.ledger.parked();
 }
 
 function measured(context: Context, countedMb: number, size: Size | undefined): void {

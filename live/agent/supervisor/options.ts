@@ -22,10 +22,6 @@ export const SUPERVISOR = {
   gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
   gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
   resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
-  parkedAnswerMs: [
-    10_000,
-    'time without an answer after which a parked kernel is restored for a cell without GPUs',
-  ],
   // Limited because the process itself reports whether a cell had begun, and user code may lie.
   maxYields: [2, 'yields after which a cell counts as started'],
 } as const;

@@ -9,14 +9,7 @@ import type { Cell, Preparing, Task } from './state.ts';
 
 /** Takes a cell from its START to its process: leases the GPUs and moves the variables onto them. */
 export function prepare(context: Context, cell: Cell, phase: Preparing): void {
-  const { state, ledger, now, limits } = context;
-  if (state.task?.to === 'count' && now - phase.stageAt > limits.parkedAnswerMs) {
-    // A thread that calls CUDA while parked may block with the GIL. Only a restore frees it.
-    const kept = ledger.kept();
-    if (kept?.state !== 'parked') return;
-    state.task = undefined;
-    counted(context, cell, phase, kept.cards.length);
-  }
+  const { state, now } = context;
   while (state.task === undefined && cell.phase === phase && now >= phase.retryAt) {
     const next = runStage(context, cell, phase);
     if (next === undefined) return;

@@ -80,7 +80,7 @@ export function runningTaskEnded(context: Context, task: Task, result: TaskResul
     if (result.answer.state !== 'done') refuseToPark(context, cell, result.answer.reason);
     // The cell's code may have ended just before it was parked.
     else if (cell.result) perform(context, { to: 'restore', cell, gpus: state.lease!.gpus });
-    else suspend(context, cell, result.isEmpty ? undefined : task.usedMb);
+    else suspend(context, cell, result.answer.isEmpty ? undefined : task.usedMb);
   } else if (task.to === 'restore' && result.is === 'failed')
     checkpointed(context, 'restored', { state: 'failed', reason: result.message });
   else if (requests[0]!.to === 'suspend') answer(context, cell, BUSY);

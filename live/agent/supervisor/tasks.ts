@@ -1,6 +1,5 @@
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
-import type { Held } from '../kernel/held-process.ts';
 import type { Size, TaskResult } from './events.ts';
 import type { KernelProcess } from './kernel-process.ts';
 import type { SupervisorLimits } from './options.ts';
@@ -23,7 +22,6 @@ export interface TaskParts {
 /** A tenth of the reported speed of parking, so that only a hang times out. */
 const SLOW_MB_PER_MS = 0.3;
 const NO_HELPER = 'it has no helper';
-const holds = new WeakMap<KernelCuda, Held>();
 
 /** Does the I/O of one task, and decides nothing. The runner itself performs `run`. */
 export async function performTask(parts: TaskParts, task: Task): Promise<TaskResult> {
@@ -60,26 +58,16 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
     case 'measure':
       return { is: 'measured', size: await measure(parts) };
     case 'park': {
-      let isEmpty = false;
-      const answer = await checkpoint(parts, async (cuda, limitMs) => {
-        // A running cell, or the hashing of copied state, occupies the process meanwhile.
-        if (task.cell === undefined)
-          return cuda.facts.unsaved === 'copied'
-            ? cuda.park(limitMs)
-            : process.use(() => cuda.park(limitMs));
-        const held = await cuda.hold(limitMs);
-        if (held.state !== 'held') return held;
-        holds.set(cuda, held);
-        isEmpty = !held.isParked;
-        return { state: 'done', reason: '' };
-      });
-      return { is: 'parked', answer, isEmpty };
+      // A running cell, or the hashing of copied state, occupies the process meanwhile.
+      const isBeside = task.cell !== undefined || process.cuda.unsaved === 'copied';
+      const answer = await checkpoint(parts, (cuda, limitMs) =>
+        isBeside ? cuda.park(limitMs) : process.use(() => cuda.park(limitMs)),
+      );
+      return { is: 'parked', answer };
     }
     case 'restore': {
       const answer = await checkpoint(parts, (cuda, limitMs) =>
-        task.cell?.run
-          ? holds.get(cuda)!.letGo(limitMs)
-          : cuda.restore(devices.shown(task.gpus), devices.pairs(task.gpus), limitMs),
+        cuda.restore(devices.shown(task.gpus), devices.pairs(task.gpus), limitMs),
       );
       return { is: 'restored', answer };
     }
@@ -91,8 +79,8 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
 /** The helper knows what PyTorch holds, and the driver knows about the whole tree. */
 async function measure({ process: { cards }, devices }: TaskParts): Promise<Size | undefined> {
   if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
-  const asked = cards.measure().catch(() => undefined);
-  const [size, driverMb] = await Promise.all([asked, devices.measureMb()]);
+  const driverMb = await devices.measureMb();
+  const size = await cards.measure(driverMb).catch(() => undefined);
   return size && { ...size, usedMb: Math.max(size.usedMb, driverMb) };
 }
 

@@ -1,7 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
-import { type CudaFacts, type KernelCuda, NO_CUDA } from '../../../live/agent/kernel/cuda.ts';
-import type { Held, ParkAnswer } from '../../../live/agent/kernel/held-process.ts';
+import {
+  type CudaFacts,
+  type KernelCuda,
+  NO_CUDA,
+  type ParkAnswer,
+} from '../../../live/agent/kernel/cuda.ts';
 import type { CellRun } from '../../../live/agent/kernel/runtime.ts';
 import type { FakePython } from './fake-python.ts';
 
@@ -80,7 +84,6 @@ export class FakeGpus implements GpuAccess {
  */
 export class GpuProcess implements KernelCuda {
   facts: CudaFacts = NO_CUDA;
-  readonly notes: string[] = [];
   readonly allowed = new Set(GPUS);
   readonly #machine: FakeGpus;
   readonly #python: FakePython;
@@ -101,7 +104,6 @@ export class GpuProcess implements KernelCuda {
       delta: () => ({ ...delta(), ...(this.#jobContexts.length > 0 && JOB_PIN) }),
       collect: async () => python.delta(),
       run: async (cell: CellRun) => {
-        this.notes.push(...(cell.cards as { notes: string[] }).notes);
         const state = this.#begin(cell);
         const result = await run(cell);
         this.#childContexts = [];
@@ -178,7 +180,7 @@ export class GpuProcess implements KernelCuda {
     this.#machine.seen.add('parked');
     if (this.#jobContexts.length > 0) this.#machine.seen.add('parked with a job');
     this.#isParked = this.#allContexts.length > 0;
-    return DONE;
+    return { ...DONE, isEmpty: !this.#isParked };
   }
 
   async restore(): Promise<ParkAnswer> {
@@ -194,14 +196,5 @@ export class GpuProcess implements KernelCuda {
     const canPark = this.#canPark;
     this.facts = { ...this.facts, usedMb: PROCESS_MB / 2, canPark };
     return { usedMb: PROCESS_MB / 2, reason: canPark ? '' : 'it cannot be parked' };
-  }
-
-  async hold(): Promise<Held | ParkAnswer> {
-    const failed = ({ message }: Error): ParkAnswer => ({ state: 'failed', reason: message });
-    const letGo = () => this.restore().catch(failed);
-    return this.park().then(
-      (): Held => ({ state: 'held', isParked: this.#isParked, letGo }),
-      failed,
-    );
   }
 }

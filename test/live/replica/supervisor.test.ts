@@ -45,7 +45,7 @@ function gpuHost() {
   };
 }
 
-test("a job that outlives its cell is parked before a neighbour's cell, and its owner is told", () =>
+test("a job that outlives its cell is parked before a neighbour's cell", () =>
   inVirtualTime(async () => {
     const start = gpuHost();
     const [ada, bob] = [await start('ada'), await start('bob')];
@@ -54,7 +54,6 @@ test("a job that outlives its cell is parked before a neighbour's cell, and its 
     assert.is(ada.kept()?.state, 'parked');
     await ada.run('x=1');
     assert.equal([ada.processes.length, ada.processes[0]!.occupied], [1, GPUS]);
-    assert.match(ada.processes[0]!.notes.join(), 'a background process of this kernel had to free');
   }));
 
 for (const canPark of [true, false])
@@ -72,18 +71,6 @@ for (const canPark of [true, false])
       assert.equal(deaths, canPark ? [] : ['it used GPU 0, 1, which it does not have any more']);
       assert.is(ada.kept()?.state, canPark ? 'parked' : undefined);
     }));
-
-test('a parked kernel that does not answer gets its GPUs back, also for a cell without any', () =>
-  inVirtualTime(async () => {
-    const start = gpuHost();
-    const [ada, bob] = [await start('ada'), await start('bob')];
-    await ada.run('cuda;thread');
-    await bob.run('cuda');
-    const blocked = ada.processes[0]!;
-    blocked.needs = () => until('it is restored', () => blocked.occupied.length).then(() => 0);
-    assert.is(await ada.run('x=1', []), 2);
-    assert.equal([await ada.run('x=1'), ada.processes.length], ['end', 1]);
-  }));
 
 test('failed checkpoints in three kernels switch parking off on their host for a while', () =>
   inVirtualTime(async () => {

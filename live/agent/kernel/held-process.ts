@@ -1,1 +1,0 @@
-export type { Held, ParkAnswer } from './cuda.ts';
