@@ -83,8 +83,13 @@ async function watch(system: System, until: number): Promise<void> {
 
 async function readRecords(system: System): Promise<void> {
   const journal = await (await system.fetch('/nbos/journal')).text();
-  for (const [, what] of journal.matchAll(/"(execution-parked|unparkable|restored|rebuilt)"/g))
+  for (const [, what] of journal.matchAll(
+    /"(execution-parked|execution-yielded|unparkable|restored|rebuilt)"/g,
+  ))
     count(`journal: ${what}`);
+  // The status shows a cell as running while its host parks a neighbour for it.
+  const waits = [...journal.matchAll(/"deviceLoadMs":(\d+)/g)].map(([, ms]) => Number(ms));
+  counts['longest wait for parking, restoring or rebuilding, ms'] = Math.max(0, ...waits);
   const logs = join(system.data, 'logs');
   for (const name of readdirSync(logs).filter((each) => each.endsWith('.ndjson')))
     for (const line of readFileSync(join(logs, name), 'utf8').split('\n')) {
