@@ -68,12 +68,14 @@ export class Engine {
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
     this.core = Core.create(config, policy, { ...options, spreads: true });
-    this.readsJobs = knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate);
+    this.readsJobs =
+      knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate ?? policy.place);
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(config, trace, this.heap, latencies, this.faults);
     this.randomFaults =
       config.hostLossPerDay > 0 ||
+      config.hostTypes.some(({ lossPerDay = 0 }) => lossPerDay > 0) ||
       config.deviceExcludedPerDay > 0 ||
       config.containerCrashPerDay > 0;
     this.faults.scheduled.forEach((fault, index) => {
@@ -321,7 +323,9 @@ export class Engine {
   }
 
   private armHostFaults(host: number, at: number): void {
-    this.later(this.faults.nextHostLossMs(host, at), KIND.hostLoss, host, 0);
+    const { hosts, hostTypes } = this.core.state;
+    const { lossPerDay } = hostTypes[hosts[host]!.type]!;
+    this.later(this.faults.nextHostLossMs(host, at, lossPerDay), KIND.hostLoss, host, 0);
     this.later(this.faults.nextDeviceExclusionMs(host, 0, at), KIND.deviceFault, host, 0);
   }
 

@@ -149,6 +149,7 @@ const POLICY = z.strictObject({
     .optional(),
   executor: pure.optional(),
   target: pure.optional(),
+  place: pure.optional(),
   hosts: pure.optional(),
   onCell: pure.optional(),
   whileIdle: yesNo.optional(),
@@ -244,7 +245,9 @@ function contradiction(policy: Policy): string | undefined {
   if (policy.whileIdle === true && policy.onTimer === undefined)
     return 'whileIdle: it says when onTimer is called, and there is none';
   if ((policy.executor ?? policy.target) !== undefined && policy.container !== 'session')
-    return "executor and target: they choose among the replicas of kernels, so `container` must be 'session'";
+    return "executor and target: they choose among the replicas of kernels, so `container` must be 'session'; use `place` for cells";
+  if (policy.place !== undefined && policy.container === 'session')
+    return 'place: it places the containers of single cells; use `target` for kernels';
   if (policy.hosts !== undefined && policy.defaults.scaling !== 'predictive')
     return "hosts: it is asked only with defaults.scaling 'predictive'";
   if (policy.defaults.queueOrder === 'policy' && policy.order === undefined)

@@ -1,5 +1,5 @@
 import { NbosError } from '../core/errors.ts';
-import type { Policy } from '../core/policies/policy.ts';
+import type { Place, Policy } from '../core/policies/policy.ts';
 import { noteForesight } from './foresight.ts';
 
 type Pure = (...values: never[]) => unknown;
@@ -17,6 +17,7 @@ const RETURNS: Readonly<
   ],
   executor: ["a host's id, or undefined", isChoice],
   target: ["a host's id, or undefined", isChoice],
+  place: ["{ host }, { host, gpus }, 'wait' or undefined", isPlace],
   hosts: ['a whole number, or [least, most]', isHosts],
   onCell: ['nothing', () => true],
 };
@@ -34,6 +35,13 @@ function isAction(action: Record<string, unknown> | null): boolean {
 
 function isChoice(value: unknown): boolean {
   return value === undefined || Number.isInteger(value);
+}
+
+export function isPlace(value: unknown): value is Place | 'wait' | undefined {
+  if (value === undefined || value === 'wait') return true;
+  const { host, gpus = [], ...others } = (value ?? {}) as Place;
+  const hasIds = Array.isArray(gpus) && [host, ...gpus].every(Number.isInteger);
+  return hasIds && Object.keys(others).length === 0;
 }
 
 function isHosts(value: unknown): boolean {

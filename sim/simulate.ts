@@ -146,6 +146,14 @@ function checkRunnable(policy: Policy, config: Config, trace: Trace): void {
     );
   }
   const types: readonly HostType[] = hostTypesOf(config);
+  const hasPower = types.some((type) => (type.idleWatts ?? type.busyWatts) !== undefined);
+  const unclear = hasPower && types.find((type) => !(type.idleWatts! <= type.busyWatts!));
+  if (unclear)
+    throw new NbosError(
+      'config-bad-value',
+      `hostTypes: "${unclear.name}" needs idleWatts, and busyWatts of at least as much`,
+      'Give both for every type, or for none.',
+    );
   if (new Set(types.map((type) => type.name)).size !== types.length) {
     throw new NbosError(
       'config-bad-value',

@@ -23,7 +23,7 @@ function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
-/** `nbos simulate | explain | plan | policy | config`. */
+/** `nbos simulate | explain | plan | step | policy | config`. */
 export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
@@ -74,6 +74,7 @@ export function addSimulationCommands(program: Program): void {
     { run: { type: 'string', describe: 'folder of a finished run', demandOption: true } },
   );
   addPlan(program);
+  addStep(program);
   addGroup(program, 'policy', 'list the policies, or check a file of your own', (group) => {
     addCommand(group, 'list', 'list policies and placements', {}, run('listPolicies'));
     return addCommand(
@@ -98,6 +99,23 @@ export function addSimulationCommands(program: Program): void {
       isSet(given, 'effective')
         ? (await import('../live/config-actions.ts')).showEffective(given)
         : run('showConfig')(given),
+  );
+}
+
+function addStep(program: Program): void {
+  const { reports: _, ...runFlags } = RUN_FLAGS;
+  addCommand(
+    program,
+    'step',
+    'simulate while another program places each cell, over standard input and output',
+    {
+      trace: word('file or folder of the trace', { demandOption: true }),
+      policy: word('name or file of the policy that decides all else', { default: 'batch-fcfs' }),
+      ...runFlags,
+      ...WINDOW_FLAGS,
+      ...TRACE_FLAGS,
+    },
+    async (given) => (await import('./step.ts')).stepThrough(given),
   );
 }
 

@@ -1,9 +1,10 @@
 import { delayOf, type Execution } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
+import { freeShares, type Host } from '../books/host-book.ts';
 import type { Session } from '../books/session-book.ts';
 import { type State, viewOf } from '../books/state.ts';
 import { startEstimateMs } from '../cards/own-card.ts';
 import { NbosError } from '../errors.ts';
+import { admitsExecution } from '../hosts/admission.ts';
 import type { TargetRequest } from '../policies/views.ts';
 import { Cluster, hostViews, notebookView } from './looks.ts';
 
@@ -45,6 +46,34 @@ export function askTarget(
   return chosen === undefined
     ? undefined
     : state.hosts[ids[placeIn(state, 'target', ids, chosen)]!];
+}
+
+/** The policy's host for a cell's own container, with its devices as a bit set or 0 for any. */
+export function askPlace(
+  state: State,
+  session: Session,
+  execution: Execution,
+): { host: Host; devices: number } | 'wait' | undefined {
+  const { place } = state.policy;
+  if (place === undefined) return undefined;
+  const ids = state.up.filter((id) => admitsExecution(state, state.hosts[id]!, session, execution));
+  if (ids.length === 0) return undefined;
+  const view = new Cluster(state);
+  const chosen = place(hostViews(state, ids), viewOf(execution), view, state.policyState);
+  if (typeof chosen !== 'object') return chosen;
+  const host = state.hosts[ids[placeIn(state, 'place', ids, chosen.host)]!]!;
+  const { gpus } = chosen;
+  if (gpus === undefined) return { host, devices: 0 };
+  const { gpuMillis } = execution.need;
+  const [count, each] = [Math.ceil(gpuMillis / 1000), Math.min(1000, gpuMillis)];
+  const free = state.config.deviceIds ? freeShares(host) : [];
+  if (new Set(gpus).size === count && gpus.every((gpu) => free[gpu]! >= each))
+    return { host, devices: gpus.reduce((set, gpu) => set | (1 << gpu), 0) };
+  throw new NbosError(
+    'policy-failed',
+    `place() of policy ${state.policy.name} chose the GPUs [${gpus}] of host ${host.id}, whose freeGpuMillis are [${free}]`,
+    `Choose ${count} with at least ${each} free, or leave \`gpus\` out.`,
+  );
 }
 
 function placeIn(state: State, name: string, ids: readonly number[], chosen: number): number {

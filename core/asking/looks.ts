@@ -1,10 +1,10 @@
-import type { Host } from '../books/host-book.ts';
+import { freeShares, type Host } from '../books/host-book.ts';
 import { keeperOf } from '../books/keeper-book.ts';
 import { ZERO } from '../books/resources.ts';
 import type { Session } from '../books/session-book.ts';
 import { type State, viewOf } from '../books/state.ts';
 import { usedMbOf } from '../cards/keeping.ts';
-import type { Config } from '../config/options.ts';
+import type { Config, HostType } from '../config/options.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type {
   ClusterView,
@@ -83,17 +83,23 @@ export function hostViews(state: State, ids: readonly number[]): HostView[] {
   const since = new Map<number, number>();
   for (const { state: at, host, executedAt } of state.executions.slots)
     if (at === 'running' && !(since.get(host)! <= executedAt)) since.set(host, executedAt);
-  return ids.map((id) => hostView(state, state.hosts[id]!, since.get(id) ?? -1));
+  const types = state.hostTypes.map((type) => ({ ...type }));
+  return ids.map((id) => hostView(state, state.hosts[id]!, types, since.get(id) ?? -1));
 }
 
-function hostView(state: State, host: Host, busySinceMs: number): HostView {
+function hostView(state: State, host: Host, types: HostType[], busySinceMs: number): HostView {
   const isStarting = host.state === 'pending';
   return {
     id: host.id,
     state: isStarting ? 'starting' : host.state === 'up' ? 'up' : 'draining',
+    type: types[host.type]!,
     gpuType: host.gpuType,
     gpuMillis: host.spec.gpuMillis,
     idleGpuMillis: host.idle.gpuMillis - (isStarting ? host.nominated.gpuMillis : 0),
+    freeGpuMillis: state.config.deviceIds ? freeShares(host) : [],
+    idleCpuMillis: host.idle.cpuMillis,
+    idleMemoryMb: host.idle.memoryMb,
+    idleVramMb: host.idle.vramMb,
     subscriptionRatio: ratioWith(state, host, ZERO),
     replicas: host.containers.length,
     prewarmed: host.pool.length,

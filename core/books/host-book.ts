@@ -132,6 +132,18 @@ export function countBits(mask: number): number {
   return count;
 }
 
+/** The thousandths of each device that can be leased. */
+export function freeShares(host: Host): number[] {
+  const shares: number[] = [];
+  for (let device = 0; device < host.spec.gpuMillis / 1000; device++) {
+    const isFree = (host.freeDevices & (1 << device)) !== 0;
+    const isExcluded = (host.excludedDevices & (1 << device)) !== 0;
+    const shared = device < host.sharedMillis.length ? host.sharedMillis[device]! : 0;
+    shares.push(isFree || (shared > 0 && !isExcluded) ? 1000 - shared : 0);
+  }
+  return shares;
+}
+
 export function wholeIdleGpus(host: Host): number {
   return countBits(host.freeDevices);
 }

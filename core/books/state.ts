@@ -234,6 +234,10 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     submittedAtMs: execution.submittedAt,
     expectedMs: execution.expectedMs,
     gpuMillis: execution.need.gpuMillis,
+    cpuMillis: execution.need.cpuMillis,
+    memoryMb: execution.need.memoryMb,
+    vramMb: execution.need.vramMb,
+    gpuType: execution.gpuType,
     servedMs: execution.servedMs + (running ? now - execution.executedAt : 0),
     // Comparators see -1 even after allocation, so that the queue can still find the entry.
     host: running ? execution.host : -1,

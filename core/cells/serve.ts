@@ -1,4 +1,4 @@
-import { askTarget } from '../asking/choices.ts';
+import { askPlace, askTarget } from '../asking/choices.ts';
 import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
 import type { Host } from '../books/host-book.ts';
 import { allocate, bind } from '../books/ledger.ts';
@@ -146,7 +146,10 @@ function serveInContainer(
 ): Served {
   if (only !== null && !admitsExecution(state, only, session, execution)) return 'blocked-self';
   const attempt = execution.attempt + execution.suspensions;
+  const chosen = askPlace(state, session, execution);
+  if (chosen === 'wait') return 'blocked-self';
   const host =
+    chosen?.host ??
     only ??
     chooseHost(state, session, {
       query: {
@@ -162,7 +165,7 @@ function serveInContainer(
       attempt,
     });
   if (host === undefined) return session.avoided.length > 0 ? 'blocked-self' : 'blocked-class';
-  allocate(state, execution, host);
+  allocate(state, execution, host, chosen?.devices);
   const { container, start } = obtainContainer(state, host, session.id, 'execution');
   container.execution = execution.slot;
   placeContainer(state, host, container);

@@ -20,6 +20,11 @@ export interface HostType {
   /** most hosts of this type at once */
   readonly maxHosts: number;
   readonly pricePerHour: number;
+  /** power of the whole host with no GPU bound to a cell, and with all of them; linear between */
+  readonly idleWatts?: number | undefined;
+  readonly busyWatts?: number | undefined;
+  /** random losses of a host per day, as of spot instances; default: `hostLossPerDay` */
+  readonly lossPerDay?: number | undefined;
 }
 
 /** A fault at a given moment; `target` is a host, device or session ordinal, as the kind says. */

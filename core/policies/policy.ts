@@ -125,6 +125,16 @@ export interface PolicyParts {
     state: PolicyState,
   ) => number | undefined;
   /**
+   * Where a cell with a container of its own runs, among the hosts that have room for it. 'wait'
+   * keeps the cell in the queue; undefined leaves the choice to the option `placement`.
+   */
+  readonly place?: (
+    hosts: readonly HostView[],
+    cell: ExecutionView,
+    view: ClusterView,
+    state: PolicyState,
+  ) => Place | 'wait' | undefined;
+  /**
    * With `scaling` 'predictive': the number of hosts, or the fewest and the most. Asked at every
    * scaling round, and when an idle host has got work.
    */
@@ -148,6 +158,12 @@ export interface PolicyParts {
   readonly rate?: (run: RateView, state: PolicyState) => number;
   /** Whether `onTimer` may suspend executions; the live system refuses such a policy. */
   readonly suspends?: boolean;
+}
+
+export interface Place {
+  readonly host: number;
+  /** indexes into the host's `freeGpuMillis`; default: the fullest GPUs that fit */
+  readonly gpus?: readonly number[];
 }
 
 /** Plain JSON data. */

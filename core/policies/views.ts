@@ -1,5 +1,5 @@
 import type { JobFacts } from '../books/execution-book.ts';
-import type { Config } from '../config/options.ts';
+import type { Config, HostType } from '../config/options.ts';
 import type { Reason } from '../record/reasons.ts';
 
 /**
@@ -30,10 +30,17 @@ export type PolicyOptions = Readonly<Record<string, number>>;
 export interface HostView {
   readonly id: number;
   readonly state: 'starting' | 'up' | 'draining';
+  /** its size, speed, price, power and rate of loss */
+  readonly type: HostType;
   readonly gpuType: string;
   readonly gpuMillis: number;
   /** for a starting host: the GPUs not yet promised to waiting cells */
   readonly idleGpuMillis: number;
+  /** the free share of each GPU, 0 to 1,000; empty with `deviceIds=false` */
+  readonly freeGpuMillis: readonly number[];
+  readonly idleCpuMillis: number;
+  readonly idleMemoryMb: number;
+  readonly idleVramMb: number;
   /** the largest ratio over GPUs, GPU memory, cores and memory */
   readonly subscriptionRatio: number;
   readonly replicas: number;
@@ -79,6 +86,11 @@ export interface ExecutionView extends JobFacts {
   /** run time that the client expects; -1 when it is not known (always so in the live system) */
   readonly expectedMs: number;
   readonly gpuMillis: number;
+  readonly cpuMillis: number;
+  readonly memoryMb: number;
+  readonly vramMb: number;
+  /** the GPU type that it asks for; '' for any */
+  readonly gpuType: string;
   /** run time received so far, ms of wall time on its devices */
   readonly servedMs: number;
   /** host it runs on, -1 while it waits */

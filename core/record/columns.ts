@@ -19,6 +19,7 @@ export type Unit =
   | 'GPUs'
   | 'GPU-hours'
   | 'hours'
+  | 'kWh'
   | 'share'
   | '$'
   | '';
@@ -29,6 +30,7 @@ export type Unit =
 const UNITS: readonly (readonly [ending: RegExp, unit: Unit])[] = [
   [/(^|_)ms$/, 'ms'],
   [/(^|_)mb$/, 'MB'],
+  [/_kwh$/, 'kWh'],
   [/_millis$/, 'thousandths'],
   [/(^|_)gpu_hours$/, 'GPU-hours'],
   [/(^|_)hours$/, 'hours'],
@@ -316,6 +318,10 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
       'the work that was done: as busy_gpu_hours, with run times at speed 1',
     ),
     number('trace_end_work_gpu_hours', 'as work_gpu_hours, until trace_end_ms'),
+    number(
+      'energy_kwh',
+      'energy of the hosts; empty unless hostTypes have idleWatts and busyWatts',
+    ),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

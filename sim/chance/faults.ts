@@ -56,8 +56,8 @@ export class FaultPlan {
   }
 
   /** Moment at which a host that came up at `upMs` is lost; Infinity when it never is. */
-  nextHostLossMs(host: number, upMs: number): number {
-    return this.#next(STREAMS.hostLoss, this.#rates.hostLossPerDay, host, 0, upMs);
+  nextHostLossMs(host: number, upMs: number, perDay = this.#rates.hostLossPerDay): number {
+    return this.#next(STREAMS.hostLoss, perDay, host, 0, upMs);
   }
 
   /**

@@ -36,3 +36,18 @@ export function hourColumns(state: State, totals: Totals): Record<string, number
 export function costOf(state: State, totals: Totals): number {
   return (totals.priceMs + bootingOf(state, totals.at).priceMs) / MS_PER_HOUR;
 }
+
+/** The energy of the paid host-hours until the run's end, kWh; null if hosts have no power. */
+export function energyOf({ hosts, hostTypes, config }: State, endMs: number): number | null {
+  if (hostTypes.some(({ idleWatts }) => idleWatts === undefined)) return null;
+  let wattMs = 0;
+  for (const host of hosts) {
+    if (host.upAt === -1) continue;
+    const { idleWatts = 0, busyWatts = 0 } = hostTypes[host.type]!;
+    const untilMs = host.endAt === -1 ? endMs : Math.min(host.endAt, endMs);
+    wattMs += idleWatts * Math.max(0, untilMs - (config.fixed ? host.upAt : host.requestedAt));
+    const boundGpuMs = host.boundGpuMs + host.boundGpuMillis * (untilMs - host.boundSince);
+    if (boundGpuMs > 0) wattMs += ((busyWatts - idleWatts) * boundGpuMs) / host.spec.gpuMillis;
+  }
+  return wattMs / MS_PER_HOUR / 1000;
+}

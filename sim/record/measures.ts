@@ -130,6 +130,7 @@ export const MEASURES: readonly Measure[] = [
     label: 'when the trace ends: work done',
     of: (run) => workGpuHours(run, 'trace_end_') / summaryValue(run, 'oracle_gpu_hours'),
   },
+  { ...column('energy_kwh', 'energy, kWh'), isRare: true },
 ];
 
 /** The measure with this name, which must exist. */

@@ -8,7 +8,7 @@ import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { knowsFuture } from '../foresight.ts';
 import { deprecatedSummary } from './deprecated.ts';
-import { costOf, hourColumns } from './hours.ts';
+import { costOf, energyOf, hourColumns } from './hours.ts';
 import type { Recorder } from './recorder.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
@@ -87,6 +87,7 @@ export function summarize(input: SummaryInput): Summary {
     ...recorder.statistics.measures(),
     ...hourColumns(state, done),
     ...money(state, done),
+    energy_kwh: energyOf(state, done.at),
     knows_future: Number(knowsFuture(policy, config)),
     ...waits(trace, recorder),
     state_losses: recorder.lostState?.losses ?? 0,

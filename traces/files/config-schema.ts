@@ -19,6 +19,9 @@ export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
     'speed',
     'maxHosts',
     'pricePerHour',
+    'idleWatts',
+    'busyWatts',
+    'lossPerDay',
   ],
   faults: ['atMs', 'kind', 'target', 'detail', 'forMs', 'factor'],
 };
@@ -145,6 +148,9 @@ const HOST_TYPE = z
     speed: bounded(0.001, 1_000).default(1),
     maxHosts: bounded(0, 1_000_000, true).default(1_000_000),
     pricePerHour: bounded(0, MANY).optional(),
+    idleWatts: bounded(0, MANY).optional(),
+    busyWatts: bounded(0, MANY).optional(),
+    lossPerDay: bounded(0, 1_000_000).optional(),
   })
   .transform(
     (type): HostType => ({

@@ -1,0 +1,111 @@
+import { readSync, writeSync } from 'node:fs';
+import { NbosError } from '../../core/errors.ts';
+import type { CellOutcome, Policy } from '../../core/policies/policy.ts';
+import { noteForesight } from '../../sim/foresight.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { isPlace } from '../../sim/policy-guard.ts';
+import { simulate } from '../../sim/simulate.ts';
+import { type Arguments, demandedText } from '../arguments.ts';
+import { configLayers } from '../run-flags.ts';
+import { printImportNotes } from '../trace/actions.ts';
+import { loadSource, sourceOf } from '../trace/source.ts';
+
+const MOST_WAITING = 100;
+const MOST_ANSWER_BYTES = 4096;
+const ANSWERS =
+  'Answer each step with one line: {"host":0}, {"host":0,"gpus":[1]}, "wait" or null.';
+
+/** `nbos step`: a simulation in which another program places the cells, through JSON lines. */
+export async function stepThrough(given: Arguments): Promise<void> {
+  // Signal handlers cannot run during a blocking read, and there are no files to clean up.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
+  const { policy: base } = await resolvePolicy(demandedText(given, 'policy'));
+  if (base.container === 'session')
+    throw new NbosError(
+      'usage',
+      `--policy: ${base.name} places kernels, not cells`,
+      'Choose a policy such as batch-fcfs or lcp.',
+    );
+  const layers = await configLayers(given);
+  const source = sourceOf(given, demandedText(given, 'trace'));
+  const { trace, notes, recordedOn } = await loadSource(given, source);
+  printImportNotes(given, notes);
+  const completed: CellOutcome[] = [];
+  const input = inputLines();
+  let step = 0;
+  const policy: Policy = {
+    ...base,
+    onCell(cell, state, options) {
+      completed.push(cell);
+      base.onCell?.(cell, state, options);
+    },
+    place(offered, cell, { nowMs, hosts, running, waiting }) {
+      send({
+        type: 'place',
+        step: ++step,
+        nowMs,
+        cell,
+        offered: offered.map(({ id }) => id),
+        hosts,
+        running,
+        waiting: waiting.slice(0, MOST_WAITING),
+        waitingCount: waiting.length,
+        completed: completed.splice(0),
+      });
+      return parseAnswer(input.next().value, step);
+    },
+  };
+  const config = configFor(policy, recordedOn, ...layers);
+  const result = await simulate({ trace, policy: noteForesight(policy, base), config });
+  printImportNotes(given, result.notes);
+  send({ type: 'done', completed, summary: result.summary, warnings: result.warnings });
+}
+
+function parseAnswer(
+  line: string | undefined,
+  step: number,
+): ReturnType<Required<Policy>['place']> {
+  try {
+    const answer: unknown = JSON.parse(line ?? '') ?? undefined;
+    if (isPlace(answer)) return answer;
+  } catch {
+    // Invalid JSON is reported like any other invalid answer.
+  }
+  const found = line === undefined ? 'the end of the input' : `'${line.slice(0, 80)}'`;
+  throw new NbosError('policy-failed', `step ${step}: found ${found}`, ANSWERS);
+}
+
+/** Leaves out run times, which a real scheduler would not know in advance. */
+function send(message: object): void {
+  const text = JSON.stringify(message, (key, value) => (key === 'expectedMs' ? undefined : value));
+  const bytes = Buffer.from(`${text}\n`);
+  for (let at = 0; at < bytes.length; ) at += blocking(() => writeSync(1, bytes, at));
+}
+
+/** Reads synchronously, because the scheduler calls a policy in the middle of a step. */
+function* inputLines(): Generator<string, undefined> {
+  const buffer = Buffer.alloc(MOST_ANSWER_BYTES);
+  let rest = '';
+  while (rest.length <= MOST_ANSWER_BYTES) {
+    const count = blocking(() => readSync(0, buffer));
+    if (count === 0) return;
+    const lines = (rest + buffer.toString('latin1', 0, count)).split('\n');
+    rest = lines.pop()!;
+    yield* lines;
+  }
+  throw new NbosError('policy-failed', `an answer exceeds ${MOST_ANSWER_BYTES} bytes`, ANSWERS);
+}
+
+/** Waits for a descriptor that is in non-blocking mode, for as long as its other end is open. */
+function blocking(transfer: () => number): number {
+  for (;;) {
+    try {
+      return transfer();
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (code !== 'EAGAIN')
+        throw new NbosError('policy-failed', `the pipe to the agent failed: ${code}`, ANSWERS);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 0.2);
+    }
+  }
+}

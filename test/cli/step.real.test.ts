@@ -1,0 +1,57 @@
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { loadTrace } from '../../traces/formats/load.ts';
+import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { JUPYTER_PYTHON, runProgram } from '../live/stacks/python.ts';
+import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { put, scratchFolder } from '../traces/scratch.ts';
+
+const NBOS = join(PROJECT_ROOT, 'dist/cli/main.js');
+const JOBS = 20;
+const folder = scratchFolder();
+const trace = join(folder, 'trace');
+
+test.before(async () => {
+  const rows = Array.from({ length: JOBS }, (_, job) => `${job},600,${2 ** (job % 4)}\n`);
+  const table = put(join(folder, 'jobs.csv'), `at,run,gpus\n${rows.join('')}`);
+  const loaded = await loadTrace(table, { columns: 'submit=at:s,duration=run:s,gpus=gpus' });
+  writeNativeTrace(loaded.trace, trace);
+});
+
+function step(input: string): { stdout: string; stderr: string } {
+  const words = [NBOS, 'step', '--trace', trace, '--hosts', '2', '--fixed', '--ideal'];
+  return spawnSync(process.execPath, words, { input, encoding: 'utf8' });
+}
+
+test('the same answers give the same lines, and the chosen GPU is taken', () => {
+  const answers = `{"host":1,"gpus":[5]}\n${'null\n'.repeat(JOBS - 1)}`;
+  const { stdout } = step(answers);
+  assert.is(step(answers).stdout, stdout);
+  assert.not.match(stdout, 'expectedMs');
+  const lines = stdout
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  assert.is(lines[1].hosts[1].freeGpuMillis.indexOf(0), 5);
+  assert.is(lines.at(-1).summary.completed, JOBS);
+});
+
+test('an invalid or missing answer names its step', () => {
+  assert.match(step('null\nhost 1\n').stderr, "step 2: found 'host 1'");
+  assert.match(step('').stderr, 'step 1: found the end of the input');
+});
+
+const hasGymnasium = spawnSync(JUPYTER_PYTHON, ['-c', 'import gymnasium']).status === 0;
+const missing = hasGymnasium ? '' : 'Gymnasium is not there (.ci/jupyter installs it)';
+
+testWithPart(test, missing, "the Gymnasium example's return is the hours waited", async () => {
+  const example = join(PROJECT_ROOT, 'experiments/examples/placement_env.py');
+  const ended = await runProgram(JUPYTER_PYTHON, [example, trace, process.execPath, NBOS]);
+  assert.is(ended.status, 0, ended.output);
+  const result = JSON.parse(/^\{.*/m.exec(ended.output)![0]);
+  assert.ok(result.waited_hours > 0 && Math.abs(result.return + result.waited_hours) < 1e-9);
+});
+
+test.run();
