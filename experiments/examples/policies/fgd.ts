@@ -2,7 +2,7 @@
 // requests from the whole trace; this policy counts the requests that it has placed so far.
 // It needs `deviceIds=true`, the default.
 import { POLICIES } from 'notebookos/policies';
-import type { HostView, Place, Policy } from 'notebookos/policy';
+import type { ExecutionView, HostView, Place, Policy } from 'notebookos/policy';
 
 interface Request {
   readonly gpuMillis: number;
@@ -10,12 +10,20 @@ interface Request {
   count: number;
 }
 
-/** Beyond this many kinds of request, a new kind replaces the rarest. */
-const MOST_REQUESTS = 64;
+interface Offer {
+  readonly gpus: number[];
+  readonly points: number;
+}
 
-/** The idle GPU shares of a host that a request could not use, summed over all past requests. */
+/** Beyond this many kinds of request, a new kind replaces the rarest. */
+const MOST_REQUESTS = 128;
+const TYPICAL_SHARE = 0.95;
+const GOLDEN_RATIO = 1.618_033_988_75;
+
+/** The idle GPU shares of a host that a request could not use, as a mean over the requests. */
 function fragmentation(shares: readonly number[], cpuMillis: number, past: Request[]): number {
-  let [idle, whole, total] = [0, 0, 0];
+  let idle = 0;
+  let whole = 0;
   const parts: number[] = [];
   for (const share of shares) {
     idle += share;
@@ -23,13 +31,16 @@ function fragmentation(shares: readonly number[], cpuMillis: number, past: Reque
     else if (share > 0) parts.push(share);
   }
   if (idle === 0) return 0;
+  let total = 0;
+  let requests = 0;
   for (const { gpuMillis: asked, cpuMillis: cores, count } of past) {
     let usable = whole;
     for (let at = 0; at < parts.length; at++) if (parts[at]! >= asked) usable += parts[at]!;
     const fits = asked > 0 && asked <= usable && cores <= cpuMillis;
     total += count * (fits ? idle - usable : idle);
+    requests += count;
   }
-  return total;
+  return total / requests;
 }
 
 /** The sets of GPUs that could serve a request, without those that are equivalent. */
@@ -39,6 +50,29 @@ function choices({ freeGpuMillis: shares }: HostView, gpuMillis: number): number
     .filter((gpu) => shares[gpu]! >= Math.min(1000, gpuMillis));
   if (gpuMillis % 1000 === 0) return [fitting.slice(0, gpuMillis / 1000)];
   return fitting.filter((gpu) => shares.indexOf(shares[gpu]!) === gpu).map((gpu) => [gpu]);
+}
+
+/** A host's best GPUs for a cell. Scores are whole points to 100, as in the authors' scheduler. */
+function offerOf(host: HostView, cell: ExecutionView, typical: Request[]): Offer {
+  const { freeGpuMillis: shares, idleCpuMillis } = host;
+  const before = fragmentation(shares, idleCpuMillis, typical);
+  let best: Offer = { gpus: [], points: -1 };
+  for (const gpus of choices(host, cell.gpuMillis)) {
+    const left = shares.slice();
+    for (const gpu of gpus) left[gpu]! -= Math.min(1000, cell.gpuMillis);
+    const added = fragmentation(left, idleCpuMillis - cell.cpuMillis, typical) - before;
+    const points = Math.floor(100 / (1 + Math.exp(added / 1000)));
+    if (points > best.points) best = { gpus, points };
+  }
+  return best;
+}
+
+/** The most frequent kinds of request. */
+function typicalOf(past: Request[]): Request[] {
+  let left = TYPICAL_SHARE * past.reduce((sum, { count }) => sum + count, 0);
+  let kinds = 0;
+  while (left > 0) left -= past[kinds++]!.count;
+  return past.slice(0, kinds);
 }
 
 function remember(past: Request[], gpuMillis: number, cpuMillis: number): void {
@@ -53,26 +87,22 @@ export default {
   name: 'fgd',
   summary: 'each job goes to the host and GPU where it adds the least fragmentation',
   state: () => ({ past: [] }),
-  place(hosts, { gpuMillis, cpuMillis }, _view, state) {
+  place(hosts, cell, _view, state) {
     const past = state['past'] as Request[];
-    remember(past, gpuMillis, cpuMillis);
-    const taken = Math.min(1000, gpuMillis);
-    const tried = new Set<string>();
+    remember(past, cell.gpuMillis, cell.cpuMillis);
+    const typical = typicalOf(past);
+    // Empty hosts of one type are all alike, so they are scored once.
+    const empty = new Map<string, Offer>();
     let best: Place | undefined;
-    let least = Number.POSITIVE_INFINITY;
+    let most = -1;
     for (const host of hosts) {
-      const { freeGpuMillis: shares, idleCpuMillis } = host;
-      // Empty hosts of one type are all alike.
-      if (host.idleGpuMillis === host.gpuMillis && idleCpuMillis === host.type.cpuMillis) {
-        if (tried.has(host.type.name)) continue;
-        tried.add(host.type.name);
-      }
-      const before = fragmentation(shares, idleCpuMillis, past);
-      for (const gpus of choices(host, gpuMillis)) {
-        const left = shares.map((share, gpu) => (gpus.includes(gpu) ? share - taken : share));
-        const added = fragmentation(left, idleCpuMillis - cpuMillis, past) - before;
-        if (added < least) [best, least] = [{ host: host.id, gpus }, added];
-      }
+      const { id, type, idleGpuMillis, idleCpuMillis } = host;
+      const isEmpty = idleGpuMillis === host.gpuMillis && idleCpuMillis === type.cpuMillis;
+      const offer = (isEmpty && empty.get(type.name)) || offerOf(host, cell, typical);
+      if (isEmpty) empty.set(type.name, offer);
+      // Ties are frequent. Breaking them by id would use up one type of host after the other.
+      const score = offer.points + ((id * GOLDEN_RATIO) % 1);
+      if (score > most) [best, most] = [{ host: id, gpus: offer.gpus }, score];
     }
     return best;
   },
