@@ -41,6 +41,8 @@ export function frontierFigure(panels: readonly FrontierPanel[], boundHours: num
 }
 
 const MULTIPLES = [1, 1.25, 1.5, 2, 3, 4, 6, 8, 12, 16, 32, 64];
+/** A setting that costs this many times as much as any other would squeeze the rest together. */
+const OUTLIER_FACTOR = 1.3;
 
 function drawFrontier(
   { delay, settings }: FrontierPanel,
@@ -53,16 +55,24 @@ function drawFrontier(
     x: Math.log10(Math.max(1, delayMs) / 1000),
     y: Math.log10(gpuHours / boundHours),
   });
-  const points = settings.map(pointOf);
+  const [first, second] = settings.toSorted((a, b) => b.gpuHours - a.gpuHours);
+  const isFar = settings.length > 2 && first!.gpuHours > OUTLIER_FACTOR * second!.gpuHours;
+  const outliers = isFar ? [first!] : [];
+  const shown = settings.filter((each) => !outliers.includes(each));
+  const outlierText = ({ policy, gpuHours, delayMs }: Setting): string =>
+    `off the scale: ${looks.get(policy)!.name ?? policy}, ${shortNumber(gpuHours / boundHours)}× at ${roughly(delayMs)}`;
+  const points = shown.map(pointOf);
   const range = (values: number[], pad: number) => [
     Math.min(...values) - pad,
     Math.max(...values) + pad,
   ];
-  const across = range([0, ...points.map(({ x }) => x)], 0.15);
-  const up = range([0, ...points.map(({ y }) => y)], 0.05);
+  const delays = points.map(({ x }) => x);
+  // An axis of less than a power of ten might have no tick.
+  const across = range(delays, Math.max(0.15, (1 - Math.max(...delays) + Math.min(...delays)) / 2));
+  const up = range([0, ...points.map(({ y }) => y)], 0.04);
   const ticks = durationTicks(across[0]!, across[1]!, 330);
   const levels = MULTIPLES.map(Math.log10).filter((level) => level <= up[1]!);
-  const own = (policy: string) => settings.filter((each) => each.policy === policy);
+  const own = (policy: string) => shown.filter((each) => each.policy === policy);
   const marksOf = (policy: string): Plot.Markish[] => {
     const look = looks.get(policy)!;
     const best = unbeaten(own(policy)).map(pointOf);
@@ -76,7 +86,7 @@ function drawFrontier(
     ];
   };
   const wordsOf = (policy: string): string => {
-    const told = unbeaten(own(policy)).map(
+    const told = unbeaten(settings.filter((each) => each.policy === policy)).map(
       ({ gpuHours, delayMs }) => `${shortNumber(gpuHours)} GPU-hours at ${roughly(delayMs)}`,
     );
     return `${policy}: ${told.join(', ')}.`;
@@ -110,6 +120,7 @@ function drawFrontier(
               ...{ y: () => 0, frameAnchor: 'left', textAnchor: 'start', dx: 6, dy: 9 },
               fontSize: 11,
             }),
+            Plot.text(outliers.map(outlierText), { frameAnchor: 'top-right', fontSize: 11 }),
             ...policies.flatMap(marksOf),
           ],
         },
