@@ -68,8 +68,6 @@ export class Dispatcher {
       void this.#of.processes.start(pooled, spec, argv);
     },
     'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
-    // Detached processes end with their kernels, which the gateway has already removed.
-    'end-detached': () => undefined,
     'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
     'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
     report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),

@@ -386,10 +386,6 @@ export class Admin {
     return { running: running() };
   }
 
-  endDetached(user: string): Promise<void> {
-    return this.#options.brain.hosts.endDetached(user);
-  }
-
   workspaceSights(mark: string): Promise<HostSight[]> {
     const { brain, links } = this.#options;
     const up = brain.hosts.all().filter(({ id }) => brain.hosts.isUp(id));

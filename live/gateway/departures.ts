@@ -71,7 +71,6 @@ async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean
   await whenKernelsKnown(parts, name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));
   await Promise.all(kernels.map((kernel) => service.remove(kernel)));
-  for (const each of names) await admin.endDetached(each);
 }
 
 /**

@@ -85,8 +85,6 @@ export type GatewayRequest =
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
-  /** Kills the processes that a removed user's kernels have started. */
-  | { t: 'end-detached'; user: string }
   /** Resends the kernel's outputs from number `from` on, as `output` notices. */
   | { t: 'resend-outputs'; kernel: string; from: number }
   | { t: 'report' }

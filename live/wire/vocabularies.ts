@@ -23,7 +23,6 @@ const FROM_GATEWAY = {
   'resume-cell': 'kernel:s member:n attempt:n',
   'start-pooled': 'pooled:s spec:s argv:a',
   'stop-pooled': 'pooled:s',
-  'end-detached': 'user:s',
   'restore-replica': 'meta:o member:n beyond:n after:n empty:b waiting:a pooled:s',
   'stored-kernel': 'kernel:s',
   'see-workspace': 'mark:s',

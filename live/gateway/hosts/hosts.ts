@@ -345,18 +345,6 @@ export class Hosts {
     events.lost(host);
   }
 
-  /** Ends the processes that a user's cells have detached. Hosts that cannot be asked are logged. */
-  async endDetached(user: string): Promise<void> {
-    const { links, log } = this.#options;
-    const plain = this.all().filter(({ hello }) => hello?.hasContainers === false);
-    const ended = plain.map(({ id: host }) =>
-      links
-        .request(host, { t: 'end-detached', user })
-        .catch((err) => log.error({ err, host, user }, "a removed user's processes may still run")),
-    );
-    await Promise.all(ended);
-  }
-
   /** Declares a host with a revoked key lost, and tells the other hosts. */
   revoke(id: string): LiveHost {
     // A key can be stolen before its host has ever joined.

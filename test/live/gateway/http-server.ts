@@ -200,8 +200,6 @@ export class FakeAdmin implements AdminService {
     return this.retained;
   }
 
-  async endDetached(): Promise<void> {}
-
   deleteRetained(): void {
     this.retained = [];
   }
