@@ -2,7 +2,15 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../live/e2e/notebook-client.ts';
-import { CELL_MS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
+import {
+  CELL_MS,
+  IS_CONTAINED,
+  IS_PRETEND,
+  type Notebook,
+  OneHost,
+  onPretend,
+  PID,
+} from './one-host.ts';
 
 /** These use the driver directly, so that a new process need not import PyTorch. */
 const test = suite('the processes of a kernel');
@@ -88,6 +96,20 @@ test('a detached job is counted and parked, although the kernel has no CUDA', as
   await evictAll();
   assert.match(await notebook.printed(finish('alone')), /process \d+ could not use its GPU/);
 });
+
+// In a container, the job could not open the GPU.
+if (!IS_CONTAINED)
+  onPretend(test, 'a job that starts CUDA after its kernel was parked is parked too', async () => {
+    const late = job('late').replace('gpu.train(', "gpu.wait_for('late.may'); gpu.train(");
+    const pid = await notebook.printed(`gpu.allocate(1); ${PID}`);
+    await notebook.printed(late.replace("gpu.wait_for('late.began')", 'pass'));
+    await evictAll();
+    await (await host.neighbour()).printed(
+      "import gpu; open('late.may', 'w').close(); gpu.wait_for('late.began')",
+    );
+    await host.system.until('the GPUs are empty again', async () => (await host.evict()) === 0);
+    assert.match(await notebook.printed(`${finish('late')}; ${PID}`), pid);
+  });
 
 test('a thread that calls CUDA with the GIL while parked does not cost the process', async () => {
   const pid = await notebook.printed(`import threading

@@ -502,6 +502,11 @@ export class HostGpus {
     // A child process may still be on a device of an earlier lease.
     if (keeper?.isParked === false)
       keeper.cards = [...new Set([...keeper.cards.slice(0, keeper.visible), ...fair])];
+    // The GPUs of a parked kernel count as free, so a job that starts CUDA later must leave too.
+    if (keeper?.isParked && this.leasedTo(kernel).length === 0) {
+      keeper.cards = [...new Set([...keeper.cards, ...fair])];
+      return { never, taken: fair };
+    }
     const holders = this.holders();
     const lost = (id: number): boolean =>
       holders[id] !== undefined && !this.#leasing(id).includes(kernel);

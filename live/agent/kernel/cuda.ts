@@ -88,8 +88,11 @@ export interface CudaDependencies {
 interface ParkedTree {
   readonly python: string;
   readonly isInCell: boolean;
+  readonly roots: unknown;
   readonly parked: unknown;
   readonly stopped: unknown;
+  /** The last search for latecomers found none. */
+  readonly foundNone?: boolean;
 }
 
 /** KernelCuda over the helper's messages and the checkpointer. */
@@ -144,7 +147,7 @@ export class HelperCuda implements KernelCuda {
   }
 
   async park(limitMs: number): Promise<ParkAnswer> {
-    if (this.#tree !== undefined) return { state: 'done', reason: '' };
+    if (this.#tree !== undefined) return this.#parkLatecomers(this.#tree, limitMs);
     const isInCell = this.#of.isLeased();
     const plan = isInCell
       ? await this.#askBriefly('park', { isInCell }, limitMs)
@@ -157,6 +160,23 @@ export class HelperCuda implements KernelCuda {
     return answer;
   }
 
+  /** Parks the processes that have started CUDA since their kernel was parked. */
+  async #parkLatecomers(tree: ParkedTree, limitMs: number): Promise<ParkAnswer> {
+    // As in a cell, the helper must make no CUDA call. It may also be unable to get the GIL.
+    const plan = await this.#askBriefly('park', { isInCell: true }, MEASURE_MS);
+    if (plan !== undefined && plan['state'] !== 'done') return answerOf(plan);
+    const { roots } = plan ?? tree;
+    const order = { roots, known: [], earlier: tree.parked, lock_ms: Math.ceil(limitMs / 2) };
+    const told = await this.#of.checkpoint(tree.python, { action: 'park', ...order }, limitMs);
+    const { state, parked } = told;
+    if (state !== 'done' || !Array.isArray(parked)) return answerOf(told);
+    // Once, the latecomer may simply have ended.
+    if (parked.length === 0 && tree.foundNone)
+      return { state: 'refused', reason: 'it holds its GPU without CUDA' };
+    this.#tree = { ...tree, parked: parked.concat(tree.parked), foundNone: parked.length === 0 };
+    return answerOf(told);
+  }
+
   async #checkpoint(plan: Answer, isInCell: boolean, limitMs: number): Promise<ParkAnswer> {
     const { roots, known } = plan;
     const python = String(plan['python']);
@@ -164,7 +184,7 @@ export class HelperCuda implements KernelCuda {
     const told = await this.#of.checkpoint(python, { action: 'park', ...order }, limitMs);
     const { parked, stopped, mayBeDamaged } = told;
     const answer = answerOf(told);
-    if (answer.state === 'done') this.#tree = { python, isInCell, parked, stopped };
+    if (answer.state === 'done') this.#tree = { python, isInCell, roots, parked, stopped };
     else if (answer.state === 'refused') {
       const refusal = { isInCell, refusal: answer.reason, mayBeDamaged };
       await this.#askBriefly('unparked', refusal, limitMs);

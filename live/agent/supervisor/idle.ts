@@ -1,9 +1,10 @@
+import { pinReason } from '../../log/pins.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
 import { type Context, hasCuda, note, perform } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
 import { measure, whyNotPark } from './park.ts';
 import { replaceProcess } from './process.ts';
-import type { Supervised, Task } from './state.ts';
+import { isCellInProcess, type Supervised, type Task } from './state.ts';
 
 /** A kernel whose cell still waits for a lease is idle too, or two such kernels could deadlock. */
 function isIdle({ cell, lease }: Supervised): boolean {
@@ -15,6 +16,8 @@ export function tickIdle(context: Context): void {
   const { state, ledger, facts, limits, now } = context;
   if (!isIdle(state)) state.idleSince = now;
   const kept = ledger.kept();
+  // A claim that still holds comes again with the next poll.
+  if (state.process && (!kept || !isIdle(state))) state.process.eviction = undefined;
   if (kept === undefined) return;
   describe(context);
   if (!isIdle(state) || state.task !== undefined || !facts.isLoaded) return;
@@ -50,14 +53,28 @@ export function describe({ state, ledger, facts, replica, limits, now }: Context
 
 /** A poll has found the tree on a GPU without a lease. It is killed only as a last resort. */
 export function claimed(context: Context, { letsGo, exit }: DeviceClaim): void {
-  const { state, replica, facts, ledger } = context;
+  const { state, replica, facts, limits, now } = context;
   if (state.process === undefined) return;
-  if (letsGo && isIdle(state)) {
-    const mayPark = facts.cuda.canPark && facts.isLoaded && ledger.kept()?.state !== 'parked';
-    if (mayPark) state.process.eviction = exit;
-    if (mayPark || (replica.isSaved() && replaceProcess(context, { is: 'voluntary' }))) return;
+  if (!letsGo || !facts.cuda.canPark) evict(context, exit, letsGo);
+  else if (isIdle(state) && facts.isLoaded) state.process.eviction = exit;
+  else {
+    // A background job can be parked once a short cell has ended. Every poll renews the claim.
+    const hasJob = pinReason(replica.log(), 'activity') !== '';
+    if (!hasJob || now - (state.cell?.acceptedAt ?? state.idleSince) > limits.gpuParkMs)
+      evict(context, exit, true);
   }
-  replaceProcess(context, { is: 'died', why: exit });
+}
+
+function evict(context: Context, why: string, mayBeSilent: boolean): void {
+  const { state, replica } = context;
+  const isSettled = mayBeSilent && isIdle(state) && replica.isSaved();
+  if (isSettled && replaceProcess(context, { is: 'voluntary' })) return;
+  if (!isCellInProcess(state) && replica.held() !== '')
+    note(
+      context,
+      `the kernel's process was killed, because ${why}. Lost with it: ${replica.held()}.`,
+    );
+  replaceProcess(context, { is: 'died', why });
 }
 
 function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
@@ -66,7 +83,9 @@ function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
 
 function giveWay(context: Context): void {
   const way = context.ledger.kept() && wayOut(context);
-  if (way === 'park') measure(context);
+  // A parked process can be neither measured nor saved, but its job may have started CUDA since.
+  if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
+  else if (way === 'park') measure(context);
   else if (way === 'restart') perform(context, { to: 'verify' });
 }
 
@@ -80,12 +99,13 @@ export function idleTaskEnded(context: Context, task: Task, result: TaskResult):
   if (state.task !== undefined) return;
   // A neighbour that still needs the GPUs asks again, and the ledger decides with the new facts.
   ledger.dropWish();
-  endEviction(context);
+  endEviction(context, result.is === 'parked' && result.answer.state === 'done');
 }
 
 function goOn(context: Context, task: Task, result: TaskResult): void {
   const way = wayOut(context);
   if (task.to === 'vacate') giveWay(context);
+  else if (task.to === 'verify' && way === 'park') giveWay(context);
   else if (task.to === 'verify' && way === 'restart') replaceProcess(context, { is: 'voluntary' });
   else if (task.to === 'measure' && result.is === 'measured' && way === 'park')
     measured(context, task.countedMb, result.size);
@@ -109,12 +129,10 @@ function park(context: Context): void {
   perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb });
 }
 
-function endEviction(context: Context): void {
-  const { state, ledger, replica } = context;
-  const why = state.process?.eviction;
+function endEviction(context: Context, isParked: boolean): void {
+  const { process } = context.state;
+  const why = process?.eviction;
   if (why === undefined) return;
-  state.process!.eviction = undefined;
-  if ((ledger.kept()?.state ?? 'parked') === 'parked') return;
-  if (!replica.isSaved() || !replaceProcess(context, { is: 'voluntary' }))
-    replaceProcess(context, { is: 'died', why });
+  process!.eviction = undefined;
+  if (!isParked && context.ledger.kept() !== undefined) evict(context, why, true);
 }

@@ -141,10 +141,15 @@ def stop_others(roots: Sequence[int], known: Sequence[int]) -> list[int]:
     return stopped
 
 
-def park(roots: Sequence[int], known: Sequence[int], lock_ms: int, stops: bool = False) -> dict:
-    """Parks all users of CUDA below `roots`, or none. The processes in `known` have started it."""
+def park(roots: Sequence[int], known: Sequence[int], lock_ms: int, stops: bool = False,
+         earlier: Sequence = ()) -> dict:
+    """Parks all users of CUDA below `roots`, or none. The processes in `known` have started it.
+
+    `earlier` lists the processes that are parked already.
+    """
     stopped = stop_others(roots, known) if stops else []
     users = [pid for pid in tree_of(roots) if pid in known or uses_cuda(pid)]
+    users = [pid for pid in users if pid not in living(earlier)]
     answer = check() if users else {'state': 'done'}
     if answer['state'] == 'done':
         answer = checkpoint(users, lock_ms)
