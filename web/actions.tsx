@@ -196,7 +196,7 @@ export function Question({ hosts }: { hosts: readonly string[] }) {
           {title}: {row.name}
         </h2>
         <p>
-          {isStuck ? 'It has a copy on every host already, so there is no other.' : warning(row)}
+          {isStuck ? 'It has a replica on every host already, so there is no other.' : warning(row)}
         </p>
         {losesHeld && row.held.length > 0 && <Lost held={row.held} />}
         {name === 'move' && !isStuck && <Target hosts={targets} />}

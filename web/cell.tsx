@@ -98,7 +98,7 @@ function Refusals({ cell }: { cell: CellView }) {
       {cell.refusals.map(({ host, why, hasReplica }) => (
         <li key={host}>
           <b>{host}</b> {REFUSALS[why]}
-          {hasReplica && ' (has a copy)'}
+          {hasReplica && ' (has a replica)'}
         </li>
       ))}
     </ul>

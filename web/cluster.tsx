@@ -62,7 +62,7 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holde
     <li class={`host ${state}${hasCopy ? ' marked' : ''}`}>
       <span title={note}>
         <b>{id}</b>
-        <small>{hasCopy ? 'has a copy' : TITLES[state]}</small>
+        <small>{hasCopy ? 'has a replica' : TITLES[state]}</small>
       </span>
       <span class="gpus">
         {gpus.map((gpu, device) => (

@@ -21,7 +21,7 @@ export const COLUMNS = {
   host: { title: 'Host', of: ({ host }) => host },
   gpus: { title: 'GPUs', of: ({ gpus }) => gpus, isLargeFirst: true },
   bytes: { title: 'Variables', of: ({ bytes }) => bytes, isLargeFirst: true },
-  idleMs: { title: 'Not used for', of: ({ idleMs }) => idleMs, isLargeFirst: true },
+  idleMs: { title: 'Idle time', of: ({ idleMs }) => idleMs, isLargeFirst: true },
 } as const satisfies Record<string, Sorting>;
 export type Column = keyof typeof COLUMNS;
 

@@ -65,7 +65,9 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
 
 function liveHost(host: HostStatus, seen: HostView | undefined): HostRow {
   const { id, note } = host;
-  const gpus = seen?.gpus ?? Array.from({ length: host.gpus }, () => FREE);
+  // The scheduler fills a small host up to `gpusPerHost` with excluded GPUs.
+  const gpus =
+    seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
   return { id, note, gpus, replicas: seen?.replicas ?? [], state: stateOf(host, seen) };
 }
 

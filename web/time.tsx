@@ -38,8 +38,7 @@ export function TimeBar() {
   return (
     <div class={at === undefined || isOver.value ? 'timebar' : 'timebar past'}>
       <span role="status">
-        {at === undefined &&
-          (isOver.value ? 'You see the end of this run.' : 'You see the present.')}
+        {at === undefined && (isOver.value ? 'You see the end of this run.' : 'Live')}
         {at !== undefined && (isOver.value ? 'You see this run at ' : 'You see the past: ')}
         {at !== undefined && <b>{momentText(at)}</b>}
       </span>
@@ -144,7 +143,7 @@ interface Line {
 }
 
 const LINES: readonly Line[] = [
-  { label: 'GPUs there', colour: '--line-there', values: ({ provisioned }) => provisioned },
+  { label: 'total GPUs', colour: '--line-there', values: ({ provisioned }) => provisioned },
   { label: 'GPUs that cells hold', colour: '--line-held', values: ({ bound }) => bound },
   {
     label: 'GPUs needed if no cell waited',
@@ -154,7 +153,7 @@ const LINES: readonly Line[] = [
   },
   { label: 'mean delay, s', colour: '--line-delay', scale: 's', values: ({ delay }) => delay },
   {
-    label: 'what if: GPUs there',
+    label: 'what if: total GPUs',
     colour: '--line-there',
     dash: [8, 4],
     values: ({ times }) => tried(times, 'provisioned'),

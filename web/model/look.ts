@@ -1,5 +1,6 @@
 import { type Execution, partsOf } from '../../core/books/execution-book.ts';
 import type { Host } from '../../core/books/host-book.ts';
+import { devicesIn } from '../../core/books/keeper-book.ts';
 import { isUsable, type Session } from '../../core/books/session-book.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
@@ -27,6 +28,10 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
   const notebooks = state.sessions.flatMap((session) =>
     session === undefined || session.state === 'closed' ? [] : [look.notebook(session)],
   );
+  // A host with fewer GPUs than `gpusPerHost` has the missing ones excluded.
+  const excluded = state.hosts
+    .filter((host) => host.state === 'up' || host.state === 'draining')
+    .reduce((sum, host) => sum + devicesIn(host.excludedDevices).length, 0);
   return {
     at: look.moment(at),
     isPast,
@@ -34,7 +39,7 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
     unrecorded: [],
     policy: replay.policy.name,
     totals: {
-      gpus: totals.provisionedGpuMillis / 1000,
+      gpus: totals.provisionedGpuMillis / 1000 - excluded,
       boundGpus: totals.boundGpuMillis / 1000,
       demandedGpus: totals.demandedGpuMillis / 1000,
       hosts: totals.hosts,
@@ -154,7 +159,7 @@ class Look {
       path: told?.path ?? '',
       user: told?.user ?? '',
       state: this.#stateOf(session, cell),
-      gpus: need.gpuMillis / 1000,
+      gpus: cell?.gpus ?? need.gpuMillis / 1000,
       replicas: replicas.map(({ host, state }) => ({ host: this.hostId(host), state })),
       host: last,
       ...(cell === undefined ? {} : { cell }),

@@ -52,7 +52,7 @@ async function watched(page: Page, system: System) {
   const client = await system.client(id);
   const running = client.execute(CODE, { allowStdin: true });
   await page.getByRole('button', { name: /GPU \d of h\d: runs a cell of train\.ipynb/ }).click();
-  assert.is(await page.getByText('has a copy').count(), 3);
+  assert.is(await page.getByText('has a replica').count(), 3);
   const details = page.getByRole('region', { name: 'train.ipynb' });
   await details.getByRole('log').getByText('epoch 1').waitFor();
   const figure = details.getByAltText('Figure that the cell made');
