@@ -78,7 +78,11 @@ export class Admin {
     const { recovery, draining } = this.#options.brain;
     const ready = recovery.isDone;
     if (draining) return { ready, draining, reason: 'the gateway is shutting down' };
-    return { ready, draining, reason: ready ? '' : 'kernels are still being reported by hosts' };
+    const isAlone = this.#options.brain.hosts.all().every(({ hello }) => hello === undefined);
+    const reason = isAlone
+      ? 'no host has connected yet'
+      : 'kernels are still being reported by hosts';
+    return { ready, draining, reason: ready ? '' : reason };
   }
 
   whenReady(ms: number): Promise<unknown> {

@@ -77,7 +77,17 @@ async function watch(system: System, until: number): Promise<void> {
     });
     count(`polls with ${running} running cells`);
     since = new Map(conditions.map((each) => [each, since.get(each) ?? Date.now()]));
-    for (const [condition, at] of since) if (Date.now() - at > GRACE_MS) faults.add(condition);
+    for (const [condition, at] of since)
+      if (Date.now() - at > GRACE_MS && !faults.has(condition)) {
+        faults.add(condition);
+        console.log(condition);
+        for (const { id, queue, replicas } of kernels)
+          console.log(
+            id.slice(0, 8),
+            JSON.stringify(replicas[0]?.kept),
+            queue[0]?.reason ?? 'idle',
+          );
+      }
   }
 }
 

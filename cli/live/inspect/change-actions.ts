@@ -144,6 +144,18 @@ export async function removeToken(given: Arguments): Promise<void> {
   const label = textOf(given, 'label');
   const keepsKernels = label !== undefined || isSet(given, 'keep-kernels');
   await connect().removeToken(name, label, keepsKernels);
+  // An administrator who has removed their own name can no longer ask.
+  const status = keepsKernels
+    ? undefined
+    : await connect()
+        .status()
+        .catch(() => undefined);
+  const silent = status?.hosts.filter(({ up }) => !up).map(({ id }) => id) ?? [];
+  if (silent.length > 0)
+    printNote(
+      given,
+      `warning: processes of ${name} may run on ${silent.join(', ')} until the agent there connects again`,
+    );
   const which = label === undefined ? '' : ` ${label}`;
   const kernels = keepsKernels ? '' : ', and its kernels are shut down';
   const secrets = label === undefined ? '; its secrets are deleted' : '';

@@ -5,7 +5,7 @@ const ENGINE = {
   engineQuickMs: [5_000, 'timeout of signalling or pausing a container'],
   engineGoneMs: [15_000, 'engine outage after which its kernels count as dead'],
   pullStallMs: [60_000, 'time after which a stalled image pull fails'],
-  mountCheckMs: [10_000, 'timeout of checking a directory that a container is to mount'],
+  mountCheckMs: [10_000, 'timeout of checking a directory that a kernel will mount or work in'],
   containerEndMs: [20_000, 'timeout of stopping a container'],
   containerRemoveMs: [1_800_000, 'time after which removing a container is left to the next agent'],
   containerLogLines: [60, "most lines of a container's output logged per minute"],
