@@ -21,10 +21,11 @@ import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
 
 /** `fair` was tuned on the seeds 11 to 18. */
-const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];
+const SEEDS = [7001, 7002, 7003, 7004, 7005, 7006, 7007, 7008];
 const LENGTH_MS = 12 * DAY_MS;
 const SOON_MS = 30_000;
 const LONG_MS = HOUR_MS;
+const MOST_SLOWDOWN = 1.15;
 export const CLUSTER: PartialConfig = {
   hosts: 4,
   gpusPerHost: 8,
@@ -80,28 +81,29 @@ async function crowding(trace: Trace): Promise<BenchResult[]> {
   };
   const isQuick = (policy: string, count: number) => at(policy, count).soon >= 0.99;
   const usual = await mostThatFit(6, 64, async (count) => isQuick('notebookos', count));
-  // New cells start soon on a cluster that is far too small as well, so the search must end here.
-  const fair = await mostThatFit(2 * usual, 2 * usual, async (count) => isQuick('fair', count));
-  const both = await mostThatFit(usual, fair, async (count) => at('fair', count).slowdown <= 1.15);
+  // New cells start soon even on a cluster that is far too small, so long cells must count too.
+  const fits = async (count: number): Promise<boolean> =>
+    isQuick('fair', count) && at('fair', count).slowdown <= MOST_SLOWDOWN;
+  const fair = await mostThatFit(usual, 64, fits);
   const soon = (policy: string) => `${(100 * at(policy, fair).soon).toFixed(1)} %`;
   const slowdown = (count: number): BenchResult => ({
     name: `cells of an hour or more, slowed by giving way: ${count} notebooks`,
-    ...{ value: at('fair', count).slowdown, unit: 'x', target: 1.15, less: true },
+    ...{ value: at('fair', count).slowdown, unit: 'x', target: MOST_SLOWDOWN, less: true },
     note:
       `hours waited in all: ${Math.round(at('fair', count).waitedHours / SEEDS.length)}, ` +
       `under notebookos ${Math.round(at('notebookos', count).waitedHours / SEEDS.length)}`,
   });
   return [
     {
-      name: 'notebooks that fit while 99 % of the cells start in 30 s, against notebookos',
+      name: 'notebooks that fit (99 % start in 30 s, long cells at most 1.15x), against notebookos',
       ...{
         value: fair / usual,
         unit: 'x',
         target: 2,
-        note: `${fair} against ${usual}, more were not tried; with ${fair}: ${soon('fair')} against ${soon('notebookos')}`,
+        note: `${fair} against ${usual}; with ${fair}: ${soon('fair')} against ${soon('notebookos')}`,
       },
     },
-    ...[...new Set([usual, both, fair])].map(slowdown),
+    ...[...new Set([usual, fair, 2 * usual])].map(slowdown),
   ];
 }
 
