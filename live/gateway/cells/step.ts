@@ -217,8 +217,8 @@ function start(line: Line, cell: Cell): CellEffect {
   const firstOutput = line.lastOutput + 1;
   Object.assign(cell, { attempt, epoch, firstOutput });
   const entry = { cell: cell.cell, attempt, epoch, executor, count, devices };
-  // Another replica has numbered outputs so far, so tell the new executor where to continue.
-  const first = line.executor !== executor && firstOutput > 0 ? { firstOutput } : {};
+  // A new executor, or one whose agent has restarted, would reuse numbers that clients have seen.
+  const first = firstOutput > 0 ? { firstOutput } : {};
   return { kind: 'propose', entry: { v: 1, type: 'start', ...entry, ...first } };
 }
 

@@ -107,4 +107,14 @@ live('it outlives its gateway, and goes on under the next', async () => {
   assert.is((await client.run('print(runs)')).text.trim(), '1');
 });
 
+live('a cell after a crash of the only agent loses none of its outputs', async () => {
+  const { client } = await system.notebook();
+  const lost = client.execute("import time; print('old', flush=True); time.sleep(600)");
+  await system.until('it has printed', async () => textOf(lost.outputs).includes('old'));
+  system.kill((await system.status()).hosts[0]!.pid);
+  system.spawn(['agent', '--host', 'h1', '--data', system.data]);
+  assert.is((await lost.done)['status'], 'error');
+  assert.match((await client.run("print('new', 6 * 7)")).text, 'new 42');
+});
+
 test.run();
