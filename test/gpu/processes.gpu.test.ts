@@ -91,7 +91,11 @@ test('a cell whose script uses CUDA is suspended, and goes on', async () => {
 });
 
 test('a detached job is counted and parked, although the kernel has no CUDA', async () => {
-  await notebook.printed(job('alone'));
+  const { text } = await notebook.client.run(job('alone'), {
+    limitMs: CELL_MS,
+    metadata: { cellId: 'job' },
+  });
+  assert.match(text, 'stands still until your next cell with a GPU');
   await untilStatusHas('"resident"');
   await evictAll();
   assert.match(await notebook.printed(finish('alone')), /process \d+ could not use its GPU/);

@@ -276,7 +276,7 @@ export class DeviceGuard {
 
   /** The driver wants a permutation of all visible cards. */
   #pairs(from: readonly number[], to: readonly number[]): string[][] {
-    if (to.every((id, at) => from[at] === id)) return [];
+    if (!this.#moves || to.every((id, at) => from[at] === id)) return [];
     const uuids = this.#access?.uuids ?? [];
     const ordered = (first: readonly number[]): string[] => [
       ...first.map((id) => uuids[id]!),

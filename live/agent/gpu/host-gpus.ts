@@ -426,7 +426,7 @@ export class HostGpus {
     const known = this.#keepers.get(kernel);
     const visible = isObserved ? undefined : devices.length;
     if (known !== undefined) {
-      if (known.visible === undefined && !isObserved)
+      if (known.visible === undefined)
         Object.assign(known, { cards: [...new Set([...devices, ...known.cards])], visible });
       return;
     }
@@ -497,7 +497,7 @@ export class HostGpus {
     const fair = used.filter((id) => !never.includes(id));
     const latest = had?.latest ?? [];
     const isLatest = fair.length > 0 && fair.every((id) => latest.includes(id));
-    this.bind(kernel, isLatest ? latest : fair, true);
+    if (!this.#keepers.has(kernel)) this.bind(kernel, isLatest ? latest : fair, true);
     const keeper = this.#keepers.get(kernel);
     // A child process may still be on a device of an earlier lease.
     if (keeper?.isParked === false)

@@ -1,6 +1,6 @@
 import type { Execution } from '../../../core/books/execution-book.ts';
 import { stuckGpus } from '../../../core/cards/keeping.ts';
-import { awaitsOwnCard } from '../../../core/cards/own-card.ts';
+import { awaitsOwnCard, shutOut } from '../../../core/cards/own-card.ts';
 import { isUnparkable } from '../../../core/cells/suspension.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
@@ -151,7 +151,11 @@ export class WaitNotices {
     if (kernel.hasSlept && kernel.front() === undefined)
       return 'NotebookOS: the kernel had slept, and is waking up.';
     if (execution?.state === 'gpu-wait') {
-      if (awaitsOwnCard(state, session!, execution))
+      // A process that cannot be restarted can use no other GPUs here, however long it waits.
+      const last = session!.replicas[session!.lastReplica];
+      const own =
+        last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
+      if (own?.canRestart === false || awaitsOwnCard(state, session!, execution))
         return `${WAITING}another notebook's cell runs on the GPUs of this kernel's process.`;
       let position = 1;
       for (const other of state.queue.inOrder()) {

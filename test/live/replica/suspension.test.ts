@@ -86,4 +86,16 @@ test("a host's book gives a suspended cell its own cards back, and never ends it
   assert.equal(gpus.reclaim('long', 0), [1]);
 });
 
+test('a suspended cell needs its leased GPU back, and the one on which a job was seen', () => {
+  const gpus = new HostGpus(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
+  gpus.take('long', 0, [0]);
+  gpus.release('long', 0);
+  gpus.take('long', 1, [1]);
+  gpus.seen('long', [0]);
+  gpus.suspend('long', 1, 100);
+  assert.equal(gpus.keptBy('long')?.cards, [1, 0]);
+  gpus.take('quick', 0, [1]);
+  assert.is(gpus.reclaim('long', 1), undefined);
+});
+
 test.run();

@@ -27,6 +27,8 @@ CUDA_12_9 = 12090
 MOST_ROUNDS = 10
 # Time for a SIGSTOP to reach the threads that run on other CPUs.
 STOP_S = 0.01
+# A call fails for a process that is exiting, which may take this long to disappear.
+EXIT_S = 1
 
 
 class CheckpointArguments(ctypes.Structure):
@@ -112,6 +114,9 @@ def call(name: str, pid: int, first: int = 0, count: int = 0) -> int:
     library.cuInit(0)
     function = getattr(library, 'cuCheckpointProcess' + name)
     code = function(pid, ctypes.byref(CheckpointArguments(first, count)))
+    deadline = time.monotonic() + EXIT_S
+    while code and start_time(pid) and time.monotonic() < deadline:
+        time.sleep(STOP_S)
     return code if start_time(pid) else 0
 
 

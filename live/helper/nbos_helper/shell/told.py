@@ -3,6 +3,7 @@
 from .activity import command_of, has_ended, is_benign_child
 from .jobs import Jobs
 from ..process.ambient import ABSENT, adapter
+from ..gpu.cards import CARDS
 from ..kernel import HELPER
 from ..wire import Placeholder
 
@@ -26,6 +27,10 @@ GRAPH = (
 JOB = (
     'the background job `%s` (process %d) ends with this kernel, and keeps the notebook from '
     'hibernating. Stop it with `!kill %d` when you no longer need it.'
+)
+JOB_ON_GPU = (
+    ' If it uses a GPU that another notebook needs, it stands still until your next cell with a '
+    'GPU. To keep a training going, run it in a cell, without `&`.'
 )
 
 
@@ -65,7 +70,8 @@ def note_unreplicated(entries, remarks):
 def note_jobs() -> None:
     for pid in set(Jobs.found) - Told.jobs:
         if not is_benign_child(pid):
-            Told.waiting.append(JOB % (command_of(pid), pid, pid))
+            on_gpu = JOB_ON_GPU if CARDS.lease else ''
+            Told.waiting.append(JOB % (command_of(pid), pid, pid) + on_gpu)
     Told.jobs = set(Jobs.found)
 
 
