@@ -53,7 +53,7 @@ function install(home: string): void {
   const argv = ['python3', '-m', 'ipykernel_launcher', '-f', '{connection_file}'];
   const spec = { argv, display_name: 'Other', language: 'other' };
   writeFileSync(join(other, 'kernel.json'), JSON.stringify(spec));
-  if (IS_PUBLIC) execFileSync('chown', ['-R', `${NOBODY.uid}:${NOBODY.gid}`, home]);
+  execFileSync('chown', ['-R', `${NOBODY.uid}:${NOBODY.gid}`, home]);
   symlinkSync(PROGRAM, join(installed, 'dist/cli/main.js'));
 }
 
@@ -75,7 +75,7 @@ async function onLoginNode(options: string, body: (node: LoginNode) => Promise<v
   };
   let gateway: ChildProcess | undefined;
   const start = async (line: string): Promise<ChildProcess> => {
-    const how = { ...(IS_PUBLIC && NOBODY), cwd: join(home, 'notebooks'), env };
+    const how = { ...NOBODY, cwd: join(home, 'notebooks'), env };
     const child = spawn('sh', ['-c', `exec ${line}`], how);
     gateway = child;
     system.output = '';
@@ -107,22 +107,24 @@ async function otherLanguage(system: System): Promise<{ id: string; client: Note
   return { id, client: await system.client(id) };
 }
 
+function withSlurm(name: string, body: () => Promise<void>): void {
+  if (MISSING !== '' || IS_PUBLIC) testWithPart(test, MISSING, name, body);
+  else skipAloud(test, name, 'only root can read this checkout or Node, and root is refused');
+}
+
 function nightly(name: string, body: () => Promise<void>): void {
-  if (process.env['NBOS_SLURM_NIGHTLY'] === '1') testWithPart(test, MISSING, name, body);
+  if (process.env['NBOS_SLURM_NIGHTLY'] === '1') withSlurm(name, body);
   else skipAloud(test, name, 'it takes minutes: set NBOS_SLURM_NIGHTLY=1');
 }
 
-if (MISSING === '' && !IS_PUBLIC)
-  skipAloud(test, 'the guide without root', 'other users cannot read this checkout or Node');
-
-testWithPart(test, MISSING, "the guide's command holds a job only while a kernel is awake", () =>
+withSlurm("the guide's command holds a job only while a kernel is awake", () =>
   onLoginNode('emptyHostHoldMs=1000 withoutGatewayMs=10000', async (node) => {
     const { system, start, jobs, untilNoJob } = node;
     const gateway = await start(COMMAND);
     const { id, client } = await system.notebook({});
     assert.is(jobs(), '');
     const code = 'import os; x = 41; print(os.environ["HOME"], os.getuid())';
-    assert.match((await client.run(code)).text, `${system.data} ${IS_PUBLIC ? NOBODY.uid : 0}\n`);
+    assert.match((await client.run(code)).text, `${system.data} ${NOBODY.uid}\n`);
     assert.match(jobs(), /^\d+ RUNNING$/);
 
     const slept = await system.nbos(['sleep', id]);

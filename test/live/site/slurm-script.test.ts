@@ -1,0 +1,36 @@
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT } from '../../skip.ts';
+
+/** The script's error message, when `functions` of the shell replace commands. */
+function failureOf(functions: string, ...words: string[]): string {
+  const script = join(PROJECT_ROOT, 'live/slurm/nbos-slurm');
+  const { status, stderr } = spawnSync('bash', ['-c', `${functions}; . "$0"`, script, ...words], {
+    encoding: 'utf8',
+    env: {
+      PATH: process.env['PATH'],
+      NBOS_SLURM_DATA: '/nonexistent',
+      NBOS_SLURM_LISTEN: '127.0.0.1:0',
+      NBOS_PROVISION_SLURM: 'data=/nonexistent id=1 options=()',
+    },
+  });
+  assert.is(status, 1, stderr);
+  return stderr;
+}
+
+test('root is refused, and a refused request for GPUs names the variable', () => {
+  const startAs = (uid: number): string =>
+    failureOf(`id() { echo ${uid}; }; sbatch() { false; }`, 'start');
+  assert.match(startAs(0), 'cannot run as root');
+  assert.match(startAs(1000), 'NBOS_SLURM_GPUS=0');
+});
+
+test('a job that ends without output gets a reason', () => {
+  const slurm = `sleep() { :; }; scancel() { :; }; sbatch() { cat >/dev/null; echo 3; }
+    squeue() { [[ $* != *'-t all'* ]] || echo FAILED; }`;
+  assert.match(failureOf(slurm, 'up', 'h1'), /job 3 .* no output \(FAILED\).*jobs\/h1\.log/);
+});
+
+test.run();
