@@ -8,13 +8,14 @@ const LOOK_MS = 5_000;
 
 /**
  * Watches the TLS certificate and the site file, and reloads each independently when it changes. An
- * invalid change is logged, and the previous values stay in use. Returns a function that stops
- * watching.
+ * invalid change is logged, and the previous values stay in use. `refused` holds a warning for
+ * each reload that failed, until a later one succeeds. Returns a function that stops watching.
  */
 export function followFiles(
   given: Settings,
   log: Logger,
   use: (now: Changeable) => void,
+  refused: Map<string, string>,
   lookMs = LOOK_MS,
 ): () => void {
   const follow = (
@@ -24,11 +25,13 @@ export function followFiles(
   ): (() => void)[] => {
     const paths = files.filter((path) => path !== undefined);
     const changed = (): void => {
+      refused.delete(what);
       try {
         use(read());
         log.info({ paths }, `${what} read again`);
       } catch (error) {
         const why = (error as Error).message;
+        refused.set(what, `the last reload of ${paths.join(' and ')} was refused: ${why}`);
         log.error(
           { err: error },
           `a file has changed and cannot be used: what it said before counts (${why})`,

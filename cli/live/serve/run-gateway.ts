@@ -8,6 +8,7 @@ import { findKernelSpecs, type InstalledSpecs } from '../../../live/agent/kernel
 import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
 import { inBackground } from '../../../live/background.ts';
 import { holdRunning } from '../../../live/client/running.ts';
+import type { Changeable } from '../../../live/gateway/gateway.ts';
 import { type GatewayOptions, liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
 import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
@@ -98,6 +99,7 @@ export async function runGateway(
     const siteNow = start.site && currentSite(start.site);
     const site = joins && kept.site && siteNow && (() => siteNow().portable);
     let reloaded: GivenLimits = {};
+    const refused = new Map<string, string>();
     const settings = (): EffectiveSettings =>
       effectiveSettings({
         start,
@@ -106,6 +108,7 @@ export async function runGateway(
         config: gatewayConfig(config, config.hosts, described.elastic !== undefined),
         site: siteNow?.(),
         reloaded,
+        refused: [...refused.values()],
       });
     const warnOfSettings = (): void => {
       for (const warning of settings().warnings) {
@@ -151,13 +154,14 @@ export async function runGateway(
     isWritten = true;
     const system = { url, token: gateway.token, data };
     const withdraw = announce({ v: 1, ...system, pid: process.pid, startedAt: Date.now() });
-    followFiles(given, log, (now) => {
+    const reload = (now: Changeable): void => {
       if (now.tls === undefined)
         grants = changedGrants(given, grants, hasProcesses, log, described.workspace);
       gateway.change(now);
       reloaded = { ...reloaded, ...now.limits };
       if (now.tls === undefined) warnOfSettings();
-    });
+    };
+    followFiles(given, log, reload, refused);
     const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
     return {
       ...{ ...system, cluster, log },

@@ -30,6 +30,8 @@ export interface InForce {
   site: Site | undefined;
   /** limits that were read again since the start */
   reloaded: GivenLimits;
+  /** warnings about files whose last reload was refused */
+  refused?: readonly string[];
 }
 
 /** Options that a gateway reloads when the site file changes, in addition to the group `sleep`. */
@@ -59,7 +61,7 @@ const REMEMBERED =
 
 /** The values in force with their origins, and warnings about those that may surprise. */
 export function effectiveSettings(inForce: InForce): EffectiveSettings {
-  const warnings: string[] = [];
+  const warnings: string[] = [...(inForce.refused ?? [])];
   const warn = (name: string, text: string): void => void warnings.push(`${name} ${text}`);
   const settings = [
     ...settingRows(inForce, (name, text) => warn(siteNameOf(name) ?? name, text)),

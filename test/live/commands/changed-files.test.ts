@@ -18,7 +18,8 @@ test('a file of options that has changed is used, unless it is wrong', async () 
   // A key that cannot be read keeps nothing else from being used.
   const tls = { 'tls-cert': join(folder, 'cert'), 'tls-key': join(folder, 'key') };
   const given = { ...tls, config, set: ['kernelsPerUser=3'] };
-  const end = followFiles(given, log, (now) => used.push(now), 20);
+  const refused = new Map<string, string>();
+  const end = followFiles(given, log, (now) => used.push(now), refused, 20);
   // The watcher takes its first look in the background, and misses a change made before that.
   await eventually(() => {
     writeFileSync(config, '{"maxCellMs": 99000}');
@@ -29,6 +30,9 @@ test('a file of options that has changed is used, unless it is wrong', async () 
   writeFileSync(config, '{"maxCelMs": 5}');
   await eventually(() => lines.some((line) => line.includes('maxCelMs')));
   assert.is(used.length, uses);
+  assert.match([...refused.values()].join(), /options\.json was refused: .*maxCelMs/);
+  writeFileSync(config, '{}');
+  await eventually(() => ![...refused.values()].join().includes(config));
   end();
   rmSync(folder, { recursive: true });
 });
