@@ -21,7 +21,7 @@ import {
   creationOf,
   HOME,
 } from './container-request.ts';
-import { datasetMountsOf } from './dataset-mounts.ts';
+import { datasetMountsOf, withDatasetName } from './dataset-mounts.ts';
 import { type Engine, engineAt, refuseUnfit, statusOf } from './engine.ts';
 import { imageOf } from './image.ts';
 import type { EngineLimits } from './limits.ts';
@@ -288,7 +288,7 @@ class ContainerPlace implements KernelPlace {
     const create = (docker: Docker): Promise<Docker.Container> => docker.createContainer(creation);
     const container = await engine.ask(what, create, { image }).catch((error: unknown) => {
       if (statusOf(error) === 0) removeLater(engine, host.log, request.name, LATE_MS);
-      throw error;
+      throw withDatasetName(error, request.mounts);
     });
     try {
       await engine.ask(what, () => container.start());

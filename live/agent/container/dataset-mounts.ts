@@ -1,13 +1,15 @@
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { ContainerRequest } from './container-request.ts';
 import { contains, type Resolved, resolved } from './resolved-path.ts';
 import type { SharedWorkspace } from './workspace-mount.ts';
 
+const ROOT = '/datasets';
+
 /** Mount point of a data set in a container. */
 export function placeOfDataset({ name }: Dataset): string {
-  return join('/datasets', name);
+  return join(ROOT, name);
 }
 
 /**
@@ -41,6 +43,18 @@ export async function datasetMountsOf(
     const Source = sources[at]!.path;
     return { Type: 'bind', Source, Target: placeOfDataset(dataset), ReadOnly: !dataset.writable };
   });
+}
+
+/** Rewords the engine's error about a missing data set. Returns other errors unchanged. */
+export function withDatasetName(error: unknown, mounts: ContainerRequest['mounts']): unknown {
+  const path = /source path does not exist: (.+)$/.exec(String(error))?.[1];
+  const mount = mounts.find(({ Source, Target }) => Source === path && dirname(Target) === ROOT);
+  if (mount === undefined) return error;
+  return new NbosError(
+    'engine-failed',
+    `the data set ${basename(mount.Target)} (${path}) does not exist on this host`,
+    'Mount it, or correct its path under "datasets" in the site file.',
+  );
 }
 
 /** Why a path must not be mounted, if so. `written`: the directories in which kernels write. */

@@ -30,6 +30,7 @@ import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
+  failed,
   gatewayEnded,
   lacksHosts,
   late,
@@ -165,7 +166,7 @@ export class Kernels implements KernelService {
     if (signal?.aborted) throw unwanted(kernel);
     if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
     if (kernel.everReady) return;
-    throw isSettled() ? new NbosError('kernel-failed', kernel.lastFailure) : late(kernel, startMs);
+    throw isSettled() ? failed(kernel) : late(kernel, startMs);
   }
 
   async #metaOf(

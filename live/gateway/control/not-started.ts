@@ -29,6 +29,14 @@ export function shutDown({ id }: LiveKernel): NbosError {
   return new NbosError('kernel-failed', `kernel ${id} was shut down`);
 }
 
+export function failed({ lastFailure }: LiveKernel): NbosError {
+  return new NbosError(
+    'kernel-failed',
+    lastFailure,
+    'Run `nbos doctor` on the hosts: it checks their Python, images and data sets.',
+  );
+}
+
 /** No replica became ready within `ms`. */
 export function late(kernel: LiveKernel, ms: number): NbosError {
   const failure = kernel.refusal || kernel.lastFailure || kernel.startFailure;

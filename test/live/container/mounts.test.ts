@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { datasetMountsOf } from '../../../live/agent/container/dataset-mounts.ts';
+import { datasetMountsOf, withDatasetName } from '../../../live/agent/container/dataset-mounts.ts';
 import { workspaceMountOf, writerOf } from '../../../live/agent/container/workspace-mount.ts';
 import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
 import { localPlace } from '../../../live/agent/kernel/local-place.ts';
@@ -145,6 +145,15 @@ testWithPart(test, missingRoot, "kernels run as the gateway's user in its folder
   assert.equal(await writer(folder('work/bob', 1000)), usual);
   assert.equal(await writer(folder('work/eve', 1005)), usual);
   assert.equal(await writer(folder('work/joe', 998, 0o775)), usual);
+});
+
+test("the engine's refusal of a missing data set gets the data set's name", async () => {
+  const datasets = [{ name: 'pictures', path: '/no/such', writable: false }];
+  const mounts = await datasetMountsOf(datasets, { workspace }, MS);
+  const text = 'invalid mount config for type "bind": bind source path does not exist: /no/such';
+  assert.match(String(withDatasetName(new Error(text), mounts)), 'data set pictures (/no/such)');
+  const other = new Error(`${text}/home`);
+  assert.is(withDatasetName(other, mounts), other);
 });
 
 test.run();
