@@ -207,7 +207,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   let http: HttpServer | undefined;
   const admin = new Admin({
     ...{ brain, links, policyName, version, limits },
-    revokeKey: (host) => revoke(keysFolder, host).then(() => links.drop(host)),
+    revokeKey: (host) => revoke(keysFolder, host).then(() => links.dropRevoked(host)),
     url: () => http?.url ?? '',
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,

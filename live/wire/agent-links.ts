@@ -144,6 +144,14 @@ export class AgentLinks {
     return this.#send(host, notice, frames);
   }
 
+  /** Tells a host that its key was revoked, and forgets the host. */
+  dropRevoked(host: string): void {
+    const connection = this.#connections.get(host);
+    this.drop(host);
+    if (connection !== undefined)
+      this.#server?.refuse(connection, 'key-invalid', `the key of ${host} was revoked`);
+  }
+
   /** Forgets a host that missed its heartbeats: fails its requests and ignores its messages. */
   drop(host: string): void {
     const connection = this.#connections.get(host);

@@ -25,8 +25,8 @@ makes new ones with "npx nbos token add NAME".
 /** Plain-text instructions for connecting. Has no secrets: it is also the body of a 403. */
 export function frontPage(context: ApiContext, status: 200 | 403): Response {
   context.set('route', '/');
-  const isRefused = status === 403 && context.req.query('token') !== undefined;
-  return context.text(isRefused ? REFUSED + TEXT : TEXT, status);
+  const why = context.req.query('token') === undefined ? 'You are signed out.\n\n' : REFUSED;
+  return context.text(status === 403 ? why + TEXT : TEXT, status);
 }
 
 /** Whether this is the URL that `nbos up` prints, with or without its token. */

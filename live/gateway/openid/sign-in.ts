@@ -67,7 +67,7 @@ export class SignIn {
   door(context: ApiContext): Response | Promise<Response> | undefined {
     if (!isPageOpened(context.env.incoming)) return undefined;
     context.set('route', '/');
-    return doorPage(context, this.#parts.settings.url);
+    return doorPage(context, this.#parts.settings.url, 'You are signed out.');
   }
 
   async #begin(context: ApiContext): Promise<Response> {

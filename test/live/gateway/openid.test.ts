@@ -112,6 +112,7 @@ test('signing out ends the login in all browsers, and leaves tokens alone', asyn
   assert.is((await other.open('/')).status, 200);
   assert.is((await browser.open('/nbos/sign-out', {})).status, 303);
   for (const each of [browser, other]) assert.is((await each.open('/')).status, 403);
+  assert.match((await browser.open('/')).text, 'You are signed out.');
   assert.match((await other.open('/nbos/account')).text, '/nbos/sign-in">Sign in</a>');
   assert.ok(http.users.withToken(token));
   await browser.signIn();

@@ -248,6 +248,17 @@ bothWays('requests are answered, refused with their code, or run out of time', a
   links.close();
 });
 
+bothWays('a revoked host notices that its link has ended', async () => {
+  const { links, hellos } = await gateway();
+  const revoked = agent(links.endpoint, agentKeys);
+  await eventually(() => hellos.length === 1);
+  links.dropRevoked('h1');
+  assert.not(links.connected('h1'));
+  await eventually(() => revoked.downs > 0);
+  revoked.client.close();
+  links.close();
+});
+
 bothWays("a stranger's key does not get in, and nobody is disturbed", async () => {
   const { links, hellos } = await gateway();
   const stranger = agent(links.endpoint, newKeyPair());
