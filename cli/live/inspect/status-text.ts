@@ -96,7 +96,9 @@ function queueText({ queue, replicas }: KernelStatus): string {
   if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
   if (waiting.length > 0) {
     const { reason, sinceMs } = waiting[0]!;
-    const why = reason === '' ? '' : `: ${reason}, ${formatDuration(sinceMs)}`;
+    // The reason is worded as a notice under a cell.
+    const clause = reason.replace(/^NotebookOS: (waiting: )?|\.$/g, '');
+    const why = reason === '' ? '' : `: ${clause}, ${formatDuration(sinceMs)}`;
     parts.push(`${waiting.length} waiting${why}`);
   }
   const stuck = replicas.flatMap(({ kept }) => (kept?.state === 'stuck' ? kept.cards : [])).length;

@@ -45,6 +45,13 @@ test.before.each(() => {
 const asked = (method: string, path: string) =>
   gateway.asked.find((each) => each.method === method && each.path === path)?.body;
 
+test('the table shortens the notice of a waiting cell, and the JSON does not', async () => {
+  const reason = 'NotebookOS: waiting: no GPU is free.';
+  gateway.status.kernels[0]!.queue[1]!.reason = reason;
+  assert.match(await works(['status'], gateway.env), '1 waiting: no GPU is free, 2.5 s');
+  assert.match(await works(['status', '--json'], gateway.env), reason);
+});
+
 test('status, hosts and kernels for people', async () => {
   const text = await works(['status'], gateway.env);
   for (const expected of [
