@@ -80,7 +80,7 @@ testWithPart(
       });
     const user = `${hubUrl}/hub/api/users/ann`;
     const untilServer = (state: string | null) =>
-      system.until(
+      system.untilAvailable(
         `the server is ${state}`,
         async () => {
           const model = (await (await ask('GET', user)).json()) as Record<string, unknown>;
