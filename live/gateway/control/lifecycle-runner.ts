@@ -116,12 +116,12 @@ export class LifecycleRunner {
     if (rest?.endingSince === undefined) return this.#untilAsleep(kernel, force);
     return this.until(kernel, () => rest.endingSince === undefined).then(() => {
       if (rest.refusal !== undefined) throw rest.refusal;
-      return this.#untilAsleep(kernel, force);
+      return this.#untilAsleep(kernel, force, true);
     });
   }
 
   /** Processes that are starting or migrating are stopped later, so waits for them. */
-  async #untilAsleep(kernel: LiveKernel, force: boolean): Promise<void> {
+  async #untilAsleep(kernel: LiveKernel, force: boolean, hasEnded = false): Promise<void> {
     const { isHeard, limits } = this.#view;
     // A silent host cannot be told to stop its standby, and must not delay the answer.
     const isCold = (): boolean =>
@@ -130,7 +130,8 @@ export class LifecycleRunner {
     const isDone = (): boolean => isCold() && !kernel.isFallingAsleep;
     const isCancelled = (): boolean => kernel.life.sleep === 'when-idle';
     await this.until(kernel, () => isDone() || isCancelled(), limits.moveMs);
-    if (isDone() || kernel.isOver) return;
+    // Once the executor's process has ended, a cell wakes the kernel. That is no refusal.
+    if (isDone() || kernel.isOver || (hasEnded && isCancelled())) return;
     if (!isCancelled())
       throw new NbosError(
         'change-refused',

@@ -610,4 +610,19 @@ scenario(
   },
 );
 
+scenario(
+  'a cell that wakes a kernel while its process ends does not fail the request',
+  async () => {
+    kit = startKit({ hosts: 1, config: { replicas: 1 } });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.brain, id);
+    await client.reply(client.run('print 1'));
+    const kernel = kit.brain.table.get(id)!;
+    const refusal = kit.brain.lifecycle.hibernate(kernel, true).catch(String);
+    assert.ok(kernel.isAsleep, 'the toolbar says so');
+    await client.reply(client.run('print 2'));
+    assert.is(await refusal, undefined);
+  },
+);
+
 test.run();

@@ -55,7 +55,8 @@ test.before(async () => {
   system = await System.up(['--python', JUPYTER_PYTHON, '--hosts', '1', ...settings]);
   writeNotebook('train.ipynb', 'nbos', [
     `# nbos: background\nweights = bytes(40_000_000)\n${held('trained')}`,
-    'import socket\nlistener = socket.create_server(("127.0.0.1", 0))',
+    // The process ends slowly, so that the next cell arrives while it hibernates.
+    'import atexit, socket\natexit.register(time.sleep, 60)\nlistener = socket.create_server(("127.0.0.1", 0))',
     'print("size", len(weights))',
   ]);
   writeNotebook('all.ipynb', 'nbos', [
@@ -180,6 +181,7 @@ testWithPart(
     await run(2);
     await cell(2).getByText('size 40000000').waitFor(WAIT);
     await says('No GPU');
+    assert.equal(await page.locator('.jp-Dialog').allInnerTexts(), []);
     const opened = page.context().waitForEvent('page');
     await choose('Open the Dashboard');
     const dashboard = await opened;
