@@ -64,6 +64,15 @@ export function makeWay(state: State): void {
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
+    // A cell that waits for one particular GPU has nothing to collect, and the queue decides who
+    // gets that GPU next. A reservation would only keep the host's other GPUs idle.
+    if (
+      !isDue &&
+      victims.length === 1 &&
+      countBits(claim.cards) === 1 &&
+      victims[0]!.need.gpuMillis >= 1000
+    )
+      continue;
     if (!isDue && !(mayAwait && isImpatient(state, execution))) continue;
     mayAwait &&= isDue;
     claimants.set(host, execution);

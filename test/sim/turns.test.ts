@@ -48,6 +48,27 @@ test("a training pauses for a neighbour's cell, and does its work once", () => {
   assert.ok(waited.delayMs > 9 * HOUR_MS);
 });
 
+test('a cell that waits for its own GPU does not keep the other GPUs of its host idle', () => {
+  const trace = traceOf([
+    ...['ann', 'bob', 'cem'].flatMap((user) => greedy(user, 1, 1, HOUR_MS)),
+    ...['dia', 'eva'].flatMap((user) => greedy(user, 1, 1, MINUTE_MS)),
+  ]);
+  let [waiting, reserving] = [0, 0];
+  const options = { ...ONE_HOST, suspendShare: 0.005 };
+  play(trace, options, {
+    untilMs: 6 * HOUR_MS,
+    onEvent: (_event, _effects, { core }) => {
+      const cells = core.state.executions.slots;
+      if (cells.some(({ state }) => state === 'suspending')) return;
+      const suspended = cells.filter(({ state }) => state === 'suspended');
+      waiting += suspended.length;
+      reserving += suspended.filter(({ reserved }) => reserved.length > 0).length;
+    },
+  });
+  assert.ok(waiting > 0);
+  assert.is(reserving, 0);
+});
+
 test('a cell gets its slice first', () => {
   const trace = traceOf([TRAINING, quickAt(2 * MINUTE_MS)]);
   const [, quick] = bySession(trace, { ...ONE_HOST, timeSliceMs: 10 * MINUTE_MS });
