@@ -64,8 +64,8 @@ export function makeWay(state: State): void {
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
-    // A cell that waits for one particular GPU has nothing to collect, and the queue decides who
-    // gets that GPU next. A reservation would only keep the host's other GPUs idle.
+    // A reservation keeps freed GPUs idle until a cell has enough of them. A cell that needs one
+    // particular GPU gains nothing from that, and would block the host's other GPUs.
     if (
       !isDue &&
       victims.length === 1 &&

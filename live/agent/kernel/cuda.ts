@@ -170,7 +170,8 @@ export class HelperCuda implements KernelCuda {
     const told = await this.#of.checkpoint(tree.python, { action: 'park', ...order }, limitMs);
     const { state, parked } = told;
     if (state !== 'done' || !Array.isArray(parked)) return answerOf(told);
-    // Once, the latecomer may simply have ended.
+    // Finding no new CUDA process once is normal: the job may have ended since the poll. Twice
+    // in a row means that something other than CUDA keeps the GPU open.
     if (parked.length === 0 && tree.foundNone)
       return { state: 'refused', reason: 'it holds its GPU without CUDA' };
     this.#tree = { ...tree, parked: parked.concat(tree.parked), foundNone: parked.length === 0 };

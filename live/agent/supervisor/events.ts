@@ -16,7 +16,7 @@ export type SupervisorEvent =
   | { kind: 'started' }
   /** `died` is reported to the gateway. `unusable` is a failed start or load. */
   | { kind: 'died' | 'unusable'; why: string }
-  /** The loader has found the cause of the failures so far, or has got past them. */
+  /** Resets the backoff: the loader has isolated a failing variable, or a load has succeeded. */
   | { kind: 'failures-explained' }
   /** The process has state or modules that the log does not have. */
   | { kind: 'outdated' }

@@ -16,7 +16,8 @@ export function tickIdle(context: Context): void {
   const { state, ledger, facts, limits, now } = context;
   if (!isIdle(state)) state.idleSince = now;
   const kept = ledger.kept();
-  // A claim that still holds comes again with the next poll.
+  // Cancel a pending eviction. If the tree still uses a GPU without a lease, the next poll
+  // reports that again.
   if (state.process && (!kept || !isIdle(state))) state.process.eviction = undefined;
   if (kept === undefined) return;
   describe(context);
@@ -58,7 +59,7 @@ export function claimed(context: Context, { letsGo, exit }: DeviceClaim): void {
   if (!letsGo || !facts.cuda.canPark) evict(context, exit, letsGo);
   else if (isIdle(state) && facts.isLoaded) state.process.eviction = exit;
   else {
-    // A background job can be parked once a short cell has ended. Every poll renews the claim.
+    // A background job can be parked once a short cell has ended. The next poll reports it again.
     const hasJob = pinReason(replica.log(), 'activity') !== '';
     if (!hasJob || now - (state.cell?.acceptedAt ?? state.idleSince) > limits.gpuParkMs)
       evict(context, exit, true);

@@ -39,7 +39,7 @@ export function reclaimLease({ state, ledger }: Context, cell: Cell) {
   return gpus;
 }
 
-/** Binds the process to the leased GPUs if CUDA has started in it: it then cannot use others. */
+/** Records the leased GPUs as the process's own. Once CUDA has started, they cannot change. */
 export function bind(context: Context): void {
   const { lease } = context.state;
   if (lease !== undefined && hasCuda(context)) context.ledger.bind(lease.gpus);
