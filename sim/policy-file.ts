@@ -179,6 +179,8 @@ export function checkPolicy(value: unknown, where: string): Policy {
       'End the file with `export default { name: …, … } satisfies Policy`.',
     );
   const policy = checkMembers(value, where);
+  const fault = misfit(policy);
+  if (fault !== undefined) throw new NbosError('policy-invalid', `${where}: ${fault}`);
   if (RESERVED_NAMES.includes(policy.name) && POLICIES[policy.name] !== policy)
     throw new NbosError(
       'policy-invalid',
@@ -187,7 +189,13 @@ export function checkPolicy(value: unknown, where: string): Policy {
   return policy;
 }
 
-/** Checks and guards a script's policy object like a file's, except for its name and summary. */
+/** Policy objects that have been warned about. A script may run one object many times. */
+const warnedAbout = new WeakSet<object>();
+
+/**
+ * Checks and guards a script's policy object like a file's, except for its name and summary.
+ * Members that do not fit together only cause a warning, because releases ran such objects.
+ */
 export function adoptPolicy(value: unknown): Policy {
   if (typeof value !== 'object' || value === null)
     throw new NbosError(
@@ -195,7 +203,14 @@ export function adoptPolicy(value: unknown): Policy {
       `policy: found ${String(value)}; expected a name, a path or a policy object`,
     );
   const where = `policy ${(value as Partial<Policy>).name ?? 'without a name'}`;
-  return guardPolicy(checkMembers(value, where, SCRIPT_POLICY), where);
+  const policy = checkMembers(value, where, SCRIPT_POLICY);
+  const fault = misfit(policy);
+  if (fault !== undefined && !warnedAbout.has(policy)) {
+    warnedAbout.add(policy);
+    const warning = `${where}: ${fault}. The policy runs, but its results may be wrong.`;
+    process.emitWarning(warning, { code: 'policy-invalid' });
+  }
+  return guardPolicy(policy, where);
 }
 
 function checkMembers(value: object, where: string, shape: z.ZodObject = POLICY): Policy {
@@ -213,10 +228,12 @@ function checkMembers(value: object, where: string, shape: z.ZodObject = POLICY)
     throw new NbosError('policy-invalid', `${where}: ${member}: ${issue.message}${found}`);
   }
   parseConfig(result.data['defaults'], `${where}: defaults`);
-  const policy = value as Policy;
-  const fault = impossibleTrait(policy) ?? contradiction(policy);
-  if (fault !== undefined) throw new NbosError('policy-invalid', `${where}: ${fault}`);
-  return policy;
+  return value as Policy;
+}
+
+/** Describes the first member that does not fit the others, if there is one. */
+function misfit(policy: Policy): string | undefined {
+  return impossibleTrait(policy) ?? contradiction(policy);
 }
 
 /** A trait that does not go with the others: see `SHAPES`. */

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/books/resources.ts';
@@ -97,6 +98,12 @@ test("a user's file may be named culling-saved, and a script's policy is checked
   adoptPolicy({ ...reservation });
   adoptPolicy({ ...reservation, name: 'My policy', summary: undefined });
   assert.throws(() => adoptPolicy({ ...reservation, ontimer: () => [] }), /member "ontimer"/);
+});
+
+test("a script's policy whose traits do not fit together is accepted with a warning", async () => {
+  const warned = once(process, 'warning');
+  adoptPolicy({ ...reservation, migrates: true });
+  assert.match(String(await warned), /policy reservation: migrates: true cannot work.*policy runs/);
 });
 
 test('hours waited include suspension, also in a run that is cut', async () => {
