@@ -51,7 +51,15 @@ export const DEPRECATED_COLUMNS: Readonly<Record<ReportName, readonly Deprecated
   ],
 };
 
-/** All columns of a report's file. Deprecated columns come last, so that they move no other. */
+/**
+ * All columns of a report's file. Programs may read columns by position, so the deprecated columns
+ * keep their place after the last column of release 0.2.0, and newer columns follow them.
+ */
 export function columnsInFile(report: ReportName): readonly Column[] {
-  return [...REPORTS[report], ...DEPRECATED_COLUMNS[report]];
+  const columns: readonly Column[] = REPORTS[report];
+  const at =
+    report === 'summary.csv'
+      ? columns.findIndex(({ name }) => name === 'suspensions') + 1
+      : columns.length;
+  return columns.toSpliced(at, 0, ...DEPRECATED_COLUMNS[report]);
 }

@@ -198,16 +198,17 @@ test('0d53d31: a run is read under the present names', async () => {
   assert.equal((await read('run', 'timeline.csv', 'allocated_gpus')).slice(0, 3), [9, 0, 9]);
 });
 
-test('9af94fa: the columns of every CSV file keep their positions', async () => {
-  const cwd = storedBy('9af94fa');
-  await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
-  await nbos(COMPARE.replace('comparison', 'new/comparison --policies lcp'), cwd);
-  const reports = Object.keys(REPORTS).map((name) => `run/${name}`);
-  for (const file of [...reports, 'comparison/results.csv', 'comparison/intervals.csv']) {
-    const [then, now] = ['.', 'new'].map((at) => Object.keys(rowsIn(join(cwd, at, file))[0]!));
-    assert.equal(now!.slice(0, then!.length), then, file);
-  }
-});
+for (const release of ['9af94fa', 'accab8b4'])
+  test(`${release}: the columns of every CSV file keep their positions`, async () => {
+    const cwd = storedBy(release);
+    await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
+    await nbos(COMPARE.replace('comparison', 'new/comparison --policies lcp'), cwd);
+    const reports = Object.keys(REPORTS).map((name) => `run/${name}`);
+    for (const file of [...reports, 'comparison/results.csv', 'comparison/intervals.csv']) {
+      const [then, now] = ['.', 'new'].map((at) => Object.keys(rowsIn(join(cwd, at, file))[0]!));
+      assert.equal(now!.slice(0, then!.length), then, file);
+    }
+  });
 
 test('replacing a run or a trace keeps the files of the user', async () => {
   const cwd = storedBy('0d53d31');

@@ -1,5 +1,5 @@
 import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
-import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
+import { columnsInFile, DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
 import { REASONS, REFUSALS } from '../../core/record/reasons.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -31,7 +31,8 @@ function rowsOf(report: ReportName): string[][] {
     code(name),
     `(deprecated) ${meaning.endsWith(use) ? meaning : `${meaning}; use ${use}`}`,
   ]);
-  return [...present, ...deprecated];
+  const rows = [...present, ...deprecated];
+  return columnsInFile(report).map(({ name }) => rows.find(([head]) => head === code(name))!);
 }
 
 function codeTable(meanings: Readonly<Record<string, string>>): string {

@@ -20,8 +20,9 @@ const SECTIONS: Readonly<Record<string, readonly { name: string; use: string }[]
 export function deprecatedPage(): string {
   return page('Deprecated names', [
     'These names keep working, but new programs should use their successors. Deprecated ' +
-      'columns of a run are marked under [CSV columns](columns.md). Deprecated columns and rows ' +
-      'come last in their files. Deprecated savings are always against `reservation`, and ' +
+      'columns of a run are marked under [CSV columns](columns.md). Deprecated columns keep ' +
+      'their positions, and deprecated rows come last. ' +
+      'Deprecated savings are always against `reservation`, and ' +
       '`differences.csv` is in seconds and percent.',
     ...Object.entries(SECTIONS).flatMap(([heading, names]) => [
       `## ${heading}`,
