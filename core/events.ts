@@ -46,6 +46,7 @@ export type Event =
   | SuspensionRefused
   | ExecutionResumed
   | CellInterrupted
+  | CellPrompted
   | UserShared
   | BatchEnded
   | TimerFired;
@@ -110,6 +111,7 @@ export interface DeviceExcluded {
   at: number;
   host: number;
   device: number;
+  /** `operator`: the host has fewer GPUs than its type, and lacks this one */
   reason: 'fault' | 'foreign' | 'operator';
 }
 export interface DeviceRestored {
@@ -381,6 +383,13 @@ export interface CellInterrupted {
   kind: 'cell-interrupted';
   at: number;
   session: number;
+}
+/** The session's cell begins or ceases to wait for its user, at a prompt or a breakpoint. */
+export interface CellPrompted {
+  kind: 'cell-prompted';
+  at: number;
+  session: number;
+  on: boolean;
 }
 /** The operator sets a user's fair-share weight and priority. */
 export interface UserShared {

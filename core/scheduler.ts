@@ -36,6 +36,7 @@ import { PLACEMENTS } from './policies/placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { advanceTotals } from './record/totals.ts';
 import { settle } from './settle.ts';
+import { setPrompt } from './turns/prompts.ts';
 import { armTurnTimer, setShare } from './turns/ranks.ts';
 
 type EventOf<K extends EventKind> = Extract<Event, { kind: K }>;
@@ -55,7 +56,7 @@ const HANDLERS: Handlers = {
     provision(state, ZERO, '');
   },
   'drain-requested': (state, event) => requestDrain(state, event),
-  'device-excluded': (state, { host, device }) => deviceExcluded(state, host, device),
+  'device-excluded': (state, event) => deviceExcluded(state, event),
   'device-restored': (state, { host, device }) => deviceRestored(state, host, device),
   'session-opened': (state, event) => openSession(state, event),
   'session-closed': (state, { session: id }) => {
@@ -120,6 +121,7 @@ const HANDLERS: Handlers = {
   'suspension-refused': (state, event) => suspensionRefused(state, event),
   'execution-resumed': (state, event) => resumed(state, event),
   'cell-interrupted': (state, { session }) => hurry(state, session),
+  'cell-prompted': (state, event) => setPrompt(state, event),
   'user-shared': (state, event) => setShare(state, event),
   'batch-ended': () => undefined,
   timer: (state, { timer, key }) => {

@@ -1,7 +1,8 @@
 // time-limit: 600 s
+
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { STEP } from '../core/books/execution-book.ts';
+import { isUnderWay, STEP } from '../core/books/execution-book.ts';
 import type { State } from '../core/books/state.ts';
 import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
@@ -92,6 +93,12 @@ function runWithTurns({ trace, policy, config }: RandomRun): void {
   const { state } = engine.core;
   while (engine.advance(dice.between(1, 40), Number.POSITIVE_INFINITY)) {
     assert.ok(engine.events < MOST_EVENTS, `still going on after ${engine.events} events`);
+    const prompting = state.executions.slots.findLast(isUnderWay);
+    if (prompting !== undefined && !state.inBatch && dice.chance(10)) {
+      const on = prompting.turn!.prompt !== 'open';
+      engine.dispatch({ kind: 'cell-prompted', at: state.now, session: prompting.session, on });
+      if (state.inBatch) engine.dispatch({ kind: 'batch-ended', at: state.now });
+    }
     const waiting = state.executions.slots.find((each) => each.state === 'suspended');
     if (waiting === undefined || state.inBatch || !dice.chance(10)) continue;
     const { now: at } = state;

@@ -28,6 +28,8 @@ export interface Host {
   freeDevices: number;
   /** bit d: device d must not be used */
   excludedDevices: number;
+  /** the excluded devices that do not exist, on a live host with fewer GPUs than its type */
+  missingDevices?: number;
   /** bit d: no cell leases device d, but a process holds it and cannot free it */
   heldDevices: number;
   /** processes of replicas that have had GPUs here */
@@ -268,6 +270,11 @@ export function restoreDevice(host: Host, device: number): void {
   host.excludedDevices &= ~(1 << device);
   host.freeDevices |= 1 << device;
   host.idle.gpuMillis += 1000;
+}
+
+/** The GPUs that the host really has, including broken ones. */
+export function installedGpuMillis({ spec, missingDevices }: Host): number {
+  return missingDevices ? spec.gpuMillis - 1000 * countBits(missingDevices) : spec.gpuMillis;
 }
 
 export function excludedGpuMillis(host: Host): number {

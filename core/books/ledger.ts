@@ -5,6 +5,7 @@ import {
   countBound,
   devicesServe,
   type Host,
+  installedGpuMillis,
   releaseOn,
 } from './host-book.ts';
 import { markHost } from './marks.ts';
@@ -81,6 +82,16 @@ function releasePart(state: State, execution: Execution, part: Part): void {
   markHost(state, host.id);
 }
 
+/** Records whether a device is missing from its host. Missing devices add no GPU-hours. */
+export function setMissing({ totals }: State, host: Host, device: number, on: boolean): void {
+  const [bit, before] = [1 << device, host.missingDevices ?? 0];
+  if (on === ((before & bit) !== 0)) return;
+  host.missingDevices = before ^ bit;
+  const gpuMillis = on ? 1000 : -1000;
+  totals.missingGpuMillis += gpuMillis;
+  if (host.allocated.gpuMillis > 0) totals.usedHostMissingGpuMillis += gpuMillis;
+}
+
 function countAllocated(
   state: State,
   host: Host,
@@ -91,7 +102,11 @@ function countAllocated(
 ): void {
   state.totals.allocatedGpuMillis += sign * gpuMillis;
   const isFirstOrLast = host.allocated.gpuMillis === (sign === 1 ? gpuMillis : 0);
-  if (gpuMillis > 0 && isFirstOrLast) state.totals.usedHostGpuMillis += sign * host.spec.gpuMillis;
+  if (gpuMillis > 0 && isFirstOrLast) {
+    state.totals.usedHostGpuMillis += sign * host.spec.gpuMillis;
+    state.totals.usedHostMissingGpuMillis +=
+      sign * (host.spec.gpuMillis - installedGpuMillis(host));
+  }
   if (sign === 1 && isFirstOrLast && state.policy.hosts !== undefined) state.marks.load = true;
   if (state.policy.billing === 'reserved') bill(state, host, sign * gpuMillis);
   fact(state, sign === 1 ? 'allocate' : 'release', host.id, session, cell, gpuMillis, '');

@@ -49,6 +49,11 @@ export interface Turn {
   protectedUntil: number;
   /** A paused process cannot handle an interrupt, so the first one resumes the cell at once. */
   interrupt: 'none' | 'waits' | 'served' | 'waits-again';
+  /**
+   * `open`: the cell waits for its user, so it gives way to any other cell. `answered`: the user
+   * replied during a suspension, so the cell queues like a new one.
+   */
+  prompt?: 'open' | 'answered';
 }
 
 export function newTurn(isBackground: boolean): Turn {

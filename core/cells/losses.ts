@@ -1,11 +1,12 @@
 import type { Container } from '../books/container-book.ts';
 import { isUnderWay, partsOf, usesContainer } from '../books/execution-book.ts';
 import { excludeDevice, type Host, type Lease, restoreDevice } from '../books/host-book.ts';
-import { holdDevices, release } from '../books/ledger.ts';
+import { holdDevices, release, setMissing } from '../books/ledger.ts';
 import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import { endProcess } from '../cards/keeping.ts';
+import type { DeviceExcluded } from '../events.ts';
 import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
 import { hostFailed, hostGone } from '../hosts/lifecycle.ts';
 import { poolContainerLost } from '../hosts/pool.ts';
@@ -81,7 +82,7 @@ function loseExecution(state: State, session: Session, container: Container): vo
 }
 
 /** Takes a device out of use, and aborts the work that uses it. */
-export function deviceExcluded(state: State, id: number, device: number): void {
+export function deviceExcluded(state: State, { host: id, device, reason }: DeviceExcluded): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'pending' || host.state === 'gone') return;
   const bit = 1 << device;
@@ -100,6 +101,7 @@ export function deviceExcluded(state: State, id: number, device: number): void {
   }
   // Exclude the device first, so that the leases ended below do not return it to the free set.
   excludeDevice(host, device);
+  setMissing(state, host, device, reason === 'operator');
   state.index.touch(host);
   // The hosts that a gang has reserved may be too few now.
   if (state.queue.gangs.length > 0) {
@@ -141,6 +143,7 @@ export function deviceRestored(state: State, id: number, device: number): void {
   if (host === undefined || host.state === 'gone') return;
   if ((host.excludedDevices & (1 << device)) === 0) return;
   restoreDevice(host, device);
+  setMissing(state, host, device, false);
   state.index.touch(host);
   markClaims(state);
   markHost(state, host.id);

@@ -37,8 +37,10 @@ export function beginTurn(state: State, execution: Execution): void {
   const leastMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
   if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, leastMs);
   if (turn.interrupt !== 'none') turn.interrupt = 'served';
+  const isAnswered = turn.prompt === 'answered';
+  if (isAnswered) delete turn.prompt;
   if (config.timeSliceMs === 0 || turn.isBackground) return;
-  if (execution.suspensions > 0 && !isRescued) return;
+  if (execution.suspensions > 0 && !isRescued && !isAnswered) return;
   share.early += earlyOf(need.gpuMillis, 1);
   turn.earlyUntil = now + config.timeSliceMs;
 }

@@ -1,5 +1,5 @@
 import { enterStep, STEP } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
+import { type Host, installedGpuMillis } from '../books/host-book.ts';
 import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
 import { equalVectors, ZERO } from '../books/resources.ts';
 import { fact, removeFrom, type State } from '../books/state.ts';
@@ -49,6 +49,7 @@ function countHost(state: State, host: Host, sign: 1 | -1): void {
   const { totals } = state;
   totals.hosts += sign;
   totals.provisionedGpuMillis += sign * host.spec.gpuMillis;
+  totals.missingGpuMillis += sign * (host.spec.gpuMillis - installedGpuMillis(host));
   totals.pricePerHour += sign * state.hostTypes[host.type]!.pricePerHour;
   if (totals.hosts > totals.hostsPeak) totals.hostsPeak = totals.hosts;
 }

@@ -40,7 +40,7 @@ export interface RecordLine {
 export interface PastHost {
   readonly host: number;
   readonly name: string;
-  readonly gpuMillis: number;
+  gpuMillis: number;
   readonly gpuType: string;
   readonly pricePerHour: number;
   readonly requestedAt: number;

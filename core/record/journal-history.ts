@@ -1,4 +1,5 @@
 import { STEP, STEPS } from '../books/execution-book.ts';
+import { countBits } from '../books/host-book.ts';
 import { copyVector, type ResourceVector } from '../books/resources.ts';
 import { hostTypesOf, recordedConfig } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
@@ -25,6 +26,7 @@ interface StoredBooks {
     readonly requestedAt: number;
     readonly upAt: number;
     readonly endAt: number;
+    readonly missingDevices?: number;
   }[];
   readonly sessions: readonly (StoredSession | null)[];
   readonly executions: {
@@ -110,8 +112,12 @@ class PartReader {
   }
 
   #restore({ hosts, sessions, executions }: StoredBooks): void {
-    for (const { id, type, requestedAt, upAt, endAt } of hosts)
-      if (endAt === -1) this.#addHost(id, type, requestedAt).upAt = upAt;
+    for (const { id, type, requestedAt, upAt, endAt, missingDevices = 0 } of hosts) {
+      if (endAt !== -1) continue;
+      const host = this.#addHost(id, type, requestedAt);
+      host.upAt = upAt;
+      host.gpuMillis -= 1000 * countBits(missingDevices);
+    }
     for (const session of sessions)
       if (session !== null && session.state !== 'closed')
         this.#addSession(session.id, session, session.openedAt);
@@ -142,6 +148,12 @@ class PartReader {
         if (host?.endAt !== -1) break;
         host.endAt = at;
         host.end = event.kind.slice('host-'.length);
+        break;
+      }
+      case 'device-excluded': {
+        const host = this.#hosts.get(event.host);
+        if (host !== undefined && event.reason === 'operator') host.gpuMillis -= 1000;
+        this.#matcher?.event(event);
         break;
       }
       case 'session-opened':

@@ -7,12 +7,16 @@ export interface Totals {
   // counts now
   hosts: number;
   provisionedGpuMillis: number;
+  /** the part of `provisionedGpuMillis` that hosts with fewer GPUs than their type lack */
+  missingGpuMillis: number;
   /** GPUs allocated to running cells, and to sessions that reserve their GPUs */
   allocatedGpuMillis: number;
   /** what running cells use */
   boundGpuMillis: number;
   /** all GPUs of the hosts that have any GPU allocated */
   usedHostGpuMillis: number;
+  /** the part of `usedHostGpuMillis` that those hosts lack */
+  usedHostMissingGpuMillis: number;
   /** GPUs of the hosts that the last scaling round wanted to release and could not empty */
   surplusGpuMillis: number;
   demandedGpuMillis: number;
@@ -64,9 +68,11 @@ export function newTotals(): Totals {
     at: 0,
     hosts: 0,
     provisionedGpuMillis: 0,
+    missingGpuMillis: 0,
     allocatedGpuMillis: 0,
     boundGpuMillis: 0,
     usedHostGpuMillis: 0,
+    usedHostMissingGpuMillis: 0,
     surplusGpuMillis: 0,
     demandedGpuMillis: 0,
     subscribedGpuMillis: 0,
@@ -107,6 +113,11 @@ export function newTotals(): Totals {
   };
 }
 
+/** The GPUs that the provisioned hosts really have. */
+export function existingGpuMillis(totals: Readonly<Totals>): number {
+  return totals.provisionedGpuMillis - totals.missingGpuMillis;
+}
+
 /** Cluster-wide subscription ratio: subscribed / (provisioned x replicas per kernel). */
 export function subscriptionRatio(totals: Readonly<Totals>, replicas: number): number {
   const capacity = totals.provisionedGpuMillis * replicas;
@@ -119,11 +130,12 @@ export function advanceTotals(totals: Totals, at: number, replicas: number): voi
   if (elapsed <= 0) return;
   totals.at = at;
   totals.hostMs += totals.hosts * elapsed;
-  totals.provisionedGpuMs += totals.provisionedGpuMillis * elapsed;
+  totals.provisionedGpuMs += existingGpuMillis(totals) * elapsed;
   totals.allocatedGpuMs += totals.allocatedGpuMillis * elapsed;
   totals.boundGpuMs += totals.boundGpuMillis * elapsed;
-  totals.usedHostGpuMs += totals.usedHostGpuMillis * elapsed;
-  const unused = totals.provisionedGpuMillis - totals.usedHostGpuMillis;
+  const used = totals.usedHostGpuMillis - totals.usedHostMissingGpuMillis;
+  totals.usedHostGpuMs += used * elapsed;
+  const unused = existingGpuMillis(totals) - used;
   totals.surplusGpuMs += Math.min(totals.surplusGpuMillis, unused) * elapsed;
   totals.demandedGpuMs += totals.demandedGpuMillis * elapsed;
   totals.standbyMs += totals.standbyReplicas * elapsed;

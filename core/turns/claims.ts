@@ -18,7 +18,7 @@ import { cardsToResume, suspend } from '../cells/suspension.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
-import { mostMbOf, type Verdict, verdictOn } from './victims.ts';
+import { givesWayAtOnce, mostMbOf, type Verdict, verdictOn } from './victims.ts';
 
 /**
  * Preemption under fair sharing. Waiting cells claim hosts in queue order. A claim reserves its
@@ -161,7 +161,7 @@ function bestClaim(
 /** A claim's cost, compared element by element. Lower is better. */
 function costOf(state: State, claimant: Execution, claim: Claim): number[] {
   const { host, victims, isDue, effort } = claim;
-  const ordinary = victims.filter(({ turn }) => !turn!.isBackground);
+  const ordinary = victims.filter((each) => !givesWayAtOnce(each));
   const gpuMillis = ordinary.reduce((sum, { need }) => sum + need.gpuMillis, 0);
   const standing = ordinary.reduce((least, { turn }) => Math.min(least, turn!.standing), 1e300);
   const isCrowded = claimant.state !== 'suspended' && awaitedCards(state, host) !== 0;
@@ -218,7 +218,7 @@ function bySacrifice(a: Execution, b: Execution): number {
   const [left, right] = [a.turn!, b.turn!];
   return (
     Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
-    Number(right.isBackground) - Number(left.isBackground) ||
+    Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
     left.priority - right.priority ||
     right.standing - left.standing ||
     a.id - b.id

@@ -65,11 +65,12 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
   const { turn, waitingSince, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
   if (turn!.interrupt === 'waits-again' && hasCredit) return URGENCY.starved;
-  if (turn!.isBackground) return URGENCY.background;
+  if (turn!.isBackground || turn!.prompt === 'open') return URGENCY.background;
   if (!hasCredit) return URGENCY.none;
   const hasStarved = waitingSince !== -1 && now - waitingSince >= config.starvationMs;
   if (hasStarved && config.starvationMs > 0) return URGENCY.starved;
-  return at === 'suspended' || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
+  const hadItsTurn = at === 'suspended' && turn!.prompt !== 'answered';
+  return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
 }
 
 /** Sets a timer while cells wait for running ones: usage and time slices change without events. */

@@ -18,12 +18,15 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   const { now, config } = state;
   const [own, other] = [victim.turn!, claimant.turn!];
   if (victim.state === 'suspending') return 'now';
-  const givesWay = own.isBackground && !other.isBackground;
+  if (other.prompt === 'open' && other.urgency === URGENCY.background) return 'never';
+  const isIdle = own.prompt === 'open' && config.timeSliceMs > 0;
+  const givesWay = isIdle || (own.isBackground && !other.isBackground);
   if (!givesWay && !outranks(state, claimant, victim)) return 'never';
   const hasSlices = givesWay || config.timeSliceMs > 0;
   if (!hasSlices || own.refusedUntil > now + config.timeSliceMs) return 'never';
   if (own.usedMb >= roomMb(state, victim, claimant)) return 'never';
-  const isBusy = own.stoppedAt !== -1 || own.refusedUntil > now || own.protectedUntil > now;
+  const isBusy =
+    own.stoppedAt !== -1 || own.refusedUntil > now || (own.protectedUntil > now && !isIdle);
   if (isBusy) return 'later';
   if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
   // A claimant without urgency waits until the victim has run a whole slice since it last resumed.
@@ -31,7 +34,7 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
 }
 
-function outranks(state: State, claimant: Execution, victim: Execution): boolean {
+export function outranks(state: State, claimant: Execution, victim: Execution): boolean {
   const { urgency, priority, standing, isBackground } = claimant.turn!;
   if (urgency <= URGENCY.starved) return true;
   if (isBackground && !victim.turn!.isBackground) return false;
@@ -40,6 +43,11 @@ function outranks(state: State, claimant: Execution, victim: Execution): boolean
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
   return standing + turnGpuMillis / shareOfCell(state, claimant).weight < victim.turn!.standing;
+}
+
+/** True for a background cell, and for a cell that waits for its user. */
+export function givesWayAtOnce({ turn }: Execution): boolean {
+  return turn!.isBackground || turn!.prompt === 'open';
 }
 
 function servedMs({ now }: State, execution: Execution): number {
@@ -70,6 +78,6 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
  * only it knows the cell's current size.
  */
 export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
-  const isDue = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.interrupted;
+  const isDue = givesWayAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;
   return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));
 }

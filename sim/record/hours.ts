@@ -1,3 +1,4 @@
+import { installedGpuMillis } from '../../core/books/host-book.ts';
 import type { State } from '../../core/books/state.ts';
 import type { Totals } from '../../core/record/totals.ts';
 
@@ -11,9 +12,10 @@ const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 function bootingOf(state: State, untilMs: number): { gpuMs: number; priceMs: number } {
   const booting = { gpuMs: 0, priceMs: 0 };
   if (state.config.fixed) return booting;
-  for (const { requestedAt, upAt, spec, type } of state.hosts) {
+  for (const host of state.hosts) {
+    const { requestedAt, upAt, type } = host;
     const ms = Math.max(0, Math.min(upAt, untilMs) - requestedAt);
-    booting.gpuMs += ms * spec.gpuMillis;
+    booting.gpuMs += ms * installedGpuMillis(host);
     booting.priceMs += ms * state.hostTypes[type]!.pricePerHour;
   }
   return booting;
@@ -47,7 +49,7 @@ export function energyOf({ hosts, hostTypes, config }: State, endMs: number): nu
     const untilMs = host.endAt === -1 ? endMs : Math.min(host.endAt, endMs);
     wattMs += idleWatts * Math.max(0, untilMs - (config.fixed ? host.upAt : host.requestedAt));
     const boundGpuMs = host.boundGpuMs + host.boundGpuMillis * (untilMs - host.boundSince);
-    if (boundGpuMs > 0) wattMs += ((busyWatts - idleWatts) * boundGpuMs) / host.spec.gpuMillis;
+    if (boundGpuMs > 0) wattMs += ((busyWatts - idleWatts) * boundGpuMs) / installedGpuMillis(host);
   }
   return wattMs / MS_PER_HOUR / 1000;
 }

@@ -1,3 +1,4 @@
+import { installedGpuMillis } from '../../core/books/host-book.ts';
 import type { State } from '../../core/books/state.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
@@ -59,13 +60,13 @@ export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: Ende
     const gone = host.endAt !== -1;
     const endAt = gone ? host.endAt : endMs;
     const upMs = host.upAt === -1 ? 0 : endAt - host.upAt;
-    const provisioned = (host.spec.gpuMillis * upMs) / GPU_MS_PER_HOUR;
+    const provisioned = (installedGpuMillis(host) * upMs) / GPU_MS_PER_HOUR;
     const under = gone ? 0 : host.boundGpuMillis * (endMs - host.boundSince);
     const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
     const row = [
       host.id,
       state.hostTypes[host.type]!.name,
-      host.spec.gpuMillis / 1000,
+      installedGpuMillis(host) / 1000,
       host.requestedAt,
       host.upAt === -1 ? null : host.upAt,
       gone ? host.endAt : null,

@@ -1,6 +1,6 @@
 import type { State } from '../../core/books/state.ts';
 import { formatDuration } from '../../core/config/duration.ts';
-import { subscriptionRatio } from '../../core/record/totals.ts';
+import { existingGpuMillis, subscriptionRatio } from '../../core/record/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
 import { withDeprecated } from './deprecated.ts';
@@ -75,7 +75,7 @@ export class Timeline {
       at,
       totals.hosts,
       state.pending.length,
-      totals.provisionedGpuMillis / 1000,
+      existingGpuMillis(totals) / 1000,
       totals.allocatedGpuMillis / 1000,
       totals.boundGpuMillis / 1000,
       totals.demandedGpuMillis / 1000,

@@ -1,5 +1,5 @@
 import { type Execution, partsOf } from '../../core/books/execution-book.ts';
-import type { Host } from '../../core/books/host-book.ts';
+import { type Host, installedGpuMillis } from '../../core/books/host-book.ts';
 import { devicesIn } from '../../core/books/keeper-book.ts';
 import { isUsable, type Session } from '../../core/books/session-book.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
@@ -115,7 +115,7 @@ class Look {
   #gpusOf(host: Host): GpuView[] {
     const known = this.#gpus.get(host.id);
     if (known !== undefined) return known;
-    const gpus = Array.from({ length: host.spec.gpuMillis / 1000 }, (_, device): GpuView => {
+    const gpus = Array.from({ length: installedGpuMillis(host) / 1000 }, (_, device): GpuView => {
       const isExcluded = (host.excludedDevices & (1 << device)) !== 0;
       return { state: isExcluded ? 'excluded' : 'free', notebook: '' };
     });

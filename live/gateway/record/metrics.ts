@@ -4,6 +4,7 @@ import { delayOf } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { tctOf } from '../../../core/record/cell-row.ts';
+import { existingGpuMillis } from '../../../core/record/totals.ts';
 import { SAVING_LABELS } from '../../saving-status.ts';
 import { loopTurns } from '../../wire/loop-turns.ts';
 import type { HostVitals } from '../../wire/messages.ts';
@@ -97,7 +98,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     ['nbos_cells_running', 'Cells that hold their GPUs', () => totals.running],
     ['nbos_cells_waiting', 'Cells that wait for GPUs', () => state.queue.size],
     ['nbos_gpus_committed', 'GPUs bound to cells', () => totals.allocatedGpuMillis / 1000],
-    ['nbos_gpus', 'GPUs of hosts that are up', () => totals.provisionedGpuMillis / 1000],
+    ['nbos_gpus', 'GPUs of hosts that are up', () => existingGpuMillis(totals) / 1000],
     ['process_resident_memory_bytes', 'Memory of the gateway', () => process.memoryUsage.rss()],
     ['nbos_migrations_total', 'Replicas moved for a cell', () => totals.migrations],
     ['nbos_suspensions_total', 'Running cells suspended for others', () => totals.suspensions],

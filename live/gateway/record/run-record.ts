@@ -2,6 +2,7 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { delayOf, type Execution, STEP } from '../../../core/books/execution-book.ts';
+import { installedGpuMillis } from '../../../core/books/host-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
@@ -193,13 +194,13 @@ export class RunRecord {
     for (const host of state.hosts) {
       const gone = host.endAt !== -1;
       const upMs = host.upAt === -1 ? 0 : (gone ? host.endAt : now) - host.upAt;
-      const provisioned = (host.spec.gpuMillis * upMs) / GPU_MS_PER_HOUR;
+      const provisioned = (installedGpuMillis(host) * upMs) / GPU_MS_PER_HOUR;
       const under = gone ? 0 : host.boundGpuMillis * (now - host.boundSince);
       const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
       const row = [
         host.id,
         state.hostTypes[host.type]!.name,
-        host.spec.gpuMillis / 1000,
+        installedGpuMillis(host) / 1000,
         host.requestedAt,
         host.upAt === -1 ? null : host.upAt,
         gone ? host.endAt : null,

@@ -1,0 +1,17 @@
+import type { State } from '../books/state.ts';
+import type { CellPrompted } from '../events.ts';
+
+/** Records whether a cell waits for its user. See `Turn.prompt` for the consequences. */
+export function setPrompt(state: State, { session, on }: CellPrompted): void {
+  const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
+  const turn = execution?.turn;
+  if (execution === undefined || turn === undefined || on === (turn.prompt === 'open')) return;
+  if (on) turn.prompt = 'open';
+  else if (execution.state === 'running') delete turn.prompt;
+  else turn.prompt = 'answered';
+  if (on || execution.state !== 'suspended') return;
+  // The time that the user took to answer must not count as starvation.
+  state.queue.remove(execution);
+  execution.waitingSince = state.now;
+  state.queue.add(execution);
+}
