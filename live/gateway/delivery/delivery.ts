@@ -122,11 +122,13 @@ export class Delivery {
       if (!isKnown) this.#options.onStatusAsked(kernel, message);
       return;
     }
+    const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
+    // The gateway asks a new process for its kernel_info, which may overlap with the first cell.
+    if (isOfOthers && readField(message.parent, 'session') === kernel.id) return;
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
     // An `idle` for a debugger or subshell request must not hide that a cell is running.
-    const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
     if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
       for (const link of kernel.links) sayState(kernel, link);
   }
