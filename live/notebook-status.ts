@@ -6,6 +6,8 @@ import type { SavingStatus } from './saving-status.ts';
 export const FEATURE = 'notebookos';
 export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
 export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
+/** Type of the iopub message that has a cell's `msgId` and its `CellOutputs`. */
+export const CELL_OUTPUTS = 'nbos_cell_outputs';
 
 /** An empty request changes nothing, and does not count as use of the kernel. */
 export interface NotebookRequest {
@@ -13,10 +15,38 @@ export interface NotebookRequest {
   gpus?: number;
   /** as `nbos sleep`, or with `force` as `nbos sleep --force` */
   hibernate?: true | 'force';
+  /** whether cells continue after a shutdown, as with `# nbos: detach` */
+  keepsRunning?: boolean;
+  /** asks for `cells` in the reply */
+  cells?: true;
+  /**
+   * The msg_id of a cell whose outputs so far are wanted. They come on iopub, so that the cell's
+   * messages before them are included and those after them are not.
+   */
+  outputs?: string;
+  /** the notebook was saved, so `cells` need not list the finished ones again */
+  saved?: true;
+}
+
+/** An execute_request that is open, or has finished since its notebook was saved. */
+export interface RecentCell {
+  msgId: string;
+  /** the client that sent it */
+  session: string;
+  cellId: string;
+  code: string;
+}
+
+export interface CellOutputs {
+  isOver: boolean;
+  /** null until the cell starts */
+  count: number | null;
+  /** iopub messages that rebuild the outputs */
+  messages: { type: string; content: Record<string, unknown> }[];
 }
 
 export type NotebookReply =
-  | ({ status: 'ok' } & NotebookStatus)
+  | ({ status: 'ok'; cells?: RecentCell[] } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 
 export interface NotebookStatus {
@@ -59,4 +89,10 @@ export interface NotebookStatus {
   noHibernation: string;
   /** the dashboard: at the gateway's `--url`, else where this client reached it; '' when unknown */
   page: string;
+  /** see NotebookRequest; left out by gateways of 0.2 */
+  keepsRunning?: boolean;
+  /** which cells the last shutdown ended, until the next cell is sent */
+  loss?: string;
+  /** the input_request that the cell `msgId` is waiting at */
+  input?: { msgId: string; header: unknown; content: unknown };
 }

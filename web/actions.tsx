@@ -87,7 +87,7 @@ const ACTIONS = {
     whyNot: () => '',
     doing: 'Shutting down …',
     run: async (id) => {
-      await ask(kernel(id), 'DELETE');
+      await ask(`${kernel(id)}?stop`, 'DELETE');
       return 'You shut it down.';
     },
   },

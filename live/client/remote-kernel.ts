@@ -39,6 +39,8 @@ export interface CreateRemote extends Partial<KernelListener> {
   path: string;
   /** how long to keep reconnecting before the kernel is given up; a minute by default */
   awayMs?: number;
+  /** a name that outlasts a restart, by which the next kernel inherits `%gpus` from this one */
+  successor?: string;
 }
 
 /**
@@ -54,6 +56,7 @@ export class RemoteKernel {
   /** id of its Jupyter session, '' for a kernel without one */
   readonly #jupyterSession: string;
   readonly #awayMs: number;
+  readonly #successor: string;
   #socket: WebSocket | undefined;
   #waiting: Outgoing[] = [];
   /**
@@ -73,6 +76,7 @@ export class RemoteKernel {
   ) {
     this.#listener = wanted;
     this.#awayMs = wanted.awayMs ?? AWAY_MS;
+    this.#successor = wanted.successor ?? '';
     this.#client = client;
     this.id = id;
     this.#jupyterSession = jupyterSession;
@@ -107,23 +111,39 @@ export class RemoteKernel {
     socket.send(outgoing.frame);
   }
 
-  async interrupt(): Promise<void> {
-    await this.#client.send(`/api/kernels/${this.id}/interrupt`, { method: 'POST' });
+  /** `mayShutDown`: a shutdown may follow at once, and then detached cells must continue. */
+  async interrupt(mayShutDown = false): Promise<void> {
+    const query = mayShutDown ? '?may_shut_down' : '';
+    await this.#client.send(`/api/kernels/${this.id}/interrupt${query}`, { method: 'POST' });
+  }
+
+  async rename(path: string): Promise<void> {
+    await this.#client.send(`/nbos/kernels/${this.id}/rename`, { method: 'POST', body: { path } });
   }
 
   /**
    * Shuts the kernel down, and succeeds if it is already gone. With `isFinal`, the kernel is not
    * retained for its notebook.
    */
-  async close(isFinal = false): Promise<void> {
+  close(isFinal = false): Promise<void> {
+    const kernel = `/api/kernels/${this.id}`;
+    if (isFinal)
+      return this.#end(`${kernel}?final&successor=${encodeURIComponent(this.#successor)}`);
+    return this.#end(
+      this.#jupyterSession === '' ? kernel : `/api/sessions/${this.#jupyterSession}`,
+    );
+  }
+
+  /** Disconnects because the user's client is gone. The cells of a notebook continue. */
+  abandon(): Promise<void> {
+    return this.#end(`/api/kernels/${this.id}?gone`);
+  }
+
+  async #end(path: string): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
     clearTimeout(this.#retry);
     this.#socket?.terminate();
-    const path =
-      isFinal || this.#jupyterSession === ''
-        ? `/api/kernels/${this.id}${isFinal ? '?final' : ''}`
-        : `/api/sessions/${this.#jupyterSession}`;
     await this.#client.send(path, { method: 'DELETE' }).catch((error: unknown) => {
       if (!(error instanceof NbosError) || error.code !== 'kernel-unknown') throw error;
     });
@@ -218,10 +238,10 @@ function endWhenSilent(socket: WebSocket): void {
 /** Creates the kernel first, because only that request takes `env`, and then its session. */
 async function made(
   client: AdminClient,
-  { spec, env, path }: CreateRemote,
+  { spec, env, path, successor }: CreateRemote,
 ): Promise<{ id: string; jupyterSession: string }> {
   const post = { method: 'POST', timeoutMs: CREATE_MS };
-  const body = { ...(spec === '' ? {} : { name: spec }), env };
+  const body = { ...(spec === '' ? {} : { name: spec }), env, successor };
   const { id } = await client.json<{ id: string }>('/api/kernels', { ...post, body });
   if (path === '') return { id, jupyterSession: '' };
   const named = { path, name: path.split('/').at(-1)!, type: 'notebook', kernel: { id } };

@@ -225,8 +225,8 @@ export class Brain {
       intake: new Intake({ ...low, cells, allowance, refusals: this.#refusals }),
       notebookRequests,
       withoutProcess: new WithoutProcess(delivery),
-      onShutdown: async ({ id }, restart) => {
-        await (restart ? this.kernels.restart(id) : this.kernels.remove(id));
+      onShutdown: async ({ id }, restart, user) => {
+        await (restart ? this.kernels.restart(id) : this.kernels.leave(id, 'shutdown', user));
       },
     });
     this.#cellLimits = new CellLimits({ ...low, cells });

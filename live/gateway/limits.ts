@@ -29,6 +29,11 @@ const SLEEP = {
     'how long a shut-down kernel is retained for its notebook; 0: not at all',
     OR_ZERO,
   ],
+  keepDetachedMs: [
+    86_400_000,
+    'idle time until a kernel whose cells outlived their client is shut down',
+    NO_TIMER,
+  ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
   archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
   sleepsAtOnce: [4, 'idle processes that one host stops concurrently'],
@@ -102,6 +107,11 @@ const GATEWAY = {
 
 const CELLS = {
   maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', NO_TIMER],
+  unattendedMs: [
+    604_800_000,
+    'time without a client after which a cell is interrupted; 0: never',
+    { ...NO_TIMER, ...OR_ZERO },
+  ],
   idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', NO_TIMER],
   maxOutputMb: [0, 'output after which a cell is interrupted; 0: never'],
   cellWarnShare: [

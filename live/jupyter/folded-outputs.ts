@@ -36,6 +36,8 @@ interface Update {
 
 /** Most bytes of output kept per cell. Later outputs are dropped, with a note. */
 const MAX_BYTES = 32 * 1024 * 1024;
+/** Memory overhead of an output or an update. */
+const ITEM_BYTES = 400;
 const KINDS = new Set([
   'stream',
   'display_data',
@@ -53,6 +55,7 @@ export class FoldedOutputs {
   #shown: Shown[] = [];
   /** by display id: the latest update that is not applied yet */
   readonly #updates = new Map<string, Update>();
+  #updateBytes = 0;
   #clearOnNext = false;
   #bytes = 0;
   #leftOut = 0;
@@ -80,7 +83,7 @@ export class FoldedOutputs {
     const request = objectOf(objectOf(data)['state'])['msg_id'];
     if (typeof id !== 'string' || typeof request !== 'string') return;
     if (request === '') this.#taking.delete(id);
-    else this.#taking.add(id);
+    else if (id.length < ITEM_BYTES) this.#taking.add(id);
   }
 
   /** Like `add`, for content that is already parsed. */
@@ -106,6 +109,7 @@ export class FoldedOutputs {
     const data = objectOf(content['data']);
     const metadata = objectOf(content['metadata']);
     const bytes = sizeOf(data) + sizeOf(metadata);
+    this.#updateBytes += bytes - (this.#updates.get(id)?.bytes ?? -id.length);
     this.#updates.set(id, { data, metadata, bytes, shownBefore: this.#shown.length });
   }
 
@@ -125,6 +129,7 @@ export class FoldedOutputs {
       Object.assign(shown, { bytes, output: { ...shown.output, data, metadata } });
     }
     this.#updates.clear();
+    this.#updateBytes = 0;
   }
 
   /** The outputs so far, oldest first. */
@@ -140,10 +145,37 @@ export class FoldedOutputs {
     return [...all, { output_type: 'stream', name: 'stderr', text: note }];
   }
 
+  /** An estimate of the memory that the outputs take. */
+  get memoryBytes(): number {
+    const items = this.#shown.length + this.#updates.size + this.#taking.size;
+    return this.#bytes + this.#updateBytes + items * ITEM_BYTES;
+  }
+
+  /** Messages that bring an empty cell to this state, so that later messages apply correctly. */
+  messages(): { type: string; content: Record<string, unknown> }[] {
+    const all = this.outputs().map(({ output_type: type, ...fields }, at) => {
+      const { text, displayId } = this.#shown[at] ?? {};
+      const transient = displayId ? { transient: { display_id: displayId } } : {};
+      return {
+        type,
+        content: { ...fields, ...transient, ...(text && { text: text.withCursor() }) },
+      };
+    });
+    return this.#clearOnNext ? [...all, { type: 'clear_output', content: { wait: true } }] : all;
+  }
+
+  copy(): FoldedOutputs {
+    const copy = new FoldedOutputs();
+    for (const { type, content } of this.messages()) copy.addOutput(type, content);
+    for (const id of this.#taking) copy.#taking.add(id);
+    return copy;
+  }
+
   #clear(): void {
     this.#clearOnNext = false;
     this.#shown = [];
     this.#updates.clear();
+    this.#updateBytes = 0;
     this.#bytes = 0;
     this.#leftOut = 0;
   }
@@ -159,15 +191,15 @@ export class FoldedOutputs {
     }
     const written = new TerminalText();
     written.write(text);
-    this.#keep({ output_type: 'stream', name, text: '' }, '', text.length, written);
+    this.#keep({ output_type: 'stream', name, text: '' }, '', name.length + text.length, written);
   }
 
   #show(type: string, content: Readonly<Record<string, unknown>>): void {
     if (type === 'error') {
       const { ename, evalue, traceback } = content;
       const lines = Array.isArray(traceback) ? traceback.map(String) : [];
-      const bytes = lines.reduce((sum, line) => sum + line.length, 0);
       const output = { ename: String(ename), evalue: String(evalue), traceback: lines };
+      const bytes = sizeOf(output);
       this.#keep({ output_type: 'error', ...output }, '', bytes, undefined);
       return;
     }
@@ -192,7 +224,7 @@ export class FoldedOutputs {
       this.#leftOut++;
       return;
     }
-    this.#bytes += bytes;
+    this.#bytes += bytes + displayId.length;
     this.#shown.push({ output, displayId, text, bytes });
   }
 }
@@ -203,11 +235,11 @@ function objectOf(value: unknown): Record<string, unknown> {
     : {};
 }
 
-/** Total length of the values as text or JSON. */
+/** Total length of the keys and values as text or JSON. */
 function sizeOf(fields: Record<string, unknown>): number {
   const lengthOf = (value: unknown): number =>
     typeof value === 'string' ? value.length : JSON.stringify(value).length;
-  return Object.values(fields).reduce((sum: number, each) => sum + lengthOf(each), 0);
+  return Object.entries(fields).reduce((sum, [key, each]) => sum + key.length + lengthOf(each), 0);
 }
 
 function displayIdOf(content: Readonly<Record<string, unknown>>): string {

@@ -64,6 +64,12 @@ export class TerminalText {
     return this.#line.toString('utf16le', 0, 2 * this.#lineLength);
   }
 
+  /** Text that gives another terminal the same content and the same cursor. */
+  withCursor(): string {
+    const back = this.#column < this.#lineLength ? `\r${this.#open().slice(0, this.#column)}` : '';
+    return this.toString() + back;
+  }
+
   toString(): string {
     this.#done = [this.#done.join('')];
     return this.#done[0] + this.#open();

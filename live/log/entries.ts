@@ -48,6 +48,12 @@ export interface KernelMeta {
   file?: string;
   /** When the kernel was shut down, in ms since the epoch. 0 or absent while it is in use. */
   removedAt?: number;
+  /** When its client left while cells continued. 0 or absent once a client has it back. */
+  detachedAt?: number;
+  /** Cells continue after a shutdown. Set in the toolbar. */
+  keepsRunning?: boolean;
+  /** Tells the user which cells the last shutdown ended. '' or absent after the next cell. */
+  loss?: string;
   /** Grows with each change of names or `removedAt`, because entries may commit out of order. */
   annotatedAt?: number;
   /** KERNEL_* and kernelspec variables for the process, already validated */
@@ -237,15 +243,20 @@ export interface Annotation {
   file?: string;
   cellNeed?: Readonly<ResourceVector>;
   removedAt?: number;
+  detachedAt?: number;
+  keepsRunning?: boolean;
+  loss?: string;
   annotatedAt?: number;
 }
 
+const OPTIONAL = ['file', 'cellNeed', 'detachedAt', 'keepsRunning', 'loss'] as const;
+
 /** An ANNOTATE entry that sets all mutable fields to their values in `meta`. */
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
-  const { path, name, sessionType, jupyterSession, file, removedAt = 0, annotatedAt = 0 } = meta;
+  const { path, name, sessionType, jupyterSession, removedAt = 0, annotatedAt = 0 } = meta;
   const names = { path, name, sessionType, jupyterSession, removedAt, annotatedAt };
-  const chosen = meta.cellNeed === undefined ? {} : { cellNeed: meta.cellNeed };
-  return { v: 1, type: 'annotate', ...names, ...(file === undefined ? {} : { file }), ...chosen };
+  const set = OPTIONAL.filter((key) => meta[key] !== undefined).map((key) => [key, meta[key]]);
+  return { v: 1, type: 'annotate', ...names, ...Object.fromEntries(set) };
 }
 
 /** The resources that a cell gets unless it asks for others. */

@@ -59,6 +59,12 @@ const DELTA: Shape = {
   stateBytes: isCount,
 };
 
+const DETACHMENT: Shape = {
+  detachedAt: optional(isDuration),
+  keepsRunning: optional((value) => typeof value === 'boolean'),
+  loss: optional(isText),
+};
+
 const META: Shape = {
   kernel: isText,
   spec: isText,
@@ -72,6 +78,7 @@ const META: Shape = {
   jupyterSession: isText,
   file: optional(isText),
   removedAt: optional(isDuration),
+  ...DETACHMENT,
   env: (env) => isObject(env) && Object.values(env).every(isText),
   cwd: isText,
   folders: optional((folders) => areAll(folders, isText)),
@@ -146,6 +153,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     file: optional(isText),
     cellNeed: optional((need) => hasShape(need, NEED)),
     removedAt: optional(isDuration),
+    ...DETACHMENT,
     annotatedAt: optional(isDuration),
   },
 };

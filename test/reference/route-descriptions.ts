@@ -42,11 +42,21 @@ const JUPYTER: Descriptions = {
   },
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
-    summary: 'Shut down; the state is retained unless `final` is given',
+    summary:
+      'Shut down; the state is retained unless `final` is given. Detached cells continue unless `stop` is given; with `gone` all cells of a notebook do. A kernel created with the same `successor` inherits `%gpus`',
     status: 204,
-    query: ['final'],
+    query: ['final', 'stop', 'gone', 'successor'],
   },
-  'POST /api/kernels/{id}/interrupt': { summary: 'Interrupt', status: 204 },
+  'POST /api/kernels/{id}/interrupt': {
+    summary: 'Interrupt; with `may_shut_down`, detached cells are spared if a shutdown follows',
+    status: 204,
+    query: ['may_shut_down'],
+  },
+  'POST /nbos/kernels/{id}/rename': {
+    summary: "Set the path of the kernel's notebook",
+    status: 204,
+    body: kernels.RENAME,
+  },
   'POST /api/kernels/{id}/restart': {
     summary: 'Restart without variables; the state `restarting` means that it is still pending',
   },

@@ -2,6 +2,7 @@ import { FEATURE, type NotebookRequest, type NotebookStatus } from '../../live/n
 import { ask } from './ask.ts';
 import type { Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
+import { Reattachment } from './reattachment.ts';
 import { detailsOf, summaryOf, toneOf } from './wording.ts';
 
 const POLL_MS = 1_000;
@@ -26,6 +27,7 @@ class Indicator {
   /** the notebook's kernel, once it is known to be one of ours */
   #kernel: Kernel | undefined;
   #status: NotebookStatus | undefined;
+  #reattachment: Reattachment | undefined;
   #isAsking = false;
 
   constructor(lab: Lab, panel: NotebookPanel) {
@@ -47,6 +49,7 @@ class Indicator {
     const timer = setInterval(poll, POLL_MS);
     this.widget.disposed.connect(() => {
       clearInterval(timer);
+      this.#reattachment?.close();
       kernelChanged.disconnect(follow);
       statusChanged.disconnect(poll);
     });
@@ -58,10 +61,13 @@ class Indicator {
       this.#panel.sessionContext.session?.kernel ?? undefined;
     const kernel = current();
     this.#kernel = undefined;
+    this.#reattachment?.close();
     this.widget.setHidden(true);
     const info = await kernel?.info.catch(() => undefined);
     if (kernel !== current() || info?.supported_features?.includes(FEATURE) !== true) return;
     this.#kernel = kernel;
+    this.#reattachment?.close();
+    this.#reattachment = new Reattachment(this.#lab, this.#panel, kernel!);
     await this.#poll();
   }
 
@@ -72,7 +78,9 @@ class Indicator {
     // A kernel that is dead or disposed throws.
     const reply = await ask(kernel, {}, ANSWER_MS).catch(() => undefined);
     this.#isAsking = false;
-    if (kernel === this.#kernel) this.#show(reply?.status === 'ok' ? reply : undefined);
+    if (kernel !== this.#kernel) return;
+    this.#show(reply?.status === 'ok' ? reply : undefined);
+    if (reply?.status === 'ok') await this.#reattachment?.update(reply).catch(console.warn);
   }
 
   #show(status: NotebookStatus | undefined): void {

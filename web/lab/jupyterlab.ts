@@ -1,8 +1,14 @@
 /** The few parts of JupyterLab 4 and Lumino 2 that the extension uses. The page provides them. */
 
-export interface Signal {
-  connect(slot: () => void): void;
-  disconnect(slot: () => void): void;
+export interface Signal<Value = unknown> {
+  connect(slot: (sender: unknown, value: Value) => void): void;
+  disconnect(slot: (sender: unknown, value: Value) => void): void;
+}
+
+export interface Message {
+  readonly header: { readonly msg_type: string };
+  readonly parent_header: { readonly msg_id?: string };
+  readonly content: Record<string, unknown>;
 }
 
 export interface Widget {
@@ -19,6 +25,9 @@ export interface Kernel {
   readonly clientId: string;
   readonly connectionStatus: string;
   readonly info: Promise<{ supported_features?: string[] }>;
+  readonly iopubMessage: Signal<Message>;
+  readonly statusChanged: Signal<string>;
+  sendInputReply(content: object, parent: object): void;
   sendControlMessage(message: object, expectReply: boolean): KernelFuture;
 }
 
@@ -27,7 +36,26 @@ export interface KernelFuture {
   dispose(): void;
 }
 
+export interface CodeCell extends Widget {
+  readonly model: {
+    readonly id: string;
+    readonly type: string;
+    readonly sharedModel: { getSource(): string; setSource(code: string): void };
+    executionCount: number | null;
+    executionState?: 'running' | 'idle';
+    trusted: boolean;
+  };
+  /** Setting `future` clears the outputs, and disposes of the former future. */
+  readonly outputArea: { future: unknown };
+  setPrompt(text: string): void;
+}
+
 export interface NotebookPanel extends Widget {
+  readonly context: { readonly ready: Promise<void>; readonly saveState: Signal<string> };
+  readonly content: {
+    readonly widgets: readonly CodeCell[];
+    readonly model: { readonly sharedModel: { addCell(cell: object): void } };
+  };
   readonly toolbar: {
     insertAfter(other: string, name: string, widget: Widget): boolean;
     addItem(name: string, widget: Widget): boolean;
@@ -69,7 +97,11 @@ export interface Lab {
   Widget: new () => Widget;
   MenuSvg: new (options: { commands: Commands }) => Menu;
   CommandRegistry: new () => Commands;
-  Dialog: { cancelButton(): object; warnButton(options: { label: string }): object };
+  Dialog: {
+    cancelButton(): object;
+    okButton(options: { label: string }): object;
+    warnButton(options: { label: string }): object;
+  };
   showDialog(options: {
     title: string;
     body: string;

@@ -52,7 +52,7 @@ function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Ch
 }
 
 function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
-  const { noHibernation, page, variables } = status;
+  const { noHibernation, page, variables, keepsRunning } = status;
   const hibernate = async (): Promise<void> => {
     if (variables.pin === '') return change({ hibernate: true });
     const { button } = await lab.showDialog({
@@ -63,6 +63,13 @@ function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
     if (button.accept) await change({ hibernate: 'force' });
   };
   return [
+    {
+      label: 'Keep running when I leave',
+      caption: 'Running and queued cells continue when the kernel or JupyterLab is shut down.',
+      execute: () => change({ keepsRunning: !keepsRunning }),
+      isToggled: () => keepsRunning === true,
+      isEnabled: () => keepsRunning !== undefined,
+    },
     {
       label: 'Hibernate',
       caption: noHibernation,

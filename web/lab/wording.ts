@@ -52,7 +52,7 @@ export function summaryOf(status: NotebookStatus): string[] {
   return [
     stateText(status),
     ...(gpuMemory === null ? [] : [memoryText(gpuMemory)]),
-    savedText(status),
+    status.loss ? 'Cell lost' : savedText(status),
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
   ];
 }
@@ -64,6 +64,7 @@ export function detailsOf(status: NotebookStatus): string[] {
   const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
   return [
     stateSentence(status),
+    ...(status.loss ? [status.loss] : []),
     ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
     ...savedSentences(status),
     `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,

@@ -1,5 +1,5 @@
 import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
@@ -8,6 +8,7 @@ import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 import { Relay, readConnectionFile } from './relay.ts';
+import { followRenames } from './renames.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
@@ -46,7 +47,7 @@ export async function installKernelspec(given: Arguments): Promise<void> {
     language: described.language,
     interrupt_mode: 'message',
     // The marker stops a gateway from offering this kernelspec, which would loop back to it.
-    metadata: { debugger: false, nbos_relay: true },
+    metadata: { debugger: described.hasDebugger, nbos_relay: true },
     // Without NBOS_URL, each kernel start finds the user's newest running system.
     env: url ? { NBOS_URL: url } : {},
   };
@@ -63,8 +64,10 @@ export async function installKernelspec(given: Arguments): Promise<void> {
 }
 
 /** A kernelspec's display name and language. Assumes Python if the gateway is not running. */
-async function describedSpec(spec: string): Promise<{ name: string; language: string }> {
-  const unknown = { name: spec || 'Python 3', language: 'python' };
+async function describedSpec(
+  spec: string,
+): Promise<{ name: string; language: string; hasDebugger: boolean }> {
+  const unknown = { name: spec || 'Python 3', language: 'python', hasDebugger: true };
   let client: AdminClient;
   try {
     client = new AdminClient(findSystem());
@@ -73,7 +76,10 @@ async function describedSpec(spec: string): Promise<{ name: string; language: st
   }
   interface Listed {
     default: string;
-    kernelspecs: Record<string, { spec: { display_name: string; language: string } }>;
+    kernelspecs: Record<
+      string,
+      { spec: { display_name: string; language: string; metadata?: { debugger?: unknown } } }
+    >;
   }
   const listed = await client.json<Listed>('/api/kernelspecs').catch((error: NbosError) => {
     if (error.code === 'gateway-unreachable') return undefined;
@@ -87,7 +93,8 @@ async function describedSpec(spec: string): Promise<{ name: string; language: st
       `--spec: the gateway has no kernelspec "${spec}"`,
       `It has ${Object.keys(listed.kernelspecs).join(', ')}.`,
     );
-  return { name: found.spec.display_name, language: found.spec.language };
+  const { display_name: name, language, metadata } = found.spec;
+  return { name, language, hasDebugger: metadata?.debugger === true };
 }
 
 export function uninstallKernelspec(given: Arguments): Promise<void> {
@@ -103,18 +110,17 @@ export function uninstallKernelspec(given: Arguments): Promise<void> {
   return Promise.resolve();
 }
 
+type Ending = 'shutdown' | 'restart' | 'client-gone' | 'kernel-lost';
+
 /** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
 export async function runRelay(given: Arguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
-  let restarts = false;
-  let resolveEnd: (code: number) => void;
-  const end = new Promise<number>((resolve) => (resolveEnd = resolve));
-  const relay = new Relay(readConnectionFile(demandedText(given, 'file')), {
+  let resolveEnd: (ending: Ending) => void;
+  const end = new Promise<Ending>((resolve) => (resolveEnd = resolve));
+  const file = demandedText(given, 'file');
+  const relay = new Relay(readConnectionFile(file), {
     onNote,
-    onShutdown: (restart) => {
-      restarts = restart;
-      resolveEnd(0);
-    },
+    onShutdown: (restart) => resolveEnd(restart ? 'restart' : 'shutdown'),
   });
   await relay.open();
   const kernel = await RemoteKernel.create(new AdminClient(findSystem()), {
@@ -122,23 +128,27 @@ export async function runRelay(given: Arguments): Promise<void> {
     env: kernelVariables(),
     path: '',
     awayMs: AWAY_MS,
+    successor: basename(file),
     onMessage: (channel, message, header) => relay.answer(channel, message, header),
     onLost: (error) => {
       onNote(error.message);
-      resolveEnd(1);
+      resolveEnd('kernel-lost');
     },
   });
   process.removeAllListeners('SIGINT');
   process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
-  process.removeAllListeners('SIGTERM');
-  process.once('SIGTERM', () => resolveEnd(0));
-  whenOrphaned(() => resolveEnd(0));
+  for (const signal of ['SIGTERM', 'SIGHUP'])
+    process.removeAllListeners(signal).once(signal, () => resolveEnd('client-gone'));
+  whenOrphaned(() => resolveEnd('client-gone'));
   relay.attach(kernel);
-  const code = await end;
+  const notebook = process.env['JPY_SESSION_NAME'];
+  if (notebook) void followRenames(resolve(notebook), (path) => kernel.rename(path));
+  const ending = await end;
   // Jupyter restarts a kernel by starting another relay, whose kernel must be empty.
-  await kernel.close(restarts).catch((error: Error) => printNote(given, `nbos: ${error.message}`));
+  const closed = ending === 'client-gone' ? kernel.abandon() : kernel.close(ending === 'restart');
+  await closed.catch((error: Error) => onNote(error.message));
   await relay.close();
-  process.exit(code);
+  process.exit(ending === 'kernel-lost' ? 1 : 0);
 }
 
 function kernelVariables(): Record<string, string> {

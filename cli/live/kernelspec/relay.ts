@@ -22,7 +22,7 @@ export interface ConnectionFile {
 export interface Relayed {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
-  interrupt(): Promise<void>;
+  interrupt(mayShutDown: boolean): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -159,7 +159,7 @@ export class Relay {
   }
 
   async interrupt(): Promise<void> {
-    await this.#kernel?.interrupt();
+    await this.#kernel?.interrupt(true);
   }
 
   #remember(msgId: string, identities: readonly Uint8Array[]): void {

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
@@ -203,6 +204,7 @@ export class ProcessRuntime implements KernelRuntime {
       blobs: (folders.inside ?? folders).shown,
       home: kernel.rights.account === undefined ? '' : kernel.home,
       cwd: meta.cwd,
+      notebook: meta.path && join(meta.cwd, basename(meta.path)),
       env: meta.env,
       secrets,
       hashSeed: meta.hashSeed,

@@ -9,6 +9,7 @@ import { isIn, type WorkspaceSettings } from '../user-folders.ts';
 import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
 const ENV_VALUE_CHARS = 32_768;
+const SUCCESSOR_CHARS = 256;
 const MOST_ENV = 200;
 /** Limits the total size, because each host report repeats the environment of all its kernels. */
 const ENV_CHARS = 131_072;
@@ -45,7 +46,9 @@ export const CREATE = z.object({
   path: z.string().max(4096).nullish(),
   env: ENV.nullish(),
   kernel_id: z.string().regex(KERNEL_ID, 'expected a UUID in lower case').nullish(),
+  successor: z.string().max(SUCCESSOR_CHARS).optional(),
 });
+export const RENAME = z.object({ path: z.string().min(1).max(4096) });
 
 export interface KernelParts {
   service: KernelService;
@@ -77,6 +80,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
           user: context.get('user'),
           env,
           kernel: wanted.kernel_id ?? undefined,
+          successor: wanted.successor,
         };
         const path = wanted.path || pathInside(notebook, workspace.folder);
         const session = { path, name: '', type: '', id: '' };
@@ -95,7 +99,32 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       method: 'DELETE',
       path: '/api/kernels/:id',
       handle: async (context) => {
-        await service.remove(own(context), context.req.query('final') !== undefined);
+        const { final, stop, gone, successor = '' } = context.req.query();
+        if (final !== undefined || stop !== undefined)
+          await service.remove(
+            own(context),
+            final !== undefined,
+            successor.slice(0, SUCCESSOR_CHARS),
+          );
+        else
+          await service.leave(
+            own(context),
+            gone === undefined ? 'shutdown' : 'gone',
+            context.get('user'),
+          );
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/kernels/:id/rename',
+      handle: async (context) => {
+        const id = own(context);
+        const { path } = await readJson(context, RENAME, limits.bodyBytes);
+        await service.annotate(id, {
+          ...service.sessionOf(id),
+          path: pathInside(path, workspace.folder),
+        });
         return context.body(null, 204);
       },
     },
@@ -103,7 +132,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       method: 'POST',
       path: '/api/kernels/:id/interrupt',
       handle: async (context) => {
-        await service.interrupt(own(context));
+        await service.interrupt(own(context), context.req.query('may_shut_down') !== undefined);
         return context.body(null, 204);
       },
     },

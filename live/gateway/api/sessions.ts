@@ -182,7 +182,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
         const { fields, kernel } = named(sessions, context);
         sessions.forget(fields.id);
         try {
-          await service.remove(kernel.id);
+          await service.leave(kernel.id, 'shutdown', context.get('user'));
         } catch (error) {
           if (!(error instanceof NbosError && error.code === 'kernel-unknown')) throw error;
           throw new Refusal(410, 'Kernel deleted before session');

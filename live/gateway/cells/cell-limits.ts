@@ -26,7 +26,7 @@ interface Watched {
 }
 
 interface Limit {
-  readonly name: 'maxCellMs' | 'idleGpuMs' | 'maxOutputMb';
+  readonly name: 'maxCellMs' | 'idleGpuMs' | 'maxOutputMb' | 'unattendedMs';
   readonly used: number;
   /** describes the limit, to complete "cells may not ..." */
   readonly rule: (most: number) => string;
@@ -40,6 +40,7 @@ export class CellLimits {
   readonly #options: CellLimitsOptions;
   readonly #watched = new WeakMap<Cell, Watched>();
   readonly #timer: NodeJS.Timeout;
+  readonly #startedMs = Date.now();
 
   constructor(options: CellLimitsOptions) {
     this.#options = options;
@@ -64,8 +65,6 @@ export class CellLimits {
   }
 
   #look(): void {
-    const { maxCellMs, idleGpuMs, maxOutputMb } = this.#options.limits;
-    if (maxCellMs + idleGpuMs + maxOutputMb === 0) return;
     for (const kernel of this.#options.table)
       if (kernel.running?.state === 'running') this.#check(kernel, kernel.running);
   }
@@ -87,6 +86,11 @@ export class CellLimits {
         rule: (ms) => `hold GPUs for more than ${formatDuration(ms)} without using them`,
       },
       {
+        name: 'unattendedMs',
+        used: this.#unattendedMs(kernel),
+        rule: (ms) => `run for more than ${formatDuration(ms)} without a client`,
+      },
+      {
         name: 'maxOutputMb',
         used: outputBytes / BYTES_PER_MB,
         rule: (mb) => `put out more than ${mb} MB`,
@@ -100,6 +104,12 @@ export class CellLimits {
         this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(most)} here`);
       watched.warned.add(limit.name);
     }
+  }
+
+  /** Of a client that vanished under an earlier gateway, only this gateway's start is known. */
+  #unattendedMs({ links, lastOpenMs, meta }: LiveKernel): number {
+    if (links.size > 0) return 0;
+    return Date.now() - Math.max(lastOpenMs, meta.detachedAt || this.#startedMs);
   }
 
   /**

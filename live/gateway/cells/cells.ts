@@ -5,6 +5,7 @@ import { inBackground } from '../../background.ts';
 import { usualNeed } from '../../log/entries.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { noteAnswered } from '../delivery/reattach.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { backgroundOf, needOfGpus } from '../kernels/request.ts';
@@ -159,6 +160,7 @@ export class Cells {
     const { delivery } = this.#options;
     kernel.cells.delete(cell.cell);
     remember(kernel, cell);
+    noteAnswered(kernel, cell);
     kernel.replay.decided(cell.cell);
     if (kernel.running === undefined) kernel.pendingInput = undefined;
     sendReply(delivery, kernel, cell);

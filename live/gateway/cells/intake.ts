@@ -3,6 +3,7 @@ import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { missedNote } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
 import type { Hints } from '../kernels/hints.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -73,6 +74,8 @@ export class Intake {
       return;
     }
     if (cellNeed !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+    if (kernel.meta.loss && isCounted(request))
+      tellLife(kernel, { kind: 'annotated', fields: { loss: '' } });
     const cell = newCell(
       submitEntryOf(kernel, { session, msgId, need, ...request }, message),
       link,
@@ -87,6 +90,8 @@ export class Intake {
     const { delivery, allowance } = this.#options;
     const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
     if (background && !allowance.takesTurns) all.push(NO_TURNS);
+    const missed = missedNote(kernel, cell);
+    if (missed !== '') all.push(missed);
     if (all.length === 0) return;
     const text = all.map((note) => `NotebookOS: ${note}\n`).join('');
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);

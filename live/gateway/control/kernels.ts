@@ -1,12 +1,14 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
+import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
+import { outlives } from '../kernels/detached.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
@@ -15,6 +17,7 @@ import { needOfGpus } from '../kernels/request.ts';
 import type {
   Attachment,
   CreateKernel,
+  Departure,
   KernelClient,
   KernelModel,
   KernelService,
@@ -65,9 +68,11 @@ export interface KernelsOptions
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
-const BACK =
-  'NotebookOS: this notebook has the kernel back that it had before, with its variables. ' +
-  'Restart the kernel to begin without them.\n';
+const BACK = 'NotebookOS: this notebook has the kernel back that it had before';
+const DETACH_ADVICE = 'Cells that begin with "# nbos: detach" continue after a shutdown.';
+/** How long an interrupt of a detachable cell waits for a shutdown that cancels it. */
+const SHUTDOWN_FOLLOWS_MS = 1_500;
+const MOST_INHERITANCES = 1_000;
 /** How long a kernel is reserved for the client that requested it to connect. */
 const CLAIM_MS = 60_000;
 /** How long a shutdown or reopening waits for the kernel's log. */
@@ -76,6 +81,8 @@ const NOTE_MS = 2_000;
 /** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
+  /** the choices of kernels that a relay is restarting, by user and successor */
+  readonly #inheritances = new Map<string, Annotation>();
 
   constructor(options: KernelsOptions) {
     this.#options = options;
@@ -94,7 +101,13 @@ export class Kernels implements KernelService {
     const { folder, notebook } = await locate(request);
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
-    const meta = { ...(await this.#metaOf(request, place)), ...file };
+    const heir = `${request.user.id}\0${request.successor}`;
+    const meta = {
+      ...(await this.#metaOf(request, place)),
+      ...file,
+      ...this.#inheritances.get(heir),
+    };
+    this.#inheritances.delete(heir);
     if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
@@ -146,9 +159,12 @@ export class Kernels implements KernelService {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.claimedUntil = performance.now() + CLAIM_MS;
     kernel.lastActivityMs = Date.now();
-    kernel.notice = BACK;
+    const { loss } = kernel.meta;
+    kernel.notice = loss
+      ? `${BACK}. ${loss} ${DETACH_ADVICE}\n`
+      : `${BACK}, with its variables. Restart the kernel to begin without them.\n`;
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
-    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0 };
+    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
     return this.#model(kernel);
   }
@@ -247,11 +263,34 @@ export class Kernels implements KernelService {
     throw new NbosError('kernel-unknown', `kernel does not exist: ${id}`);
   }
 
-  async remove(id: string, isFinal = false): Promise<void> {
+  async remove(id: string, isFinal = false, successor = ''): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
+    if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
     await this.#note(kernel, { kind: 'shut-down', isFinal });
+  }
+
+  #bequeath({ userId, cellNeed, keepsRunning }: KernelMeta, successor: string): void {
+    const all = this.#inheritances;
+    all.set(`${userId}\0${successor}`, {
+      ...(cellNeed && { cellNeed }),
+      ...(keepsRunning && { keepsRunning }),
+    });
+    if (all.size > MOST_INHERITANCES) all.delete(all.keys().next().value!);
+  }
+
+  async leave(id: string, how: Departure, user: User): Promise<void> {
+    const { table, delivery } = this.#options;
+    const kernel = table.get(id);
+    if (kernel?.meta.userId !== user.id || kernel.isKept || !outlives(kernel, how))
+      return this.remove(id);
+    for (const link of [...kernel.links]) {
+      link.client.send('iopub', statusMessage(id, 'dead'));
+      delivery.detach(kernel, link);
+    }
+    const fields = { detachedAt: Date.now(), jupyterSession: '' };
+    await this.#note(kernel, { kind: 'annotated', fields });
   }
 
   #delete(kernels: readonly LiveKernel[]): void {
@@ -278,8 +317,16 @@ export class Kernels implements KernelService {
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
 
-  async interrupt(id: string): Promise<void> {
-    this.#options.cells.interrupt(this.#known(id));
+  async interrupt(id: string, mayShutDown = false): Promise<void> {
+    const { cells } = this.#options;
+    const kernel = this.#known(id);
+    if (!mayShutDown || !outlives(kernel, 'shutdown')) return cells.interrupt(kernel);
+    const [first] = kernel.cells.keys();
+    const links = [...kernel.links];
+    setTimeout(() => {
+      const hasLeft = !links.some(({ open }) => open);
+      if (!hasLeft && kernel.cells.has(first!)) cells.interrupt(kernel);
+    }, SHUTDOWN_FOLLOWS_MS).unref();
   }
 
   /** Returns the state `restarting` if the log has not applied the restart in time. */

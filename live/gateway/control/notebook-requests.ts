@@ -2,17 +2,23 @@ import { z } from 'zod';
 import { heldGpus } from '../../../core/cards/keeping.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
-import { parseObject } from '../../jupyter/fields.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { usualNeed } from '../../log/entries.ts';
 import { lagOf } from '../../log/pins.ts';
-import { NOTEBOOK_REPLY, type NotebookReply, type NotebookStatus } from '../../notebook-status.ts';
+import {
+  CELL_OUTPUTS,
+  NOTEBOOK_REPLY,
+  type NotebookReply,
+  type NotebookStatus,
+} from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Allowance } from '../cells/allowance.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import { suspendedText } from '../cells/suspensions.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
+import { cellOutputs, recentCells } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
@@ -30,7 +36,12 @@ export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' |
 const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
   hibernate: z.literal([true, 'force']).optional(),
+  keepsRunning: z.boolean().optional(),
+  cells: z.literal(true).optional(),
+  outputs: z.string().optional(),
+  saved: z.literal(true).optional(),
 });
+type Request = z.infer<typeof REQUEST>;
 /** Least interval between answers to a process, which may be asking in a loop. */
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
@@ -52,13 +63,20 @@ export class NotebookRequests {
   /** Sends no status on iopub, because Jupyter servers would count that as kernel activity. */
   fromClient(
     kernel: LiveKernel,
-    { client }: ClientLink,
+    link: ClientLink,
     channel: 'shell' | 'control',
     { header, content }: JupyterMessage,
   ): void {
+    const { client } = link;
     const answered = this.#perform(kernel, content)
       .then(
-        (): NotebookReply => ({ status: 'ok', ...this.#status(kernel, client.page ?? '') }),
+        (request): NotebookReply => ({
+          status: 'ok',
+          ...this.#status(kernel, client.page ?? ''),
+          ...reattach(kernel, link, header, request),
+        }),
+      )
+      .catch(
         ({ code, message }: NbosError): NotebookReply => ({
           status: 'error',
           ename: code,
@@ -93,14 +111,17 @@ export class NotebookRequests {
     );
   }
 
-  async #perform(kernel: LiveKernel, content: Uint8Array): Promise<void> {
+  async #perform(kernel: LiveKernel, content: Uint8Array): Promise<Request> {
     const { allowance, tellLife, hibernate } = this.#options;
     const request = REQUEST.safeParse(parseObject(content)).data;
     if (request === undefined)
       throw new NbosError(
         'request-invalid',
-        'expected {}, {"gpus": NUMBER} or {"hibernate": true or "force"}',
+        'expected {}, {"gpus": NUMBER}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
       );
+    const { keepsRunning } = request;
+    if (keepsRunning !== undefined)
+      tellLife(kernel, { kind: 'annotated', fields: { keepsRunning } });
     if (request.gpus !== undefined) {
       const cellNeed = needOfGpus(request.gpus);
       const why = allowance.isPerCell
@@ -109,13 +130,14 @@ export class NotebookRequests {
       if (why !== '') throw new NbosError('request-refused', why);
       tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
     }
-    if (request.hibernate === undefined || this.#hibernating.has(kernel)) return;
+    if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
     this.#hibernating.add(kernel);
     try {
       await hibernate(kernel, request.hibernate === 'force');
     } finally {
       this.#hibernating.delete(kernel);
     }
+    return request;
   }
 
   #status(kernel: LiveKernel, page: string): NotebookStatus {
@@ -134,6 +156,9 @@ export class NotebookRequests {
       hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
       noHibernation: whyAwake(kernel),
       page,
+      keepsRunning: kernel.meta.keepsRunning === true,
+      ...(kernel.meta.loss && { loss: kernel.meta.loss }),
+      ...pendingInput(kernel),
     };
   }
 
@@ -155,6 +180,34 @@ export class NotebookRequests {
     );
     return { each, asked, held, most: allowance.most(kernel), canChange };
   }
+}
+
+/** Handles the parts of a request by which a reloaded page gets its cells back. */
+function reattach(
+  kernel: LiveKernel,
+  { client }: ClientLink,
+  header: Uint8Array,
+  request: Request,
+) {
+  if (request.saved) for (const cell of kernel.decided.values()) cell.outputs = 'saved';
+  if (request.outputs !== undefined) {
+    const outputs = cellOutputs(kernel, request.outputs);
+    if (outputs === undefined)
+      throw new NbosError('request-refused', 'the outputs of this cell are no longer kept');
+    const content = JSON.stringify({ msgId: request.outputs, ...outputs });
+    client.send('iopub', answerOf(CELL_OUTPUTS, kernel.id, header, content));
+  }
+  if (!request.cells) return {};
+  kernel.reattached = readField(header, 'session');
+  return { cells: recentCells(kernel) };
+}
+
+function pendingInput({ pendingInput: asked, running }: LiveKernel): Pick<NotebookStatus, 'input'> {
+  if (asked === undefined || running === undefined) return {};
+  const { msgId } = running.submit;
+  return {
+    input: { msgId, header: parseObject(asked.header), content: parseObject(asked.content) },
+  };
 }
 
 function stateOf(kernel: LiveKernel): NotebookStatus['state'] {

@@ -10,9 +10,10 @@ import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { notePage } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import type { ClientLink } from '../kernels/service.ts';
+import type { ClientLink, User } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
 import type { NotebookRequests } from './notebook-requests.ts';
 import { Undelivered } from './undelivered.ts';
@@ -27,7 +28,7 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
   withoutProcess: WithoutProcess;
   notebookRequests: NotebookRequests;
   /** called when a client sends a shutdown_request */
-  onShutdown: (kernel: LiveKernel, restart: boolean) => Promise<void>;
+  onShutdown: (kernel: LiveKernel, restart: boolean, user: User) => Promise<void>;
 }
 
 const ASKED_MOST = 4096;
@@ -67,6 +68,8 @@ export class Router {
       this.#options.notebookRequests.fromClient(kernel, link, channel, message);
       return;
     }
+    if (type === 'kernel_info_request')
+      notePage(kernel, readField(message.header, 'session') ?? '');
     if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
     const isAlone =
       kernel.front() === undefined && (kernel.visits || (kernel.isAsleep && PASSIVE.has(type)));
@@ -126,7 +129,7 @@ export class Router {
     const said = JSON.stringify({ status: 'ok', restart });
     const reply = answerOf('shutdown_reply', kernel.id, header, said);
     this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
-    const ended = this.#options.onShutdown(kernel, restart);
+    const ended = this.#options.onShutdown(kernel, restart, link.client.user);
     inBackground(this.#options.log, 'shutdown by a client failed', ended, { kernel: kernel.id });
   }
 

@@ -10,6 +10,8 @@ export type ReplayLimits = Pick<
 const ENTRIES_AT_ONCE = 256;
 /** Eviction stops at this share of the budget. */
 const KEPT_SHARE = 0.9;
+/** Share of a kernel's limit for the folded outputs of evicted messages. */
+const FOLDED_SHARE = 0.25;
 
 /** Enforces the replay buffers' limits, per kernel and in total. Evicts the oldest first. */
 export class ReplayBudget {
@@ -26,8 +28,8 @@ export class ReplayBudget {
     const before = buffer.bytes;
     const added = buffer.add(entry);
     const { replayBytes, kernelReplayBytes, kernelReplayMessages } = this.#limits;
-    while (buffer.bytes > kernelReplayBytes || buffer.length > kernelReplayMessages)
-      buffer.dropOldest(1);
+    while (buffer.length > (buffer.bytes > kernelReplayBytes ? 0 : kernelReplayMessages))
+      buffer.evictOldest(kernelReplayBytes * FOLDED_SHARE);
     this.#buffers.add(buffer);
     this.#bytes += Math.max(0, buffer.bytes - before);
     if (this.#bytes > replayBytes) this.#bytes = this.#held();

@@ -1,5 +1,5 @@
 import { parseObject } from '../../jupyter/fields.ts';
-import { FoldedOutputs, type NotebookOutput } from '../../jupyter/folded-outputs.ts';
+import type { NotebookOutput } from '../../jupyter/folded-outputs.ts';
 import { messageOf, newHeader, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Cell } from '../kernels/cell.ts';
@@ -7,10 +7,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Outputs of a cell so far, as a notebook shows them. */
 export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly NotebookOutput[] {
-  const folded = new FoldedOutputs();
-  for (const entry of kernel.replay.ofCell(cell))
-    if (entry.channel === 'iopub') folded.add(entry.message);
-  return folded.outputs();
+  return kernel.replay.outputsOf(cell).outputs();
 }
 
 /** By cell: the number of the latest cell under which its outputs were shown again. */

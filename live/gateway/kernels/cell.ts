@@ -77,6 +77,8 @@ export interface Cell {
   inputShown: boolean;
   /** its user was told why it waits */
   noticed: boolean;
+  /** `missed`: no page may have shown their end. `saved`: the notebook's file has them. */
+  outputs: 'sent' | 'missed' | 'saved';
 }
 
 /** The part of a kernel's state that the cell state machine uses. */
@@ -123,5 +125,6 @@ export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell
     link,
     arrivedAt: performance.now(),
     ...{ inputShown: false, noticed: false },
+    outputs: 'sent',
   };
 }

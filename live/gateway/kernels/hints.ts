@@ -8,6 +8,8 @@ export interface Hints {
   gpus?: number;
   /** the cell takes only GPUs that would idle */
   background?: true;
+  /** the cell and its queue continue after a shutdown */
+  detach?: true;
   /** of `%gpus`: for this cell and the later ones; `default` is what the kernel was started with */
   notebookGpus?: number | 'default';
   /** the cell has no code but `%gpus` */
@@ -26,7 +28,7 @@ const MOST_GPUS = 1024;
 
 const COMMENT = /^#\s*nbos:(.*)$/;
 const NEARLY_COMMENT =
-  /#+\s*(?:nbos\s*:|(?:nbos|nbso|nobs|notebookos)[\s:,;=-]*(?:gpu|background))(.*)$/i;
+  /#+\s*(?:nbos\s*:|(?:nbos|nbso|nobs|notebookos)[\s:,;=-]*(?:gpu|background|detach))(.*)$/i;
 const MAGIC = /^(%%?)gpus(?:\s+(.*))?$/;
 const NEARLY_MAGIC = /^(%%?)gpus?[\s=:]*([\d./]+)$/i;
 /** Cell magics whose body is Python that runs in the kernel. */
@@ -101,7 +103,7 @@ function takeWords(hints: Hints, words: readonly string[], prefix: RegExp): stri
   return words.filter((word) => {
     const gpus = prefix.test(word) ? gpusOf(word.replace(prefix, '')) : undefined;
     if (gpus !== undefined) hints.gpus = rounded(hints, gpus);
-    else if (word === 'background') hints.background = true;
+    else if (word === 'background' || word === 'detach') hints[word] = true;
     else return true;
     return false;
   });
@@ -151,7 +153,7 @@ function otherLine(hints: Hints, line: string, isHead: boolean): void {
 
 /** The hint that is nearest to a mistyped one. */
 function meant(line: string): string {
-  const isBackground = /\b(ba?c?k|bg)/i.test(line);
-  const gpus = /\d*[./]?\d+/.exec(line)?.[0] ?? (isBackground ? undefined : 'N');
-  return `# nbos:${gpus === undefined ? '' : ` gpus=${gpus}`}${isBackground ? ' background' : ''}`;
+  const words = [/\b(ba?c?k|bg)/i.test(line) && 'background', /\bde?a?t/i.test(line) && 'detach'];
+  const gpus = /\d*[./]?\d+/.exec(line)?.[0] ?? (words.some(Boolean) ? '' : 'N');
+  return ['# nbos:', gpus && `gpus=${gpus}`, ...words].filter(Boolean).join(' ');
 }

@@ -21,7 +21,7 @@ export function kernelToReopen(
 function isFree(kernel: LiveKernel): boolean {
   const { isOver, isKept, links, claimedUntil, meta, everReady, lostQuorum } = kernel;
   if (isOver || lostQuorum) return false;
-  if (isKept) return true;
+  if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isClaimed = links.size > 0 || claimedUntil > performance.now();
   return everReady && !isClaimed && meta.jupyterSession === '';
 }

@@ -78,6 +78,8 @@ export class LiveKernel implements Line {
   readonly links = new Set<ClientLink>();
   /** replay positions of disconnected clients, by session */
   readonly positions = new Map<string, number>();
+  /** the client session that last fetched the outputs of earlier cells by itself */
+  reattached: string | undefined;
   readonly replay = new ReplayBuffer();
   readonly streams = new OutputStreams();
   /** senders of unanswered shell and control requests, by msg_id */
@@ -212,6 +214,11 @@ export class LiveKernel implements Line {
   /** Whether the kernel is shut down but retained for its notebook. Clients do not see it. */
   get isKept(): boolean {
     return (this.meta.removedAt ?? 0) > 0;
+  }
+
+  /** Whether its client left while cells were open, and its notebook was not reopened since. */
+  get isDetached(): boolean {
+    return (this.meta.detachedAt ?? 0) > 0;
   }
 
   /** Whether a cell, a message or a restart is waiting for a process. */

@@ -1,4 +1,6 @@
+import type { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
 import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { EvictedOutputs } from './evicted-outputs.ts';
 import { type PackedMessage, pack, unpack } from './packed-message.ts';
 
 /** A message that was sent to clients. */
@@ -36,6 +38,7 @@ export class ReplayBuffer {
   #first = 0;
   #bytes = 0;
   #next = 0;
+  readonly #evicted = new EvictedOutputs();
   /** the latest decided cells; entries of earlier cells may be evicted */
   #kept: number[] = [];
 
@@ -57,19 +60,36 @@ export class ReplayBuffer {
   }
 
   get bytes(): number {
-    return this.#bytes;
+    return this.#bytes + this.#evicted.bytes;
   }
 
   /** When the oldest entry was added; Infinity for none. */
   get oldestAt(): number {
-    return this.#entries[this.#first]?.at ?? Number.POSITIVE_INFINITY;
+    return this.#entries[this.#first]?.at ?? (this.bytes > 0 ? 0 : Number.POSITIVE_INFINITY);
   }
 
-  /** Drops up to `count` of the oldest entries, and returns the bytes freed. */
+  /** Evicts the oldest entry. Its output is kept while all evicted ones fit into `foldedBytes`. */
+  evictOldest(foldedBytes: number): void {
+    const oldest = this.#entries[this.#first];
+    if (oldest?.channel === 'iopub' && oldest.cell !== -1)
+      this.#evicted.add(oldest.cell, unpack(oldest.packed), foldedBytes);
+    this.#dropOldest();
+  }
+
+  /** Drops the evicted outputs and up to `count` of the oldest entries. Returns the bytes freed. */
   dropOldest(count: number): number {
-    const before = this.#bytes;
-    for (let dropped = 0; dropped < count; dropped++) this.#dropOldest();
-    return before - this.#bytes;
+    const before = this.bytes;
+    this.#evicted.drop();
+    for (let dropped = 0; dropped < count; dropped++) this.evictOldest(0);
+    return before - this.bytes;
+  }
+
+  /** The outputs of a cell so far, as a notebook shows them. */
+  outputsOf(cell: number): FoldedOutputs {
+    const folded = this.#evicted.of(cell);
+    for (const { channel, message } of this.ofCell(cell))
+      if (channel === 'iopub') folded.add(message);
+    return folded;
   }
 
   /** If entries after `position` were evicted: the oldest remaining entry, and how many were. */
@@ -102,6 +122,7 @@ export class ReplayBuffer {
     if (this.#kept.length <= most) return;
     this.#kept.shift();
     const from = Math.min(...this.#kept);
+    this.#evicted.forgetBefore(from);
     while (this.#first < this.#entries.length) {
       const oldest = this.#entries[this.#first]!;
       if (oldest.cell >= from) break;

@@ -11,10 +11,14 @@ export interface KernelService {
   get(kernel: string, user: User): KernelModel | undefined;
   /**
    * Shuts a kernel down. Its notebook gets it back when reopened, unless `isFinal`, which also
-   * deletes the notebook's earlier retained kernels.
+   * deletes the notebook's earlier retained kernels. The kernel that is next created with the same
+   * `successor` inherits `%gpus` and the toolbar's choices.
    */
-  remove(kernel: string, isFinal?: boolean): Promise<void>;
-  interrupt(kernel: string): Promise<void>;
+  remove(kernel: string, isFinal?: boolean, successor?: string): Promise<void>;
+  /** A client is done with the kernel: shuts it down, unless its owner's cells are to continue. */
+  leave(kernel: string, how: Departure, user: User): Promise<void>;
+  /** `mayShutDown`: Jupyter sends an interrupt before each shutdown, and this may be one. */
+  interrupt(kernel: string, mayShutDown?: boolean): Promise<void>;
   restart(kernel: string): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session. */
   annotate(kernel: string, session: SessionFields): Promise<void>;
@@ -27,6 +31,9 @@ export interface KernelService {
    */
   outputsOf(kernel: string, msgId: string): readonly unknown[] | undefined;
 }
+
+/** `gone`: the client has ended without asking for a shutdown, and its relay reports that. */
+export type Departure = 'shutdown' | 'gone';
 
 export const KERNEL_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
@@ -58,6 +65,8 @@ export interface CreateKernel extends SessionFields {
   env: Record<string, string>;
   /** the UUID that the client has chosen; NbosError `kernel-exists` when it is taken */
   kernel?: string | undefined;
+  /** see `KernelService.remove` */
+  successor?: string | undefined;
   /** aborting it removes the kernel that is being created */
   signal?: AbortSignal;
 }

@@ -1,4 +1,5 @@
 import { type Annotation, annotationOf, type KernelMeta } from '../../log/entries.ts';
+import { lossAtShutdown } from '../kernels/detached.ts';
 import {
   adoptRun,
   awaitExecutor,
@@ -153,7 +154,16 @@ function tick(turn: Turn): void {
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
-  reconcile(turn);
+  if (isAbandoned(turn)) shutDown(turn, { kind: 'shut-down', isFinal: false });
+  else reconcile(turn);
+}
+
+/** Whether a detached kernel has waited long enough for its user. Reserved GPUs do not wait. */
+function isAbandoned({ kernel, view, dateMs }: Turn): boolean {
+  if (!kernel.isDetached || kernel.isNeeded || kernel.links.size > 0) return false;
+  if (kernel.meta.jupyterSession !== '' || kernel.minority !== undefined) return false;
+  const usedMs = Math.max(kernel.lastActivityMs, kernel.lastOpenMs, view.startedMs);
+  return view.core.reserves || dateMs - usedMs > view.limits.keepDetachedMs;
 }
 
 function needed(turn: Turn): void {
@@ -181,7 +191,13 @@ function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
   }
   kernel.life.restart = undefined;
   effects.push({ kind: 'dismiss' });
-  annotated(turn, { removedAt: turn.dateMs, jupyterSession: '' });
+  const loss = lossAtShutdown(kernel);
+  annotated(turn, {
+    removedAt: turn.dateMs,
+    detachedAt: 0,
+    jupyterSession: '',
+    ...(loss && { loss }),
+  });
   reconcile(turn);
 }
 

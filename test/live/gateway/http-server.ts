@@ -84,6 +84,10 @@ export class FakeKernels implements KernelService {
     this.kernels.delete(kernel);
   }
 
+  leave(kernel: string): Promise<void> {
+    return this.remove(kernel);
+  }
+
   async interrupt(kernel: string): Promise<void> {
     this.calls.push(`interrupt ${kernel}`);
   }

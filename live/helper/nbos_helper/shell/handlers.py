@@ -67,6 +67,8 @@ def handle_setup(content):
         open(os.path.join(HELPER.directory, 'recording'), 'wb').close()
     for name, value in (content.get('env') or {}).items():
         os.environ[name] = value
+    if content.get('notebook'):
+        HELPER.shell.user_ns['__session__'] = os.environ['JPY_SESSION_NAME'] = content['notebook']
     take_secrets(content.get('secrets') or {})
     for folder in (content.get('home'), content.get('cwd')):
         with contextlib.suppress(OSError):

@@ -1,0 +1,79 @@
+import type { CellOutputs, RecentCell } from '../../notebook-status.ts';
+import { type Cell, isUnstarted } from '../kernels/cell.ts';
+import { cellTitle } from '../kernels/detached.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { isCounted, isFailure, isInteractive, sourceOf } from '../kernels/request.ts';
+
+/** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
+
+/** A relay stays connected when its browser closes, so a long cell's end may have gone unseen. */
+const LONG_CELL_MS = 60_000;
+const CELLS_NAMED = 5;
+
+function notebookCells({ decided, cells }: LiveKernel): Cell[] {
+  return [...decided.values(), ...cells.values()].filter(
+    ({ submit }) => isInteractive(submit) && isCounted(submit),
+  );
+}
+
+/** The cells whose outputs the notebook's file may lack, oldest first. */
+export function recentCells(kernel: LiveKernel): RecentCell[] {
+  return notebookCells(kernel)
+    .filter(({ outputs }) => outputs !== 'saved')
+    .map(({ submit }) => ({ msgId: submit.msgId, session: submit.session, ...sourceOf(submit) }));
+}
+
+/** A cell's state and outputs at this moment; undefined if the cell is no longer known. */
+export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | undefined {
+  const cell = [...kernel.known.values()].find(({ submit }) => submit.msgId === msgId);
+  if (cell === undefined) return undefined;
+  const messages = kernel.replay.outputsOf(cell.cell).messages();
+  if (cell.attempt > 0 && cell.decision?.type === 'abort' && messages.at(-1)?.type !== 'error') {
+    const text = `\nNotebookOS: this cell was lost, because ${cell.decision.entry.message}.\n`;
+    messages.push({ type: 'stream', content: { name: 'stderr', text } });
+  }
+  const count = cell.attempt > 0 ? cell.count : null;
+  return { isOver: cell.state === 'answered', count, messages };
+}
+
+/** Records whether the page that started the cell may have missed its end. */
+export function noteAnswered({ links }: LiveKernel, cell: Cell): void {
+  if (links.size === 0 || performance.now() - cell.arrivedAt > LONG_CELL_MS)
+    cell.outputs = 'missed';
+}
+
+/** Records that a page has connected, which shows no output of the cells that others started. */
+export function notePage({ cells }: LiveKernel, session: string): void {
+  for (const cell of cells.values()) if (cell.submit.session !== session) cell.outputs = 'missed';
+}
+
+/**
+ * A note for a page without the extension, under the next cell that it sends: what became of the
+ * cells of earlier pages, and how to fetch their outputs. '' if there is nothing to tell.
+ */
+export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
+  const missed = [...kernel.known.values()].filter(({ outputs }) => outputs === 'missed');
+  if (missed.length === 0 || !isInteractive(submit) || !isCounted(submit)) return '';
+  for (const cell of missed) cell.outputs = 'sent';
+  const told = notebookCells(kernel).filter(
+    (cell) => missed.includes(cell) && cell.submit.session !== submit.session,
+  );
+  if (told.length === 0 || kernel.reattached === submit.session) return '';
+  const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
+  if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
+  const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';
+  const file = /^[\w.]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  return [
+    'this page may lack the outputs of cells that ran while you were away:',
+    ...lines,
+    'To fetch them, save the notebook, run this command, and reload the notebook from disk:',
+    `  nbos output ${kernel.id.slice(0, 8)} --into ${file}`,
+  ].join('\n');
+}
+
+function outcome(cell: Cell): string {
+  const { decision, attempt } = cell;
+  if (decision === undefined) return isUnstarted(cell) ? 'queued' : 'running';
+  if (decision.type === 'end') return isFailure(decision.reply.content) ? 'failed' : 'finished';
+  return attempt > 0 ? 'lost' : 'not run';
+}

@@ -1,0 +1,34 @@
+import type { Cell } from './cell.ts';
+import type { LiveKernel } from './kernel.ts';
+import { hintsOf, isInteractive, sourceOf } from './request.ts';
+import type { Departure } from './service.ts';
+
+const TITLE_CHARS = 40;
+
+/** Whether the kernel's open cells continue after its client has left in this way. */
+export function outlives({ cells, meta }: LiveKernel, how: Departure): boolean {
+  return [...cells.values()].some(({ submit }) => {
+    if (meta.keepsRunning || hintsOf(submit).detach) return true;
+    // Nobody would come back for the results of a batch client that was killed.
+    return how === 'gone' && (meta.file !== undefined || isInteractive(submit));
+  });
+}
+
+/** Names a cell for its user, by its execution count and its first line of code. */
+export function cellTitle({ count, submit }: Cell): string {
+  const line = /^[ \t]*([^\s#].*)/m.exec(sourceOf(submit).code)?.[1] ?? '';
+  const start = line.length > TITLE_CHARS ? `${line.slice(0, TITLE_CHARS)}…` : line;
+  return `[${count || ' '}] ${start}`.trim();
+}
+
+/** Tells the user which cells a shutdown would end now; '' if none is open. */
+export function lossAtShutdown(kernel: LiveKernel): string {
+  const { running } = kernel;
+  const queued = kernel.waiting().length;
+  const sentences = [
+    running?.state === 'running' &&
+      `The shutdown stopped the cell "${cellTitle(running)}", and its changes to variables are lost.`,
+    queued > 0 && `${queued} queued ${queued === 1 ? 'cell' : 'cells'} did not run.`,
+  ];
+  return sentences.filter(Boolean).join(' ');
+}

@@ -1,0 +1,63 @@
+import { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
+import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+
+interface OfCell {
+  readonly folded: FoldedOutputs;
+  /** messages were dropped after the folded ones */
+  hasGap: boolean;
+  /** its share of the total, as last counted */
+  bytes: number;
+}
+
+/**
+ * The outputs of messages that a replay buffer has evicted, by cell. A progress bar fills the
+ * buffer within hours, but folds into one line, so a long training keeps all of its output.
+ */
+export class EvictedOutputs {
+  readonly #cells = new Map<number, OfCell>();
+  #bytes = 0;
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Folds the message in, or drops it if that would exceed `mostBytes`. */
+  add(cell: number, message: JupyterMessage, mostBytes: number): void {
+    const known = this.#cells.get(cell) ?? { folded: new FoldedOutputs(), hasGap: false, bytes: 0 };
+    this.#cells.set(cell, known);
+    if (known.hasGap || this.#bytes + sizeOf(message) > mostBytes) {
+      known.hasGap = true;
+      return;
+    }
+    known.folded.add(message);
+    const bytes = known.folded.memoryBytes;
+    this.#bytes += bytes - known.bytes;
+    known.bytes = bytes;
+  }
+
+  /** A copy of the cell's evicted outputs, to which the caller adds the later messages. */
+  of(cell: number): FoldedOutputs {
+    const known = this.#cells.get(cell);
+    const copy = known?.folded.copy() ?? new FoldedOutputs();
+    const text =
+      'NotebookOS: some output was too large or too old to be kept, and is missing here.\n';
+    if (known?.hasGap) copy.addOutput('stream', { name: 'stderr', text });
+    return copy;
+  }
+
+  /** Frees all outputs, and remembers which cells have lost some. */
+  drop(): void {
+    if (this.#bytes === 0) return;
+    for (const cell of this.#cells.keys())
+      this.#cells.set(cell, { folded: new FoldedOutputs(), hasGap: true, bytes: 0 });
+    this.#bytes = 0;
+  }
+
+  forgetBefore(first: number): void {
+    for (const [cell, { bytes }] of this.#cells) {
+      if (cell >= first) continue;
+      this.#bytes -= bytes;
+      this.#cells.delete(cell);
+    }
+  }
+}

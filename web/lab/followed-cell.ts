@@ -1,0 +1,101 @@
+import { CELL_OUTPUTS, type CellOutputs, type NotebookStatus } from '../../live/notebook-status.ts';
+import type { CodeCell, Kernel, Message } from './jupyterlab.ts';
+
+/**
+ * Shows the outputs of a request that an earlier page sent. It acts as the request's future in
+ * the cell's output area, so JupyterLab renders displays, updates and input prompts as usual.
+ */
+export class FollowedCell {
+  // The output area sets these handlers.
+  onIOPub: (message: object) => void = () => undefined;
+  onStdin: (message: object) => void = () => undefined;
+  readonly done: Promise<void>;
+  /** true once the request has ended, or the user has run the cell again */
+  isDisposed = false;
+  readonly #kernel: Kernel;
+  readonly #cell: CodeCell;
+  readonly #msgId: string;
+  /** the cell's future before this one */
+  readonly #former: unknown;
+  #resolve: () => void = () => undefined;
+  #count: number | null = null;
+  #prompted = '';
+
+  constructor(kernel: Kernel, cell: CodeCell, msgId: string) {
+    this.#kernel = kernel;
+    this.#cell = cell;
+    this.#msgId = msgId;
+    this.#former = cell.outputArea.future;
+    this.done = new Promise((resolve) => (this.#resolve = resolve));
+    kernel.iopubMessage.connect(this.#receive);
+  }
+
+  /** Whether the outputs so far have arrived. Earlier messages are part of them. */
+  get isAttached(): boolean {
+    return !this.#cell.isDisposed && this.#cell.outputArea.future === this;
+  }
+
+  readonly #receive = (_: unknown, message: Message): void => {
+    const { header, parent_header: parent, content } = message;
+    const type = header.msg_type;
+    if (this.#cell.isDisposed) this.dispose();
+    else if (!this.isAttached) {
+      if (type === CELL_OUTPUTS && content['msgId'] === this.#msgId)
+        this.#attach(content as unknown as CellOutputs);
+    } else if (parent.msg_id === this.#msgId) {
+      this.onIOPub(message);
+      if (type === 'execute_input') this.#count = content['execution_count'] as number;
+      if (content['execution_state'] === 'idle') this.end();
+    }
+  };
+
+  #attach({ isOver, count, messages }: CellOutputs): void {
+    const { model, outputArea } = this.#cell;
+    if (outputArea.future !== this.#former) {
+      this.dispose();
+      return;
+    }
+    outputArea.future = this;
+    // Only now: the outputs that came from the file are cleared, and must not become trusted.
+    model.trusted = true;
+    model.executionCount = null;
+    this.#showState('running');
+    this.#count = count;
+    for (const { type, content } of messages) this.onIOPub({ header: { msg_type: type }, content });
+    if (isOver) this.end();
+  }
+
+  #showState(state: 'running' | 'idle'): void {
+    const { model } = this.#cell;
+    // JupyterLab has `executionState` from version 4.3 on.
+    if (model.executionState !== undefined) model.executionState = state;
+    else this.#cell.setPrompt(state === 'running' ? '*' : `${model.executionCount ?? ''}`);
+  }
+
+  /** Shows the prompt of `input()`, whose request went to the earlier page. */
+  prompt(input: NotebookStatus['input']): void {
+    if (input?.msgId !== this.#msgId || !this.isAttached || this.isDisposed) return;
+    const id = JSON.stringify(input.header);
+    if (id !== this.#prompted) this.onStdin({ ...input, channel: 'stdin' });
+    this.#prompted = id;
+  }
+
+  sendInputReply(content: object, parent: object): void {
+    this.#kernel.sendInputReply(content, parent);
+  }
+
+  /** Replaces `[*]` by the execution count. */
+  end(): void {
+    if (this.isAttached && !this.isDisposed) {
+      this.#cell.model.executionCount = this.#count;
+      this.#showState('idle');
+    }
+    this.dispose();
+  }
+
+  dispose(): void {
+    this.isDisposed = true;
+    this.#kernel.iopubMessage.disconnect(this.#receive);
+    this.#resolve();
+  }
+}
