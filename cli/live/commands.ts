@@ -206,6 +206,14 @@ function addChanging(program: Program): void {
   );
   addCommand(
     program,
+    'forward <kernel> <port>',
+    "serve a port of your kernel, such as TensorBoard's, on this machine",
+    {},
+    async (given) => (await import('./inspect/forward-actions.ts')).forwardPort(given),
+    { ...KERNEL, port: word("the kernel's port, or LOCAL:PORT", { demandOption: true }) },
+  );
+  addCommand(
+    program,
     'recover <kernel>',
     'recover a kernel that lost most of its replicas, from a survivor or the store',
     {

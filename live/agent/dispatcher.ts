@@ -10,6 +10,7 @@ import type { LinkFaults } from './links/faults.ts';
 import type { Following } from './links/following.ts';
 import { withinSize } from './links/report-size.ts';
 import type { Processes } from './pool.ts';
+import { PortForwards } from './port-forwards.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
 import { seesMark } from './workspace-sight.ts';
 
@@ -39,6 +40,9 @@ export class Dispatcher {
   readonly #of: DispatcherOf;
   #fullTimer: NodeJS.Timeout | undefined;
   #isMovedFrom = false;
+  readonly #forwards = new PortForwards((kernel, port) =>
+    this.#of.replicas.get(kernel).bridge(port),
+  );
 
   readonly #requests: {
     [Kind in RequestKind]: (request: RequestOf<Kind>) => Promise<unknown> | unknown;
@@ -69,6 +73,7 @@ export class Dispatcher {
     },
     'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
     'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
+    'forward-port': ({ kernel, request }) => this.#forwards.perform(kernel, request),
     'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
     report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),
     follow: (request) => this.#of.following.follow(request),
@@ -99,6 +104,7 @@ export class Dispatcher {
   }
 
   close(): void {
+    this.#forwards.close();
     clearTimeout(this.#fullTimer);
   }
 

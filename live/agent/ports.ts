@@ -13,6 +13,7 @@ import type {
   StateReport,
   SuspendAnswer,
 } from '../wire/messages.ts';
+import type { PortBridge } from './kernel/place.ts';
 
 /** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */
 
@@ -120,6 +121,8 @@ export interface Replica {
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void>;
   toKernel(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   interrupt(): Promise<void>;
+  /** Connects to a port of the kernel's processes. */
+  bridge(port: number): Promise<PortBridge>;
   /** Suspends the cell that runs here with this attempt; see Suspension. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
   resume(attempt: number): Promise<ResumeAnswer>;

@@ -19,6 +19,7 @@ import type {
   UserUsage,
 } from '../admin-types.ts';
 import { pinsOf } from '../log/pins.ts';
+import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
@@ -214,6 +215,23 @@ export class Admin {
 
   async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
     await this.#options.brain.lifecycle.hibernate(this.#known(id), force);
+  }
+
+  /** Passes a step of `nbos forward` to the kernel's host. Not even admins reach others' ports. */
+  async forward(id: string, user: User, request: PortStep): Promise<PortAnswer> {
+    const kernel = this.#known(id);
+    if (kernel.meta.userId !== user.id)
+      throw new NbosError('request-refused', "only a kernel's owner can forward its ports");
+    const host = kernel.front()?.host;
+    if (host === undefined)
+      throw new NbosError(
+        'request-refused',
+        'the kernel has no process now',
+        'Start the server in a cell.',
+      );
+    if (request.step === 'write') kernel.lastActivityMs = Date.now();
+    const asked = { t: 'forward-port' as const, kernel: id, request };
+    return (await this.#options.links.request(host, asked, 1.5 * FORWARD_STEP_MS)) as PortAnswer;
   }
 
   #knownHost(id: string): LiveHost {

@@ -4,6 +4,7 @@ import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
+import type { PortStep } from './forward.ts';
 import type { LeadershipRequest } from './leadership.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
 
@@ -87,6 +88,8 @@ export type GatewayRequest =
   | { t: 'stop-pooled'; pooled: string }
   /** Resends the kernel's outputs from number `from` on, as `output` notices. */
   | { t: 'resend-outputs'; kernel: string; from: number }
+  /** Answered by PortAnswer. */
+  | { t: 'forward-port'; kernel: string; request: PortStep }
   | { t: 'report' }
   /** Answered by the names of the unassigned prewarmed processes. */
   | { t: 'list-pooled' }

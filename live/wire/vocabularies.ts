@@ -27,6 +27,7 @@ const FROM_GATEWAY = {
   'stored-kernel': 'kernel:s',
   'see-workspace': 'mark:s',
   'resend-outputs': 'kernel:s from:n',
+  'forward-port': 'kernel:s request:o',
   report: '',
   follow: 'by:s forMs:n',
   'claim-term': 'term:n',

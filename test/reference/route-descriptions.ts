@@ -52,6 +52,10 @@ const JUPYTER: Descriptions = {
     status: 204,
     query: ['may_shut_down'],
   },
+  'POST /nbos/kernels/{id}/forward': {
+    summary: 'One step of a connection to a port of your own kernel',
+    body: admin.FORWARD,
+  },
   'POST /nbos/kernels/{id}/rename': {
     summary: "Set the path of the kernel's notebook",
     status: 204,

@@ -64,6 +64,7 @@ export function detailsOf(status: NotebookStatus): string[] {
   const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
   return [
     stateSentence(status),
+    ...(status.keepsRunning ? ['Cells keep running when you leave.'] : []),
     ...(status.loss ? [status.loss] : []),
     ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
     ...savedSentences(status),

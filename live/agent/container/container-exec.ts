@@ -1,6 +1,6 @@
 import { Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { BESIDE_BYTES, BESIDE_GRACE_MS } from '../kernel/place.ts';
+import { BESIDE_BYTES, BESIDE_GRACE_MS, type PortBridge } from '../kernel/place.ts';
 import type { Engine } from './engine.ts';
 
 /** StartedProcess.runBeside for a container, which must not be paused. */
@@ -28,4 +28,39 @@ export async function runInContainer(
   const signal = AbortSignal.timeout(Math.ceil(limitMs) + BESIDE_GRACE_MS);
   await finished(stream, { signal }).finally(() => stream.destroy());
   return output;
+}
+
+/** StartedProcess.startBridge for a container, which must not be paused. */
+export async function bridgeInContainer(
+  engine: Engine,
+  id: string,
+  argv: readonly string[],
+): Promise<PortBridge> {
+  const request = { Cmd: [...argv], AttachStdin: true, AttachStdout: true, WorkingDir: '/' };
+  const stream = await engine.ask('a process in a container', async () => {
+    const exec = await engine.patient.getContainer(id).exec(request);
+    return exec.start({ hijack: true, stdin: true });
+  });
+  // Reads and writes get the error.
+  stream.on('error', () => undefined);
+  return { input: stream, output: payloads(stream), close: () => stream.destroy() };
+}
+
+const FRAME_HEAD_BYTES = 8;
+
+/** Unwraps the engine's frames. Unlike dockerode's demuxStream, it reads only on demand. */
+async function* payloads(stream: AsyncIterable<Buffer>): AsyncGenerator<Buffer, undefined> {
+  let rest = Buffer.alloc(0);
+  for await (const chunk of stream) {
+    rest = Buffer.concat([rest, chunk]);
+    const whole: Buffer[] = [];
+    while (rest.length >= FRAME_HEAD_BYTES) {
+      const end = FRAME_HEAD_BYTES + rest.readUInt32BE(4);
+      if (rest.length < end) break;
+      whole.push(rest.subarray(FRAME_HEAD_BYTES, end));
+      rest = rest.subarray(end);
+    }
+    if (whole.length > 0) yield Buffer.concat(whole);
+  }
+  return undefined;
 }

@@ -2,8 +2,14 @@ import type Docker from 'dockerode';
 import { describeExit } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { startTime } from '../kernel/os-process.ts';
-import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
-import { runInContainer } from './container-exec.ts';
+import type {
+  Log,
+  PortBridge,
+  ProcessOptions,
+  StartedProcess,
+  StateFolders,
+} from '../kernel/place.ts';
+import { bridgeInContainer, runInContainer } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';
@@ -77,6 +83,10 @@ export class ContainerProcess implements StartedProcess {
 
   resume(): void {
     this.#hold(false);
+  }
+
+  startBridge(words: readonly string[]): Promise<PortBridge> {
+    return bridgeInContainer(this.#parts.engine, this.#parts.id, ['python3', ...words]);
   }
 
   async runBeside(argv: readonly string[], limitMs: number): Promise<string> {

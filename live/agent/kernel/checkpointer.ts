@@ -1,9 +1,7 @@
 import { within } from '../../within.ts';
 import type { CheckpointOrder } from './cuda.ts';
-import { helperProgram } from './injection.ts';
+import { helperSource } from './injection.ts';
 import type { StartedProcess } from './place.ts';
-
-let source: string | undefined;
 
 /**
  * Runs the checkpointer beside a kernel, and returns its unchecked answer. The state is `refused`
@@ -15,7 +13,7 @@ export async function runCheckpointer(
   order: CheckpointOrder,
   limitMs: number,
 ): Promise<Record<string, unknown>> {
-  source ??= JSON.parse((await helperProgram()).archive)['nbos_helper.gpu.checkpointer'] as string;
+  const source = await helperSource('gpu.checkpointer');
   const argument = JSON.stringify({ ...order, limit_ms: Math.ceil(limitMs) });
   try {
     const running = kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);

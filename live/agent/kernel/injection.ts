@@ -26,6 +26,15 @@ export function helperProgram(): Promise<HelperProgram> {
   return program;
 }
 
+const sources = new Map<string, string>();
+
+/** The source of a helper module that also runs as a program of its own. */
+export async function helperSource(module: string): Promise<string> {
+  if (!sources.has(module))
+    sources.set(module, JSON.parse((await helperProgram()).archive)[`${PACKAGE}.${module}`]);
+  return sources.get(module)!;
+}
+
 async function readProgram(folder: string): Promise<HelperProgram> {
   const all = await readdir(join(folder, PACKAGE), { recursive: true });
   const files = all.filter((name) => name.endsWith('.py'));

@@ -12,6 +12,7 @@ import { compiledCache } from './injection.ts';
 import {
   BESIDE_BYTES,
   BESIDE_GRACE_MS,
+  type PortBridge,
   type ProcessOptions,
   type StartedProcess,
   type StateFolders,
@@ -157,6 +158,26 @@ export class KernelProcess implements StartedProcess {
     child.kill('SIGKILL');
     child.stdout?.destroy();
     return output;
+  }
+
+  async startBridge(words: readonly string[]): Promise<PortBridge> {
+    const { env, hostPython } = this.#options;
+    const pids = [this.pid, ...this.#tree.members()].map(String);
+    const [program, ...rest] = this.#files.asItsUser([hostPython ?? 'python3', ...words, ...pids]);
+    const child = spawn(program!, rest, {
+      env,
+      cwd: '/',
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore'],
+    });
+    await once(child, 'spawn');
+    // The callback of `write` gets the error.
+    const input = child.stdin.on('error', () => undefined);
+    const close = (): void => {
+      child.kill('SIGKILL');
+      child.stdout.destroy();
+    };
+    return { input, output: child.stdout[Symbol.asyncIterator](), close };
   }
 
   prioritize(): void {

@@ -1,3 +1,4 @@
+import type { Writable } from 'node:stream';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { StateUpdate } from './runtime.ts';
 import type { TreeAnchor } from './tree/tree.ts';
@@ -71,6 +72,13 @@ export interface Launch {
 export const BESIDE_BYTES = 2 ** 20;
 export const BESIDE_GRACE_MS = 1_000;
 
+/** A running `port_bridge.py` of the helper. */
+export interface PortBridge {
+  readonly input: Writable;
+  readonly output: AsyncIterator<Buffer, undefined>;
+  close(): void;
+}
+
 /** A kernel's process together with its children. */
 export interface StartedProcess {
   readonly pid: number;
@@ -86,6 +94,8 @@ export interface StartedProcess {
    * the kernel may have chosen it. Resolves with its output, or with why it did not start.
    */
   runBeside(argv: readonly string[], limitMs: number): Promise<string>;
+  /** Starts the port bridge with the rights of `runBeside`. `words` are Python's arguments. */
+  startBridge(words: readonly string[]): Promise<PortBridge>;
   /** Normal priority from now on, where the system allows that. */
   prioritize(): void;
   /** More of a busy CPU for the first `ms` of a cell, where that can be changed cheaply. */

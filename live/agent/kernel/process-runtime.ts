@@ -16,9 +16,10 @@ import { asksToExit, requestOf } from './cell-request.ts';
 import { runCheckpointer } from './checkpointer.ts';
 import type { KernelChannel } from './client.ts';
 import { HelperCuda, type KernelCuda } from './cuda.ts';
+import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
-import type { KernelPlace, Log } from './place.ts';
+import type { KernelPlace, Log, PortBridge } from './place.ts';
 import { splitReply } from './records.ts';
 import { removeTree } from './remove-tree.ts';
 import type {
@@ -289,6 +290,11 @@ export class ProcessRuntime implements KernelRuntime {
     const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
     this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
     await kernel.subscribeAgain();
+  }
+
+  async bridge(port: number): Promise<PortBridge> {
+    const source = await helperSource('process.port_bridge');
+    return this.#kernel!.process!.startBridge(['-I', '-S', '-c', source, String(port)]);
   }
 
   get begun(): boolean {

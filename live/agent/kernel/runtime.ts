@@ -2,6 +2,7 @@ import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
+import type { PortBridge } from './place.ts';
 import type { KernelUser } from './user-place.ts';
 
 /**
@@ -49,6 +50,8 @@ export interface KernelRuntime {
   ): Promise<Readonly<Record<string, CompareOutcome>>>;
   /** Forwards a client's message. Responses arrive as events. */
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
+  /** Connects to a port that one of the kernel's processes listens on. */
+  bridge?(port: number): Promise<PortBridge>;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
   interrupt(): Promise<void>;
   /** Pauses and resumes all of the kernel's processes, for fencing and suspension. */

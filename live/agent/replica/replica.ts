@@ -21,6 +21,7 @@ import type {
   SuspendAnswer,
 } from '../../wire/messages.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
+import type { PortBridge } from '../kernel/place.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
@@ -390,6 +391,12 @@ export class KernelReplica implements Replica, GroupMachine {
 
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
     return this.#group.changeMembers(add, remove);
+  }
+
+  bridge(port: number): Promise<PortBridge> {
+    const bridge = this.#process.bridge(port);
+    if (bridge !== undefined) return bridge;
+    throw new NbosError('request-refused', 'the kernel has no process on this host');
   }
 
   toKernel(channel: ClientChannel, message: JupyterMessage): void {

@@ -8,6 +8,7 @@ import type { KernelLog } from '../../log/kernel-log.ts';
 import type { ProcessState } from '../../wire/messages.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import { type CudaFacts, type KernelCuda, NO_CUDA } from '../kernel/cuda.ts';
+import type { PortBridge } from '../kernel/place.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisorEvent } from './events.ts';
@@ -393,6 +394,10 @@ export class KernelProcess {
       const [on, refusal] = refusalOf(channel, message, this.#of.kernel);
       this.#of.tell({ type: 'message', channel: on, message: refusal });
     } else if (this.#supervised.mode !== 'resting') this.#queued.push({ channel, message });
+  }
+
+  bridge(port: number): Promise<PortBridge> | undefined {
+    return this.#up?.bridge?.(port);
   }
 
   get #up(): KernelRuntime | undefined {

@@ -15,6 +15,11 @@ import { usageRoutes } from './usage-routes.ts';
 
 const NAME = z.string().min(1).max(256);
 const MS = z.number().int().min(0).max(86_400_000);
+export const FORWARD = z.discriminatedUnion('step', [
+  z.strictObject({ step: z.literal('open'), port: z.number().int().min(1).max(65_535) }),
+  z.strictObject({ step: z.literal('write'), connection: NAME, data: z.string() }),
+  z.strictObject({ step: z.enum(['read', 'end', 'close']), connection: NAME }),
+]);
 export const FAULT = z.discriminatedUnion('fault', [
   z.strictObject({ fault: z.literal('fail-next'), kernel: NAME }),
   z.strictObject({
@@ -160,6 +165,15 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         const kernel = own(context);
         const wanted = await readJson(context, MIGRATE, limits.bodyBytes);
         return context.json(await admin.migrate(kernel, wanted));
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/kernels/:id/forward',
+      handle: async (context) => {
+        const kernel = own(context);
+        const step = await readJson(context, FORWARD, limits.bodyBytes);
+        return context.json(await admin.forward(kernel, context.get('user'), step));
       },
     },
     {

@@ -109,6 +109,10 @@ export class PaperReplica implements Replica {
   async changeMembers(add: { member: number } | undefined, remove?: number): Promise<void> {
     this.said.push(`change +${add?.member} -${remove}`);
   }
+  bridge(): never {
+    throw new Error('a paper replica has no ports');
+  }
+
   toKernel(channel: string, message: { content: Uint8Array }): void {
     this.said.push(`${channel} ${Buffer.from(message.content)}`);
   }

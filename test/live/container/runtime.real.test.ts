@@ -1,10 +1,13 @@
 // time-limit: 300 s
+
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { PortForwards } from '../../../live/agent/port-forwards.ts';
 import type { Blob, Delta } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
+import { ECHO_SERVER } from '../e2e/echo-server.ts';
 import { contentOf, type TestKernel } from '../kernel/kernel-kit.ts';
 import {
   containerIn,
@@ -284,4 +287,21 @@ testWithPart(
 );
 
 test.after(stopEngine);
+containerTest('a port inside a container without a network can be forwarded', async (kernel) => {
+  const port = Number(/port (\d+)/.exec(await printed(kernel, ECHO_SERVER))![1]);
+  const forwards = new PortForwards((_, wanted) => kernel.runtime.bridge!(wanted));
+  const connection = (await forwards.perform('k', { step: 'open', port })).connection!;
+  const sent = '\u0000\u00ff'.repeat(30_000);
+  await forwards.perform('k', { step: 'write', connection, data: btoa(sent) });
+  await forwards.perform('k', { step: 'end', connection });
+  let echoed = '';
+  for (;;) {
+    const { data } = await forwards.perform('k', { step: 'read', connection });
+    if (data === null) break;
+    echoed += atob(data!);
+  }
+  forwards.close();
+  assert.ok(echoed === sent, `${echoed.length} bytes came back`);
+});
+
 test.run();

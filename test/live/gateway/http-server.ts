@@ -158,6 +158,10 @@ export class FakeAdmin implements AdminService {
     throw new NbosError('migrate-refused', 'there are as many hosts as replicas', 'Add a host.');
   }
 
+  async forward(): Promise<object> {
+    return {};
+  }
+
   async sleep(kernel: string): Promise<void> {
     this.sent.push(kernel);
   }

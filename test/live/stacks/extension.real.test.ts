@@ -1,6 +1,7 @@
-// time-limit: 400 s
+// time-limit: 600 s
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Browser, chromium, type Page } from 'playwright-core';
@@ -24,6 +25,7 @@ const folder = mkdtempSync(join(tmpdir(), 'nbos-extension-'));
 
 let system: System;
 let server: ChildProcess;
+let startServer: () => Promise<unknown>;
 let browser: Browser;
 let page: Page;
 let url = '';
@@ -79,18 +81,17 @@ test.before(async () => {
   url = `http://127.0.0.1:${port}`;
   const words = ['-m', 'jupyterlab', '--no-browser', '--allow-root', `--ServerApp.port=${port}`];
   const offline = ['--LabApp.news_url=', '--LabApp.extension_manager=readonly'];
-  server = spawn(JUPYTER_PYTHON, [...words, ...offline], { cwd: folder, env, stdio: 'ignore' });
+  startServer = () => {
+    server = spawn(JUPYTER_PYTHON, [...words, ...offline], { cwd: folder, env, stdio: 'ignore' });
+    return system.untilAvailable('JupyterLab serves', async () => (await fetch(`${url}/api`)).ok);
+  };
   browser = await chromium.launch({
     executablePath: CHROMIUM,
     args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-sync'],
   });
   page = await browser.newPage({ viewport: { width: 1280, height: 460 } });
   page.on('pageerror', ({ stack = '' }) => stack.includes('notebookos') && errors.push(stack));
-  await system.untilAvailable(
-    'JupyterLab serves',
-    async () => (await fetch(`${url}/api`)).ok,
-    60_000,
-  );
+  await startServer();
 });
 
 test.after(async () => {
@@ -200,6 +201,86 @@ testWithPart(test, missing, 'Notebook 7: a refused cell stops Run All', async ()
   await says('1 GPU on demand');
   await picture('notebook-7');
   assert.is(await cell(2).locator('.jp-OutputArea-output').count(), 0);
+});
+
+testWithPart(test, missing, 'a training outlives a reload, a hang-up and a shutdown', async () => {
+  const train = `import os, time
+from tqdm import tqdm
+from tqdm.auto import tqdm as widget
+loss = display('no loss yet', display_id=True)
+print('begun in', os.path.basename(__session__))
+for step in widget(tqdm(range(4), mininterval=0), mininterval=0, desc='widget'):
+    while not os.path.exists(f'go{step}'): time.sleep(0.1)
+    loss.update(f'loss {step}'); open(f'done{step}', 'w').close()`;
+  writeNotebook('long.ipynb', 'nbos', [train, 'print("hello", input("name?"))']);
+  const step = (at: number) => {
+    writeFileSync(join(folder, `go${at}`), '');
+    return system.until(`step ${at}`, async () => existsSync(join(folder, `done${at}`)));
+  };
+  const output = (index: number) => cell(index).locator('.jp-OutputArea');
+  const shows = (index: number, text: string) =>
+    output(index)
+      .getByText(text)
+      .first()
+      .waitFor(WAIT)
+      .finally(() => picture(`shows ${text.replace(/\W/g, '-')}`));
+  const named = async (name: string) =>
+    (await system.status()).kernels.find(({ path }) => path.endsWith(name));
+  const leave = async (signal: NodeJS.Signals) => {
+    await page.goto('about:blank');
+    server.kill(signal);
+    await once(server, 'exit');
+    const { id } = (await named('long.ipynb'))!;
+    const model = () => system.json<{ connections: number }>(`/api/kernels/${id}`);
+    await system.until('the relay has left', async () => (await model()).connections === 0);
+  };
+  const open = () => page.goto(`${url}/notebooks/long.ipynb?token=lab-token`);
+  await page.setViewportSize({ width: 1280, height: 900 });
+  await open();
+  await says('1 GPU on demand');
+  await run(0);
+  await shows(0, '0/4');
+  await run(1);
+  await step(0);
+  await shows(0, 'loss 0');
+
+  await leave('SIGHUP');
+  await step(1);
+  await startServer();
+  await open();
+  await shows(0, 'loss 1');
+  for (const index of [0, 1]) await cell(index).getByText('[*]').waitFor(WAIT);
+  await page.reload();
+  await shows(0, 'loss 1');
+  await step(2);
+  await shows(0, '| 3/4');
+  await output(0)
+    .locator('.jupyter-widgets')
+    .getByText('3/4')
+    .waitFor(WAIT)
+    .finally(() => picture('widget'));
+  await choose('Keep running when I leave');
+  await system.until('the choice is shown', async () =>
+    (await button().getAttribute('title'))?.includes('when you leave'),
+  );
+
+  await leave('SIGTERM');
+  await step(3);
+  await startServer();
+  await open();
+  await cell(1).locator('.jp-Stdin-input').fill('ann', WAIT);
+  await page.keyboard.press('Enter');
+  await shows(1, 'hello ann');
+  for (const index of [0, 1])
+    await cell(index)
+      .getByText(`[${index + 1}]:`)
+      .waitFor(WAIT);
+  assert.equal((await output(0).innerText()).match(/begun in \S+|loss \d/g), [
+    'loss 3',
+    'begun in long.ipynb',
+  ]);
+  renameSync(join(folder, 'long.ipynb'), join(folder, 'renamed.ipynb'));
+  await system.until('the kernel has the new name', () => named('renamed.ipynb'));
 });
 
 testWithPart(test, missing, 'another kernel gets no button', async () => {
