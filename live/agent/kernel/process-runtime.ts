@@ -35,6 +35,7 @@ import type {
 import type { StartTurns } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
 import { forMainShell, Subshells } from './subshells.ts';
+import { isWidgetQuery } from './widget-queries.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
@@ -423,9 +424,11 @@ export class ProcessRuntime implements KernelRuntime {
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
     const { events, meta } = this.#options;
     this.#mayBeBusy = true;
-    if (this.#kernel?.hasRoom(channel) === false)
+    const overtakes = this.#helper && this.#running !== undefined && isWidgetQuery(message);
+    const to = overtakes ? 'control' : channel;
+    if (this.#kernel?.hasRoom(to) === false)
       events.message(...refusalOf(channel, message, meta.kernel));
-    else this.#kernel?.send(channel, this.#subshells.addressed(message));
+    else this.#kernel?.send(to, this.#subshells.addressed(message));
   }
 
   #message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void {

@@ -196,7 +196,8 @@ export class Router {
     if (asked === undefined) return;
     kernel.asked.delete(id);
     const { link } = asked;
-    this.#options.delivery.answer(kernel, { link, session: link.session }, channel, message);
+    // Not `channel`: the agent moves queries about widgets to the control channel.
+    this.#options.delivery.answer(kernel, { link, session: link.session }, asked.channel, message);
   }
 
   #question(kernel: LiveKernel, member: number, message: JupyterMessage): void {

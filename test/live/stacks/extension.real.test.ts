@@ -252,6 +252,7 @@ for step in widget(tqdm(range(4), mininterval=0), mininterval=0, desc='widget'):
   for (const index of [0, 1]) await cell(index).getByText('[*]').waitFor(WAIT);
   await page.reload();
   await shows(0, 'loss 1');
+  await output(0).locator('.jupyter-widgets').getByText('2/4').waitFor(WAIT);
   await step(2);
   await shows(0, '| 3/4');
   await output(0)

@@ -260,6 +260,9 @@ def install():
     control['nbos_loaded_request'] = answering(handle_loaded)
     control['nbos_progress_request'] = answering(lambda content: load_progress())
     add_gpu_requests(answering)
+    # While a cell runs, the agent sends queries about widgets on the control channel.
+    for kind in {'comm_open', 'comm_msg', 'comm_info_request'} & set(shell):
+        control.setdefault(kind, shell[kind])
     shell['execute_request'] = wrap_execute_request(shell['execute_request'])
     for kind in ('comm_open', 'comm_msg', 'comm_close'):
         if kind in shell:
