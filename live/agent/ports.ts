@@ -13,7 +13,7 @@ import type {
   StateReport,
   SuspendAnswer,
 } from '../wire/messages.ts';
-import type { PortBridge } from './kernel/place.ts';
+import type { PortBridge } from './kernel/runtime.ts';
 
 /** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */
 

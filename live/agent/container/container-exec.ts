@@ -1,6 +1,7 @@
 import { Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { BESIDE_BYTES, BESIDE_GRACE_MS, type PortBridge } from '../kernel/place.ts';
+import { BESIDE_BYTES, BESIDE_GRACE_MS } from '../kernel/place.ts';
+import type { PortBridge } from '../kernel/runtime.ts';
 import type { Engine } from './engine.ts';
 
 /** StartedProcess.runBeside for a container, which must not be paused. */

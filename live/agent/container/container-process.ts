@@ -2,13 +2,8 @@ import type Docker from 'dockerode';
 import { describeExit } from '../../exit-diagnosis.ts';
 import { isOverWithin } from '../../within.ts';
 import { startTime } from '../kernel/os-process.ts';
-import type {
-  Log,
-  PortBridge,
-  ProcessOptions,
-  StartedProcess,
-  StateFolders,
-} from '../kernel/place.ts';
+import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
+import type { PortBridge } from '../kernel/runtime.ts';
 import { bridgeInContainer, runInContainer } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';

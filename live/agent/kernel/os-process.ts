@@ -12,11 +12,11 @@ import { compiledCache } from './injection.ts';
 import {
   BESIDE_BYTES,
   BESIDE_GRACE_MS,
-  type PortBridge,
   type ProcessOptions,
   type StartedProcess,
   type StateFolders,
 } from './place.ts';
+import type { PortBridge } from './runtime.ts';
 import { ownFolders } from './state-folders.ts';
 import { type ProcessTree, signalProcess, type TreeAnchor } from './tree/tree.ts';
 import { endTree, startTree } from './tree/trees.ts';

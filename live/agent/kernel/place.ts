@@ -1,6 +1,5 @@
-import type { Writable } from 'node:stream';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
-import type { StateUpdate } from './runtime.ts';
+import type { PortBridge, StateUpdate } from './runtime.ts';
 import type { TreeAnchor } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 
@@ -71,13 +70,6 @@ export interface Launch {
 /** Most output of `runBeside`, and how long after its limit it gives up. */
 export const BESIDE_BYTES = 2 ** 20;
 export const BESIDE_GRACE_MS = 1_000;
-
-/** A running `port_bridge.py` of the helper. */
-export interface PortBridge {
-  readonly input: Writable;
-  readonly output: AsyncIterator<Buffer, undefined>;
-  close(): void;
-}
 
 /** A kernel's process together with its children. */
 export interface StartedProcess {

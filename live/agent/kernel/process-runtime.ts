@@ -19,7 +19,7 @@ import { HelperCuda, type KernelCuda } from './cuda.ts';
 import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
-import type { KernelPlace, Log, PortBridge } from './place.ts';
+import type { KernelPlace, Log } from './place.ts';
 import { splitReply } from './records.ts';
 import { removeTree } from './remove-tree.ts';
 import type {
@@ -29,6 +29,7 @@ import type {
   CompareOutcome,
   KernelRuntime,
   LoadProgress,
+  PortBridge,
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';

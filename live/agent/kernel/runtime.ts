@@ -1,8 +1,8 @@
+import type { Writable } from 'node:stream';
 import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
-import type { PortBridge } from './place.ts';
 import type { KernelUser } from './user-place.ts';
 
 /**
@@ -67,6 +67,13 @@ export interface KernelRuntime {
 
 /** `checked` says nothing of the result: a difference becomes a pin in the next record. */
 export type CompareOutcome = 'checked' | 'skipped' | 'outdated';
+
+/** A running `port_bridge.py` of the helper. */
+export interface PortBridge {
+  readonly input: Writable;
+  readonly output: AsyncIterator<Buffer, undefined>;
+  close(): void;
+}
 
 /** Events from a kernel process. */
 export interface KernelEvents {

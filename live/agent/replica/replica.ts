@@ -21,7 +21,7 @@ import type {
   SuspendAnswer,
 } from '../../wire/messages.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
-import type { PortBridge } from '../kernel/place.ts';
+import type { PortBridge } from '../kernel/runtime.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';

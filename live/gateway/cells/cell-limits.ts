@@ -65,6 +65,8 @@ export class CellLimits {
   }
 
   #look(): void {
+    const { maxCellMs, idleGpuMs, maxOutputMb, unattendedMs } = this.#options.limits;
+    if (maxCellMs + idleGpuMs + maxOutputMb + unattendedMs === 0) return;
     for (const kernel of this.#options.table)
       if (kernel.running?.state === 'running') this.#check(kernel, kernel.running);
   }

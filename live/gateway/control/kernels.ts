@@ -8,7 +8,7 @@ import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
-import { outlives } from '../kernels/detached.ts';
+import { lossAtShutdown, outlives } from '../kernels/detached.ts';
 import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
@@ -268,7 +268,7 @@ export class Kernels implements KernelService {
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
     if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
-    await this.#note(kernel, { kind: 'shut-down', isFinal });
+    await this.#note(kernel, { kind: 'shut-down', isFinal, loss: lossAtShutdown(kernel) });
   }
 
   #bequeath({ userId, cellNeed, keepsRunning }: KernelMeta, successor: string): void {

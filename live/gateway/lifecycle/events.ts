@@ -36,7 +36,7 @@ export type LifeEvent =
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
-  | { kind: 'shut-down'; isFinal: boolean }
+  | { kind: 'shut-down'; isFinal: boolean; loss?: string }
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }
   | { kind: 'restart-asked' }

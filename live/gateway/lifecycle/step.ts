@@ -1,5 +1,4 @@
 import { type Annotation, annotationOf, type KernelMeta } from '../../log/entries.ts';
-import { lossAtShutdown } from '../kernels/detached.ts';
 import {
   adoptRun,
   awaitExecutor,
@@ -183,7 +182,7 @@ function needed(turn: Turn): void {
  * Retains the kernel instead of deleting it, where possible. A Jupyter server shuts its kernels
  * down when it exits, and users expect their variables back afterwards.
  */
-function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
+function shutDown(turn: Turn, { isFinal, loss }: Of<'shut-down'>): void {
   const { kernel, view, effects } = turn;
   if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) {
     effects.push({ kind: 'delete' });
@@ -191,7 +190,6 @@ function shutDown(turn: Turn, { isFinal }: Of<'shut-down'>): void {
   }
   kernel.life.restart = undefined;
   effects.push({ kind: 'dismiss' });
-  const loss = lossAtShutdown(kernel);
   annotated(turn, {
     removedAt: turn.dateMs,
     detachedAt: 0,
