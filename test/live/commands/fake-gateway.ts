@@ -186,7 +186,7 @@ export class FakeGateway {
       );
       return { status: 204 };
     }
-    if (path.endsWith('/interrupt')) {
+    if (path.includes('/interrupt')) {
       this.interrupts++;
       return { status: 204 };
     }

@@ -248,7 +248,7 @@ testWithPart(test, await whyNoClient(), 'jupyter_client starts it by its kernels
       // The first end was that of a restart, after which nothing may come back.
       const ends = gateway.asked.filter(({ method }) => method === 'DELETE');
       assert.equal(
-        ends.map(({ path }) => path.endsWith('?final')),
+        ends.map(({ path }) => path.includes('?final')),
         [true, false],
       );
       assert.match(await works(['kernelspec', 'uninstall'], env), 'removed');
