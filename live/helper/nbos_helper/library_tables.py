@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from .class_making import HEAP_TYPE
+from .dict_versions import HAS_VERSIONS, DictVersions
 from .naming import is_installed
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
@@ -61,6 +62,16 @@ class Group:
         self.tables = tables
         self.dicts = tuple(table.entries for table in tables)
         self.seen = fingerprint(self.dicts)
+        self.versions = DictVersions(self.dicts)
+        self.versions_seen: 'tuple | None' = None
+
+    def may_have_changed(self) -> bool:
+        """Since the last call. Reads one word of each table, where a fingerprint reads them all."""
+        if not HAS_VERSIONS:
+            return True
+        versions, before = self.versions, self.versions_seen
+        self.versions_seen = (versions.read(), fingerprint(tuple(versions.untracked)))
+        return self.versions_seen != before
 
 
 class LibraryTables:
@@ -176,6 +187,8 @@ class LibraryTables:
         """Every table that has changed since the last call, and maybe some that have not."""
         self.adopt()
         for group in self.groups:
+            if not group.may_have_changed():
+                continue
             now = fingerprint(group.dicts)
             if now == group.seen:
                 continue

@@ -1,0 +1,45 @@
+"""Prints the changes of library tables that go unnoticed. Argument: the folder of the helper."""
+
+import sys
+import types
+
+sys.path.insert(0, sys.argv[1])
+from nbos_helper.library_tables import Group, LibraryTables, Table, namespace_of  # noqa: E402
+
+SOURCE = """
+from collections import OrderedDict
+class Settings:
+    def __init__(self):
+        self.level = None
+settings, registry, ordered = Settings(), {}, OrderedDict()
+def global_name(value):
+    global level
+    level = value
+def instance_attribute(value):
+    settings.level = value
+def class_attribute(value):
+    Settings.default = value
+def item(value):
+    registry['key'] = value
+def update(value):
+    registry.update(key=value)
+def ordered_item(value):
+    ordered['key'] = value
+"""
+module = types.ModuleType('library')
+exec(SOURCE, vars(module))
+dicts = [namespace_of(each) for each in (module, module.settings, module.Settings)]
+libraries = LibraryTables()
+libraries.count = len(sys.modules)
+dicts += [module.registry, module.ordered]
+libraries.groups = [Group([Table(('library',), each, True) for each in dicts])]
+# Enough calls for the interpreter to specialize the assignment.
+values = [object() for _ in range(200)]
+changes = [each for each in vars(module).values() if isinstance(each, types.FunctionType)]
+for change in changes:
+    for value in values:
+        change(value)
+        if not list(libraries.changed()) or list(libraries.changed()):
+            print(change.__name__)
+            break
+print(len(changes), 'tried')
