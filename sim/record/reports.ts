@@ -1,6 +1,6 @@
-import { installedGpuMillis } from '../../core/books/host-book.ts';
 import type { State } from '../../core/books/state.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { hostRow } from '../../core/record/host-row.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { withDeprecated } from './deprecated.ts';
@@ -56,29 +56,8 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
 /** Writes hosts.csv, in the order in which hosts were asked for. */
 export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: EndedRun): void {
   if (writer === undefined) return;
-  for (const host of state.hosts) {
-    const gone = host.endAt !== -1;
-    const endAt = gone ? host.endAt : endMs;
-    const upMs = host.upAt === -1 ? 0 : endAt - host.upAt;
-    const provisioned = (installedGpuMillis(host) * upMs) / GPU_MS_PER_HOUR;
-    const under = gone ? 0 : host.boundGpuMillis * (endMs - host.boundSince);
-    const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
-    const row = [
-      host.id,
-      state.hostTypes[host.type]!.name,
-      installedGpuMillis(host) / 1000,
-      host.requestedAt,
-      host.upAt === -1 ? null : host.upAt,
-      gone ? host.endAt : null,
-      host.end,
-      provisioned,
-      bound,
-      provisioned === 0 ? null : bound / provisioned,
-      host.executions,
-      host.replicasMax,
-    ];
-    writer.row(withDeprecated('hosts.csv', state.policy, row));
-  }
+  for (const host of state.hosts)
+    writer.row(withDeprecated('hosts.csv', state.policy, hostRow(state, host, endMs)));
   writer.close();
 }
 

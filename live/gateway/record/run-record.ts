@@ -2,12 +2,12 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { delayOf, type Execution, STEP } from '../../../core/books/execution-book.ts';
-import { installedGpuMillis } from '../../../core/books/host-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
 import { REPORTS } from '../../../core/record/columns.ts';
 import { DEPRECATED_COLUMNS } from '../../../core/record/deprecated-columns.ts';
+import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import type { CsvWriter } from '../../../traces/files/csv.ts';
 import type { OutputFile } from '../../../traces/files/output.ts';
@@ -191,28 +191,7 @@ export class RunRecord {
     const { loop } = this.#options;
     const { state } = loop.core;
     const now = loop.now();
-    for (const host of state.hosts) {
-      const gone = host.endAt !== -1;
-      const upMs = host.upAt === -1 ? 0 : (gone ? host.endAt : now) - host.upAt;
-      const provisioned = (installedGpuMillis(host) * upMs) / GPU_MS_PER_HOUR;
-      const under = gone ? 0 : host.boundGpuMillis * (now - host.boundSince);
-      const bound = (host.boundGpuMs + under) / GPU_MS_PER_HOUR;
-      const row = [
-        host.id,
-        state.hostTypes[host.type]!.name,
-        installedGpuMillis(host) / 1000,
-        host.requestedAt,
-        host.upAt === -1 ? null : host.upAt,
-        gone ? host.endAt : null,
-        host.end,
-        provisioned,
-        bound,
-        provisioned === 0 ? null : bound / provisioned,
-        host.executions,
-        host.replicasMax,
-      ];
-      writer.row(withRenamed('hosts.csv', row));
-    }
+    for (const host of state.hosts) writer.row(withRenamed('hosts.csv', hostRow(state, host, now)));
     writer.close();
   }
 }
