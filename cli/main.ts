@@ -7,6 +7,7 @@ import { NbosError } from '../core/errors.ts';
 import { lackOfMemory, watchHeap } from '../experiments/run/memory.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import { interruption, type Program } from './arguments.ts';
+import { groupedHelp } from './help.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
@@ -201,10 +202,15 @@ const giveUp = (error: unknown): void => {
   process.exit();
 };
 process.on('uncaughtException', giveUp);
-const heapWatch = OFFLINE.test(process.argv[2] ?? '') ? watchHeap(giveUp) : undefined;
+const words = process.argv.slice(2);
+const isOffline = OFFLINE.test(words[0] ?? '');
+const heapWatch = isOffline ? watchHeap(giveUp) : undefined;
 try {
-  await build(process.argv.slice(2)).parseAsync();
-  if (interruption.signal.aborted) complain(interruption.signal.reason);
+  if (/^(--help|-h|help)$/.test(words.join(' ')))
+    process.stdout.write(`${groupedHelp(await build([]).getHelp())}\n`);
+  else await build(words).parseAsync();
+  // A batch command that returns has finished its work, even if a signal came near its end.
+  if (interruption.signal.aborted && !isOffline) complain(interruption.signal.reason);
 } catch (error) {
   complain(error);
 }

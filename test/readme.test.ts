@@ -37,7 +37,11 @@ test('the manual names every policy', () => {
 
 test('its figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
   inFolder((dir) => {
-    const plain = savedPercent(works(['demo', '--out', 'demo'], dir));
+    const printed = works(['demo', '--out', 'demo'], dir);
+    const plain = savedPercent(printed);
+    const [, paid] = /with booting +\S+ +(\S+)/.exec(printed)!;
+    const [, p99] = /cells within (\S+ s),/.exec(printed)!;
+    assert.match(PAGES.get('docs/performance.md')!, `| \`notebookos\` | ${paid} | | ${p99} |`);
     const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
     const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
     for (const said of [`saves ${Math.round(plain)} %`, `saves ${culled} %`, `${losses} times`])

@@ -17,6 +17,7 @@ import {
   compare,
   withoutDeprecatedMeasures,
 } from '../../experiments/run/deprecated.ts';
+import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
@@ -37,7 +38,7 @@ import {
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
-import { comparisonText } from '../text/compare.ts';
+import { comparisonText, demoText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
 import { siteConfig, siteNote } from '../trace/site.ts';
@@ -197,7 +198,7 @@ export async function runOneExperiment(given: Arguments): Promise<void> {
   try {
     outcome = await runExperiment(study, {
       out,
-      jobs: numberOf(given, 'jobs'),
+      jobs: numberOf(given, 'jobs') ?? defaultJobs(),
       resume: isSet(given, 'resume'),
       shard,
       names: namesOf(given),
@@ -245,13 +246,16 @@ export async function demonstrate(given: Arguments): Promise<void> {
   });
   const { sessions, cells, endMs } = trace;
   const seconds = ((performance.now() - started) / 1000).toFixed(1);
+  const text = (isSet(given, 'all') ? comparisonText : demoText)(
+    withoutDeprecatedMeasures(compared),
+  );
   const names = Object.keys(POLICIES).join(', ');
   printResult(
     given,
     `${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells in ` +
       `${shortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs (scenario paper)\n\n` +
-      `${comparisonText(withoutDeprecatedMeasures(compared))}\n${seconds} s; CSV files and figures: ${report}\n` +
-      `policies there are: ${names}; your own trace: npx nbos simulate --trace PATH`,
+      `${text}\n${seconds} s; all measures, CSV files and figures: ${report}\n` +
+      `built-in policies: ${names}; your own trace: npx nbos simulate --trace PATH`,
     { out, ...(plainComparison(compared) as object) },
   );
 }

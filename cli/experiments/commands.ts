@@ -118,6 +118,7 @@ export function addExperimentCommands(program: Program): void {
     {
       seed: count('seed', 0, 'seed of the workload and of every draw', { default: '1' }),
       out: word('folder of results, replaced', { default: 'results/demo' }),
+      all: flag('print every measure, as `compare` does'),
     },
     run('demonstrate'),
   );
@@ -148,7 +149,11 @@ function addExperimentGroup(program: Program): void {
       {
         ...STUDY,
         out: word('folder of results (default results/NAME), shared by shards'),
-        jobs: wholeNumber('jobs', [1, MOST_JOBS], 'worker processes at once', { default: '1' }),
+        jobs: wholeNumber(
+          'jobs',
+          [1, MOST_JOBS],
+          'worker processes at once; by default one per core, as memory allows',
+        ),
         resume: flag('demand that the folder holds this experiment, begun before'),
         shard: word('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
         only: word('the one run with this key'),

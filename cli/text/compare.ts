@@ -3,6 +3,7 @@ import type { Table } from '../../experiments/report/findings.ts';
 import {
   notesOf,
   overviewOf,
+  shownInterval,
   traceNotesOf,
   workRemarksOf,
 } from '../../experiments/report/overview.ts';
@@ -21,6 +22,34 @@ export function comparisonText(comparison: Comparison, differingOptions?: Table)
   const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join('');
   const below = lines(notes.filter((note) => !isAboutWork(note)));
   return lines(notes.filter(isAboutWork)) + [...tables.map(tableText), below].join('\n');
+}
+
+const HEADLINE = new Set([
+  'paid_gpu_hours',
+  'saved_share',
+  'lower_bound_multiple',
+  'state_losses',
+  'delay_p50_ms',
+  'delay_p99_ms',
+  'over_5s_share',
+  'waited_hours',
+]);
+
+/** The demo's main measures, and a sentence that says what they mean. */
+export function demoText(comparison: Comparison): string {
+  const policies = comparison.policies.map((each) => ({
+    ...each,
+    measures: each.measures.filter(({ measure }) => HEADLINE.has(measure.name)),
+  }));
+  const shown = (name: string, of = 'notebookos'): string => {
+    const { measures } = policies.find(({ policy }) => policy === of)!;
+    return shownInterval(measures.find(({ measure }) => measure.name === name)!.value, name);
+  };
+  return (
+    `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
+    `Against reserving GPUs for whole sessions, notebookos saves ${shown('saved_share')} of the GPU-hours and starts\n` +
+    `99 % of the cells within ${shown('delay_p99_ms')}, while stopping idle kernels (culling) saves ${shown('saved_share', 'culling')}.\n`
+  );
 }
 
 function tableText({ columns, rows }: Table): string {

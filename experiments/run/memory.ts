@@ -1,3 +1,4 @@
+import { availableParallelism, totalmem } from 'node:os';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { NbosError } from '../../core/errors.ts';
@@ -17,6 +18,12 @@ function heapLimitBytes(): number {
   const flags = `${process.env['NODE_OPTIONS']} ${process.execArgv.join(' ')}`;
   const given = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
   return Number(given) * MIB || 0.95 * getHeapStatistics().heap_size_limit;
+}
+
+/** One worker for each core, as far as the memory can hold a full heap of each. */
+export function defaultJobs(): number {
+  const memory = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
+  return Math.max(1, Math.min(availableParallelism(), Math.floor(memory / heapLimitBytes())));
 }
 
 export function heapFull(): NbosError {

@@ -14,6 +14,8 @@ test('help lists every command, the version is that of the package', async () =>
   const help = await works(['--help']);
   for (const name of ['simulate', 'compare', 'trace', 'experiment', 'policy', 'report', 'explain'])
     assert.match(help, new RegExp(`nbos ${name}\\b`));
+  const ungrouped = help.split('For everybody:')[1]!.match(/^ {2}nbos \w+/gm);
+  assert.equal(ungrouped, ['  nbos completion', '  nbos config']);
   assert.match(await works(['--version']), /^\d+\.\d+\.\d+\n$/);
   assert.match(await works(['trace', '--help']), 'nbos trace synthesize');
   assert.match(await works(['simulate', '--help']), '--gpus-per-host');
