@@ -32,6 +32,7 @@ export const ERROR_CODES = {
   'gateway-unreachable': 'A gateway that does not answer, or is none.',
   'token-invalid': 'A token that is missing, wrong, or not enough for what was asked.',
   'kernel-unknown': 'A kernel, replica or cell that does not exist.',
+  'job-unknown': 'A job that does not exist, or belongs to another user.',
   'kernel-exists': 'A kernel id that is in use, or was.',
   'request-refused': 'A request that the gateway refuses, with its reason.',
   'port-taken': 'A port that another program listens on.',

@@ -17,6 +17,7 @@ const GATEWAY_FILES = [
   'quotas.json',
   'accounts.json',
   'secret-names.json',
+  'jobs.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
 /** Not backed up, because a backup contains its key. It is replicated to a standby gateway. */

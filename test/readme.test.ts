@@ -76,7 +76,8 @@ test('the commands that pages show exist, with their options', async () => {
       );
       const key = command.slice(0, isGroup ? 2 : 1).join(' ');
       const shown = options.get(key) ?? new Set();
-      for (const [option] of rest!.matchAll(/--[a-z-]+/g)) shown.add(`${option} (${page})`);
+      for (const [option] of rest!.split(/(?:^| )-- /)[0]!.matchAll(/--[a-z-]+/g))
+        shown.add(`${option} (${page})`);
       options.set(key, shown);
     }
   assert.ok(options.size >= 20);

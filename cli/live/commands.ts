@@ -11,6 +11,7 @@ import {
   word,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
+import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import type { LoadPolicy } from './options/system-options.ts';
 import { addReplay } from './replay-commands.ts';
 import {
@@ -30,7 +31,7 @@ export interface LiveParts {
   loadPolicy: LoadPolicy;
 }
 
-type Inspecting = 'showStatus' | 'showHosts' | 'showKernels' | 'showLogs' | 'saveOutput';
+type Inspecting = 'showStatus' | 'showHosts' | 'showKernels' | 'saveOutput';
 type Changing =
   | 'migrateReplica'
   | 'putToSleep'
@@ -39,8 +40,7 @@ type Changing =
   | 'addToken'
   | 'listTokens'
   | 'removeToken'
-  | 'releaseName'
-  | 'openShell';
+  | 'releaseName';
 
 /** Imports the actions lazily, because they are slow to load. */
 function inspect(action: Inspecting): (given: Arguments) => Promise<void> {
@@ -66,6 +66,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
   addServing(program, loadPolicy);
   addInspecting(program);
   addChanging(program);
+  addJobCommands(program);
   addKernelspecGroup(program);
   addExtensionGroup(program);
   addImageGroup(program);
@@ -169,12 +170,12 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'logs <kernel>',
-    'print the output of the running or latest cell',
+    "print the output of a kernel's running or latest cell, or of the job with this id",
     {
       cells: count('cells', 1, 'number of cells to show', { default: '1' }),
-      follow: flag('go on until the cell ends'),
+      follow: flag('go on until the cell or job ends'),
     },
-    inspect('showLogs'),
+    async (given) => (await import('./jobs/actions.ts')).showLogs(given),
     KERNEL,
   );
   addCommand(
@@ -256,11 +257,11 @@ function addChanging(program: Program): void {
   });
   addCommand(
     program,
-    'shell <kernel>',
-    "open a shell in the kernel's directory and environment",
-    {},
-    change('openShell'),
-    KERNEL,
+    'shell [kernel]',
+    "open a shell that holds GPUs, or one in a kernel's directory and environment",
+    JOB_FLAGS,
+    async (given) => (await import('./jobs/actions.ts')).openShell(given),
+    { kernel: { ...KERNEL['kernel'], demandOption: false } },
   );
 }
 

@@ -4,6 +4,7 @@ import type { UserFiles } from './contents/user-files.ts';
 import type { Accounts } from './grants/accounts.ts';
 import type { Secrets } from './grants/secrets.ts';
 import { Refusal } from './http/responses.ts';
+import type { Jobs } from './jobs/jobs.ts';
 import type { KernelService } from './kernels/service.ts';
 import { noToken, type Users } from './users.ts';
 
@@ -16,6 +17,7 @@ export interface DepartureParts {
   files: UserFiles;
   accounts?: Accounts | undefined;
   secrets?: Secrets | undefined;
+  jobs?: Jobs | undefined;
   /** Ends the user's open connections. */
   dropUser: (user: string) => void;
   /** Resolves when hosts have reported their kernels. @throws Refusal 503 */
@@ -67,6 +69,7 @@ async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean
     await secrets?.remove(each);
   }
   if (keepsKernels) return;
+  for (const each of names) parts.jobs?.removeUser(each);
   for (const each of names) accounts?.forget(each);
   await whenKernelsKnown(parts, name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));

@@ -27,6 +27,7 @@ import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
+import { Jobs } from './jobs/jobs.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
@@ -193,7 +194,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     locate: ofUsers.files.locate,
     secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
   });
+  let jobs: Jobs | undefined;
   const closeRest = async (): Promise<void> => {
+    jobs?.close();
     brain.close();
     links.close();
     await recording.close();
@@ -202,6 +205,17 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     await closeRest();
     throw error;
   };
+  try {
+    jobs = new Jobs({
+      brain,
+      folder: join(data, 'gateway'),
+      users,
+      locate: ofUsers.files.locate,
+      log,
+    });
+  } catch (error) {
+    await giveUp(error);
+  }
   await links.open().catch(giveUp);
   options.leadership?.serves(links);
   let http: HttpServer | undefined;
@@ -216,6 +230,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   http = await serveHttp({
     ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
     settings: options.settings,
+    jobs,
     enrolment:
       options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
     ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },

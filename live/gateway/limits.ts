@@ -122,15 +122,32 @@ const CELLS = {
   interruptAgainMs: [10_000, 'interval between interrupts of a cell that ignores them'],
 } as const;
 
+const JOBS = {
+  jobsPerUser: [200, 'most unfinished jobs per user, and most finished ones that are kept'],
+  jobsInLine: [4, "a user's like jobs that wait in the scheduler's queue; more wait behind them"],
+  jobLogMb: [64, 'largest log of a job; the oldest output is dropped'],
+  userJobLogsMb: [
+    512,
+    "size of the logs of a user's finished jobs at which older jobs are deleted",
+  ],
+  jobDays: [30, 'retention time of a finished job and its log'],
+  jobKillMs: [10_000, 'time between SIGTERM and SIGKILL for a cancelled job'],
+  jobClientMs: [
+    300_000,
+    "time without a client until a shell ends, or a job's input is closed",
+    { min: 60_000 },
+  ],
+} as const;
+
 /** Limits of the gateway, with their defaults. */
 export const GATEWAY_LIMITS = {
-  ...defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY }),
+  ...defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY, ...JOBS }),
   ...INBOX_LIMITS,
 };
 export type GatewayLimits = typeof GATEWAY_LIMITS;
 export const GATEWAY_OPTIONS = {
   ...optionsOf('sleep', SLEEP),
-  ...optionsOf('gateway', { ...CELLS, ...GATEWAY }),
+  ...optionsOf('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };
 
 export function patienceOf(limits: GatewayLimits): Patience {

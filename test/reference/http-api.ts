@@ -10,7 +10,8 @@ export function httpPage(routes: readonly DescribedRoute[]): string {
       '[`code`](errors.md) and `hint`. Success is 200 unless another status is shown.',
     '[openapi.json](openapi.json) has the schemas of request bodies. Response types are defined ' +
       'in [admin-types.ts](../../live/admin-types.ts) and ' +
-      '[workload-types.ts](../../live/workload-types.ts).',
+      '[workload-types.ts](../../live/workload-types.ts), and those of jobs in ' +
+      '[job-types.ts](../../live/job-types.ts).',
     ...sections.flatMap((name) => [
       `## ${name}`,
       table(['Route', 'Meaning'], routes.filter(({ section }) => section === name).map(rowOf)),

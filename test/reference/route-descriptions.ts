@@ -7,6 +7,8 @@ import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
+import { JOB_REQUEST } from '../../live/gateway/jobs/record.ts';
+import { JOB_INPUT } from '../../live/gateway/jobs/routes.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
 import { JOIN_REQUEST } from '../../live/wire/invitation.ts';
 
@@ -189,6 +191,25 @@ const USERS: Descriptions = {
     summary: 'Set quotas; null restores the default',
     returns: 'UserUsage',
     body: usage.CHANGE,
+  },
+  'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
+  'POST /nbos/jobs': {
+    summary: 'Submit a job',
+    status: 201,
+    returns: 'JobStatus',
+    body: JOB_REQUEST,
+  },
+  'GET /nbos/jobs/{id}': { summary: 'One job', returns: 'JobStatus' },
+  'GET /nbos/jobs/{id}/log': {
+    summary: "A page of a job's output; `wait` waits up to 3 s for more",
+    returns: 'JobLogPage',
+    query: ['from', 'wait'],
+  },
+  'POST /nbos/jobs/{id}/interrupt': { summary: 'Send SIGINT to a job', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/cancel': { summary: 'Cancel a job', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/input': {
+    summary: 'Send input to your job; repeat it until the answer has `taken: true`',
+    body: JOB_INPUT,
   },
   'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },
   'PUT /nbos/secrets/{name}': { summary: 'Set a secret', returns: 'SecretRecord', body: SECRET },

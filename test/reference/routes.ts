@@ -25,6 +25,7 @@ export function registeredRoutes(): Map<string, Access> {
     users: unused,
     files: unused,
     secrets: unused,
+    jobs: unused,
     admission: unused,
     receiving: unused,
     signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),

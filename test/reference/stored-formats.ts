@@ -45,6 +45,8 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/secret-names.json`',
       'names of present and former secrets',
     ],
+    'live/gateway/jobs/record.ts': ['`gateway/jobs.json`', 'commands, states and results of jobs'],
+    'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
     'live/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],

@@ -22,6 +22,8 @@ import {
   wrongHost,
 } from '../http/responses.ts';
 import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
+import type { Jobs } from '../jobs/jobs.ts';
+import { jobRoutes } from '../jobs/routes.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { Leadership } from '../leadership/leadership.ts';
 import type { SignIn } from '../openid/sign-in.ts';
@@ -50,6 +52,7 @@ function apiPolicy(basePath: string): string {
 export interface AppParts extends ContentsParts {
   accounts?: Accounts | undefined;
   secrets?: Secrets | undefined;
+  jobs?: Jobs | undefined;
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -108,6 +111,7 @@ export function guardedRoutes(parts: AppParts): Route[] {
     ...adminRoutes(parts),
     ...tokenRoutes(parts),
     ...secretRoutes(parts.secrets, parts.limits),
+    ...jobRoutes(parts.jobs, parts.limits),
     ...parts.streams.routes(),
     ...workloadRoutes(parts.workloads, parts.limits),
   ];

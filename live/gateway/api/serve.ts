@@ -30,7 +30,7 @@ import { type AppParts, httpApp } from './app.ts';
 import { Streams } from './stream.ts';
 
 export interface HttpOptions
-  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'trustFile'>> {
+  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'jobs' | 'trustFile'>> {
   service: KernelService;
   admin: AdminService;
   users: Users;

@@ -21,6 +21,7 @@ import type {
   KernelClient,
   KernelModel,
   KernelService,
+  KernelSpec,
   KernelSpecs,
   SessionFields,
   User,
@@ -98,7 +99,7 @@ export class Kernels implements KernelService {
     if (this.#options.isDraining())
       throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
     const { locate, quotas } = this.#options;
-    const { folder, notebook } = await locate(request);
+    const { folder, notebook } = await locate(request.isJob ? { ...request, path: '' } : request);
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const heir = `${request.user.id}\0${request.successor}`;
@@ -144,7 +145,7 @@ export class Kernels implements KernelService {
       const isPlaced = state.sessions[session]?.kernel === 'placed';
       if (!(kernel.visits ? couldEverFit(state, need, gpuType) : isPlaced))
         throw tooLarge(loop, meta);
-      await this.#started(kernel, request.signal);
+      if (!request.isJob) await this.#started(kernel, request.signal);
     } catch (error) {
       log.warn({ err: error, kernel: kernel.id }, 'a kernel did not start');
       await this.remove(kernel.id);
@@ -225,13 +226,19 @@ export class Kernels implements KernelService {
       need: needOfGpus(gpus),
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
       // Only Python state can be replicated.
-      replicas: language === 'python' && !isVisiting ? replicas : 1,
+      replicas: language === 'python' && !isVisiting && !request.isJob ? replicas : 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
       createdAt: Date.now(),
       session: table.newSession(),
       ...(isVisiting ? { visits: true as const } : {}),
     };
+  }
+
+  /** The GPUs of a kernel whose client asks for no number. */
+  usualGpus({ spec }: KernelSpec): number {
+    const metadata = spec['metadata'] as { nbos?: { gpus?: unknown } } | undefined;
+    return gpusOf(metadata?.nbos?.gpus, this.#options.defaultGpus);
   }
 
   list(user: User): KernelModel[] {

@@ -69,6 +69,7 @@ const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
   'account-refused': 403,
   'file-unwritable': 403,
   'kernel-unknown': 404,
+  'job-unknown': 404,
   'user-unknown': 404,
   'file-not-found': 404,
   'file-exists': 409,

@@ -67,6 +67,8 @@ export interface CreateKernel extends SessionFields {
   kernel?: string | undefined;
   /** see `KernelService.remove` */
   successor?: string | undefined;
+  /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */
+  isJob?: boolean;
   /** aborting it removes the kernel that is being created */
   signal?: AbortSignal;
 }

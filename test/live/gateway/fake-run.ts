@@ -1,3 +1,4 @@
+import { JOB_SESSION } from '../../../live/gateway/jobs/job-cell.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, EndEntry, StartEntry } from '../../../live/log/entries.ts';
@@ -13,7 +14,7 @@ function deltaOf(name: string, version: number): Delta {
 
 /**
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
- * interrupt, `slow MS` takes that long, `set NAME` leaves a variable.
+ * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. A job's cell hangs.
  * `say` takes its outputs, `ended` its END.
  */
 export function runCell(
@@ -51,7 +52,8 @@ export function runCell(
     for (let line = 0; line < Number(argument); line++)
       say('stream', { name: 'stdout', text: `${line}\n` });
   if (word === 'slow') setTimeout(() => end(false), Number(argument));
-  else if (word !== 'hang') setImmediate(() => end(word === 'fail'));
+  else if (word !== 'hang' && submit.session !== JOB_SESSION)
+    setImmediate(() => end(word === 'fail'));
 }
 
 /** What its process answers to a request on shell or control. */

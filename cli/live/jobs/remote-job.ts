@@ -1,0 +1,118 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import {
+  INPUT_BYTES,
+  type JobInput,
+  type JobLogPage,
+  type JobOutput,
+  type JobStatus,
+} from '../../../live/job-types.ts';
+import { type Arguments, isSet } from '../../arguments.ts';
+
+/** How long a command waits for a gateway that restarts. */
+const RECONNECT_MS = 600_000;
+const RETRY_MS = 500;
+const INPUT_RETRY_MS = 50;
+
+/** A job as a command sees it. Requests are repeated while the gateway is away. */
+export class RemoteJob {
+  readonly id: string;
+  /** whether output was dropped from the log before this command could print it */
+  hasMissedOutput = false;
+  readonly #client: AdminClient;
+  readonly #given: Arguments;
+
+  constructor(client: AdminClient, id: string, given: Arguments) {
+    this.id = id;
+    this.#client = client;
+    this.#given = given;
+  }
+
+  note(text: string): void {
+    if (!isSet(this.#given, 'quiet')) process.stderr.write(`NotebookOS: ${text}\n`);
+  }
+
+  /** Prints the log up to its present end, or with `follows` until the job has ended. */
+  async print(follows: boolean, onStatus?: (job: JobStatus) => void): Promise<JobStatus> {
+    let [from, until, told] = [0, Number.POSITIVE_INFINITY, ''];
+    for (;;) {
+      const page = await this.#ask<JobLogPage>(`log?from=${from}${follows ? '&wait' : ''}`);
+      const { job } = page;
+      onStatus?.(job);
+      if (page.isCut) this.note('earlier output is no longer kept on this gateway.');
+      this.hasMissedOutput ||= page.isCut;
+      for (const output of page.outputs) if (output.data !== '') await this.#write(output);
+      // A reason that differs only in its numbers is not printed again.
+      const reason = job.endedAt === null ? job.reason.replaceAll(/\d[\w.]*/g, '') : '';
+      if (reason !== '' && reason !== told) this.note(`job ${job.id}: ${job.reason}`);
+      told = reason;
+      from = page.next;
+      if (!follows || job.endedAt !== null) until = Math.min(until, page.end);
+      if (from < until) continue;
+      if (isSet(this.#given, 'json')) await write(process.stdout, `${JSON.stringify({ job })}\n`);
+      return job;
+    }
+  }
+
+  async #write(output: JobOutput): Promise<void> {
+    const bytes = Buffer.from(output.data, 'base64');
+    if (isSet(this.#given, 'json')) await write(process.stdout, `${JSON.stringify(output)}\n`);
+    else if (output.stream !== 'note') await write(process[output.stream], bytes);
+    else if (!isSet(this.#given, 'quiet')) await write(process.stderr, bytes);
+  }
+
+  async stop(how: 'interrupt' | 'cancel'): Promise<void> {
+    await this.#ask(how, {});
+  }
+
+  /** Sends a whole stream as standard input, no faster than the job reads it. */
+  async feed(source: AsyncIterable<Buffer>): Promise<void> {
+    let offset = 0;
+    for await (const chunk of source)
+      for (let at = 0; at < chunk.length; at += INPUT_BYTES) {
+        const part = chunk.subarray(at, at + INPUT_BYTES);
+        await this.send({ offset, data: part.toString('base64') });
+        offset += part.length;
+      }
+    await this.send({ offset, end: true });
+  }
+
+  async send(input: JobInput): Promise<void> {
+    while (!(await this.#ask<{ taken: boolean }>('input', input)).taken)
+      await sleep(INPUT_RETRY_MS);
+  }
+
+  /** Tells the gateway that the job's client is still there. */
+  async heartbeat(): Promise<void> {
+    const request = { method: 'POST', body: {} };
+    await this.#client.json(`/nbos/jobs/${this.id}/input`, request).catch(() => undefined);
+  }
+
+  async #ask<Answer>(what: string, body?: object): Promise<Answer> {
+    for (let deadline: number | undefined; ; await sleep(RETRY_MS))
+      try {
+        const request = body && { method: 'POST', body };
+        return await this.#client.json<Answer>(`/nbos/jobs/${this.id}/${what}`, request);
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        if (deadline === undefined && !body) this.note('the gateway does not answer; retrying.');
+        deadline ??= performance.now() + RECONNECT_MS;
+        if (performance.now() < deadline) continue;
+        const hint = `The job may still run: nbos logs ${this.id} --follow`;
+        throw new NbosError('gateway-unreachable', (error as Error).message, hint);
+      }
+  }
+}
+
+/** An answer that breaks off gives a plain error, and a proxy without a gateway 502 to 504. */
+function isTransient(error: unknown): boolean {
+  if (!(error instanceof NbosError)) return true;
+  return (
+    /^(gateway-unreachable|no-quorum)$/.test(error.code) || /answered 50[234]/.test(error.message)
+  );
+}
+
+export function write(stream: NodeJS.WriteStream, data: string | Buffer): Promise<void> {
+  return new Promise((resolve) => stream.write(data, () => resolve()));
+}

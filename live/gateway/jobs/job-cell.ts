@@ -1,0 +1,39 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { helperFolder } from '../../agent/kernel/injection.ts';
+import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import type { JobRecord } from './record.ts';
+
+/** The Jupyter session and session type of a job's kernel, and the msg_id of its cell. */
+export const JOB_SESSION = 'nbos-job';
+
+/** The program is in the metadata, because the dashboard shows a cell's code. */
+const CODE = "exec(get_ipython().kernel.get_parent()['metadata']['nbos_job'], {})";
+
+function program(name: string): string {
+  return readFileSync(join(helperFolder(), 'job', name), 'utf8');
+}
+
+/** The job's execute_request. Its msg_id is fixed, so a kernel never runs it twice. */
+export function cellOf(record: JobRecord): JupyterMessage {
+  const { id, kind, command, cwd, stdin, terminal, gpus, background, restarts } = record;
+  const env = { NOTEBOOKOS_JOB: id, NOTEBOOKOS_RESTARTS: `${restarts}`, TERM: terminal?.name };
+  const notebookProgram = kind === 'notebook' ? program('notebook.py') : '';
+  const job = JSON.stringify({ kind, command, cwd, stdin, terminal, env, notebookProgram });
+  const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;
+  return messageOf({
+    header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
+    metadata: {
+      nbos: { gpus, background, notices: true },
+      nbos_job: `${program('command.py')}\n${call}`,
+    },
+    content: { code: CODE, silent: false, allow_stdin: false },
+  });
+}
+
+/** The content of the cell's reply if the command has ended, or could not be started. */
+export const EXITED = z.object({
+  payload: z.tuple([z.object({ code: z.int(), reason: z.string(), outputs: z.int() })]),
+});

@@ -1,0 +1,128 @@
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { refuseNewer } from '../../format-version.ts';
+import type { JobLogPage, JobOutput } from '../../job-types.ts';
+
+const FORMAT = 1;
+/** A full log has this many files, and drops the oldest one. */
+const SEGMENTS = 8;
+/** Longer outputs are cut, so that every line fits into a page. A job's runner sends none. */
+const OUTPUT_BYTES = 262_144;
+const PAGE_BYTES = 2 ** 20;
+
+/** How many numbered outputs of which attempt are logged. */
+export interface Progress {
+  attempt: number;
+  outputs: number;
+}
+
+type Line = JobOutput & Progress;
+
+/**
+ * A job's output as NDJSON files, each named by the position of its first byte. Writes are
+ * synchronous, because the host discards outputs that the gateway has acknowledged.
+ */
+export class JobLog {
+  readonly #folder: string;
+  readonly #mostBytes: () => number;
+  readonly #starts: number[];
+  #end = 0;
+  /** A crash or a full disk may have left half a line, so the next line begins a new file. */
+  #mayBeTorn = true;
+
+  constructor(folder: string, mostBytes: () => number) {
+    this.#folder = folder;
+    this.#mostBytes = mostBytes;
+    const names = existsSync(folder) ? readdirSync(folder) : [];
+    this.#starts = names
+      .map(Number)
+      .filter(Number.isInteger)
+      .sort((a, b) => a - b);
+    const last = this.#starts.at(-1);
+    if (last !== undefined) this.#end = last + statSync(this.#file(last)).size;
+  }
+
+  get end(): number {
+    return this.#end;
+  }
+
+  get bytes(): number {
+    return this.#end - (this.#starts[0] ?? 0);
+  }
+
+  /** The progress that the last whole line records. */
+  progress(): Progress | undefined {
+    for (const start of this.#starts.toReversed()) {
+      const last = this.#parse(readFileSync(this.#file(start))).at(-1);
+      if (last !== undefined) return last;
+    }
+    return undefined;
+  }
+
+  /** Throws if the disk is full. */
+  append(stream: JobOutput['stream'], bytes: Uint8Array, progress: Progress): void {
+    const data = Buffer.from(bytes.subarray(0, OUTPUT_BYTES)).toString('base64');
+    const line = `${JSON.stringify({ v: FORMAT, ...progress, stream, data })}\n`;
+    const starts = this.#starts;
+    const isNew = this.#mayBeTorn || this.#end - starts.at(-1)! >= this.#mostBytes() / SEGMENTS;
+    this.#mayBeTorn = true;
+    if (isNew) mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
+    const start = isNew ? this.#end : starts.at(-1)!;
+    appendFileSync(this.#file(start), line, { mode: 0o600, flag: isNew ? 'w' : 'a' });
+    this.#mayBeTorn = false;
+    if (start !== starts.at(-1)) starts.push(start);
+    this.#end += line.length;
+    while (starts.length > 1 && this.bytes > this.#mostBytes())
+      rmSync(this.#file(starts.shift()!), { force: true });
+  }
+
+  async read(from: number): Promise<Omit<JobLogPage, 'job'>> {
+    const end = this.#end;
+    const at = Math.max(from, this.#starts[0] ?? 0);
+    if (at >= end) return { outputs: [], next: at, end, isCut: false };
+    const start = this.#starts.findLast((each) => each <= at)!;
+    const stop = this.#starts.find((each) => each > at) ?? end;
+    const page = Buffer.alloc(Math.min(PAGE_BYTES, stop - at));
+    try {
+      const file = await open(this.#file(start));
+      await file.read(page, 0, page.length, at - start).finally(() => file.close());
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      return { outputs: [], next: stop, end, isCut: true };
+    }
+    const outputs = this.#parse(page).map(({ stream, data }) => ({ stream, data }));
+    const next = at + (page.lastIndexOf('\n') + 1 || page.length);
+    return { outputs, next, end, isCut: at > from };
+  }
+
+  #parse(bytes: Buffer): Line[] {
+    const lines: Line[] = [];
+    for (const text of bytes.toString('latin1').split('\n').slice(0, -1)) {
+      try {
+        lines.push(JSON.parse(text) as Line);
+      } catch {
+        const data = btoa('NotebookOS: a part of the log cannot be read here.\n');
+        lines.push({ attempt: 0, outputs: 0, ...lines.at(-1), stream: 'note', data });
+      }
+      refuseNewer(this.#folder, lines.at(-1), FORMAT);
+    }
+    return lines;
+  }
+
+  remove(): void {
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #file(start: number): string {
+    return join(this.#folder, String(start));
+  }
+}

@@ -1,0 +1,400 @@
+import { randomUUID } from 'node:crypto';
+import { basename } from 'node:path';
+import type { Logger } from 'pino';
+import type { NbosError } from '../../../core/errors.ts';
+import { inBackground } from '../../background.ts';
+import type { JobInput, JobOutput, JobStatus } from '../../job-types.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { patienceMs } from '../../log/patience.ts';
+import type { Brain } from '../brain.ts';
+import { isSuspended } from '../cells/core-terms.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Attachment } from '../kernels/service.ts';
+import { patienceOf } from '../limits.ts';
+import { Waiters } from '../waiters.ts';
+import { cellOf, EXITED, JOB_SESSION } from './job-cell.ts';
+import type { JobLog } from './job-log.ts';
+import type { JobRecord } from './record.ts';
+
+export interface JobParts {
+  brain: Brain;
+  log: Logger;
+  /** Stores the records of all jobs. Returns false if that failed. */
+  save: () => boolean;
+  /** Schedules `advance` of all jobs. */
+  changed: () => void;
+}
+
+const REASON_CHARS = 1_000;
+const INPUT_REPLY_MS = 5_000;
+/** Notes on lost messages. They may be about output that is logged, so a job counts for itself. */
+const LOSS_NOTE = /lost here|not kept for you/;
+
+/** A kernel id that begins with the job's id, so that commands for kernels take that too. */
+export function newKernelId(job: string): string {
+  return job + randomUUID().slice(job.length);
+}
+
+/** One job. It is the client of a kernel with one replica, and runs one cell there. */
+export class Job {
+  readonly record: JobRecord;
+  readonly output: JobLog;
+  /** notified of new output and of changes of the status */
+  readonly waiters = new Waiters();
+  /** when the owner last sent input; an empty one is the client's heartbeat */
+  #clientSeenAt = Date.now();
+  readonly #parts: JobParts;
+  /** replies to control requests by msg_id; undefined while one is awaited */
+  readonly #taken = new Map<string, boolean | undefined>();
+  #attachment: Attachment | undefined;
+  #isCreating = false;
+  #isTerminated = false;
+  #missingSince: number | undefined;
+  #reply: Record<string, unknown> | undefined;
+  #notice = '';
+  /** numbered outputs of this attempt that are logged */
+  #outputs: number;
+
+  constructor(record: JobRecord, output: JobLog, parts: JobParts) {
+    this.record = record;
+    this.output = output;
+    this.#parts = parts;
+    const progress = record.end === undefined ? output.progress() : undefined;
+    this.#outputs = progress?.attempt === record.restarts ? progress.outputs : 0;
+  }
+
+  get #kernel(): LiveKernel | undefined {
+    const kernel = this.#parts.brain.table.get(this.record.kernel);
+    // Clients may choose kernel ids, so a kernel with this id could be another user's.
+    return kernel?.meta.userId === this.record.user.id ? kernel : undefined;
+  }
+
+  get state(): JobStatus['state'] {
+    const { end, cancelledAt, startedAt } = this.record;
+    if (end !== undefined && cancelledAt !== undefined) return 'cancelled';
+    if (end !== undefined) return end.exitCode === 0 ? 'succeeded' : 'failed';
+    if (startedAt === undefined) return 'waiting';
+    const cell = this.#kernel?.running;
+    return cell && isSuspended(this.#parts.brain.loop, cell) ? 'suspended' : 'running';
+  }
+
+  status(): JobStatus {
+    const { record, state } = this;
+    const { id, kind, command, cwd, gpus, background, retries, restarts, kernel, host } = record;
+    const time = (ms?: number): string | null => (ms ? new Date(ms).toISOString() : null);
+    return {
+      id,
+      user: record.user.id,
+      kind,
+      command,
+      cwd,
+      gpus,
+      background,
+      state,
+      reason: record.end?.reason ?? (state === 'running' ? '' : this.#notice),
+      exitCode: record.end?.exitCode ?? null,
+      retries,
+      restarts,
+      kernel,
+      host,
+      submittedAt: time(record.submittedAt)!,
+      startedAt: time(record.startedAt),
+      endedAt: time(record.end?.at),
+    };
+  }
+
+  /** Takes the next step that the record and the kernel call for, also after a restart. */
+  advance(mayCreate: boolean): void {
+    const { record } = this;
+    const { table, draining } = this.#parts.brain;
+    if (this.#reply !== undefined) this.#conclude(this.#reply);
+    if (record.end === undefined) this.#checkClient();
+    if (record.end === undefined) this.#checkCancelled();
+    if (record.end !== undefined || this.#isCreating || draining) return;
+    const kernel = this.#kernel;
+    if (kernel?.isKept || table.wasRemoved(record.kernel)) this.end('its kernel was shut down');
+    else if (kernel?.everReady === false && !record.isSent) this.#awaitProcess(kernel);
+    else if (kernel !== undefined && this.#attachment === undefined) this.#attach();
+    else if (kernel !== undefined) this.#checkHost(kernel);
+    else if (record.isSent) this.#awaitReport();
+    else if (mayCreate) void this.#create();
+    else this.#setNotice('waiting behind your earlier jobs.');
+  }
+
+  async #create(): Promise<void> {
+    const { brain, changed } = this.#parts;
+    const { id, kernel, user, environment: spec, command, cwd, gpus } = this.record;
+    // If the cell can ask for the GPUs, a job beyond its user's quota waits instead of failing.
+    const reserved = brain.loop.core.state.policy.dynamicRequests ? 0 : gpus;
+    const env = { KERNEL_WORKING_DIR: cwd, KERNEL_GPUS: `${reserved}` };
+    const path = `job ${id} (${basename(command[0] ?? 'shell').slice(0, 60)})`;
+    this.#isCreating = true;
+    try {
+      const session = { path, name: id, type: JOB_SESSION, id: '' };
+      await brain.kernels.create({ ...session, spec, user, env, kernel, isJob: true });
+      const made = this.#kernel;
+      if (made)
+        void brain.lifecycle.until(made, () => made.everReady, brain.limits.startMs).then(changed);
+    } catch (error) {
+      const { message, hint = '' } = error as NbosError;
+      if (!brain.draining) this.end(`${message}. ${hint}`.trim());
+    }
+    this.#isCreating = false;
+    changed();
+  }
+
+  /** Unlike a notebook's client, a job can wait for as long as no host has room. */
+  #awaitProcess(kernel: LiveKernel): void {
+    if (kernel.failedStarts > 0)
+      this.end(`its kernel did not start: ${kernel.refusal || kernel.lastFailure}`);
+    else if (kernel.members.size === 0) this.#setNotice('waiting for a host with room.');
+    else this.#checkHost(kernel);
+  }
+
+  #attach(): void {
+    const { record } = this;
+    const { brain, save } = this.#parts;
+    if (!record.isSent) {
+      record.isSent = true;
+      // Without this record, the next gateway could run the command a second time.
+      if (!save()) {
+        this.end('the gateway cannot write its list of jobs. Tell the operator');
+        return;
+      }
+    }
+    this.#attachment = brain.kernels.attach(record.kernel, {
+      user: record.user,
+      session: JOB_SESSION,
+      isAway: false,
+      backlog: 0,
+      send: (_, message) => {
+        this.#receive(message);
+        return true;
+      },
+      close: () => {
+        this.#attachment = undefined;
+      },
+    });
+    this.#attachment.receive('shell', cellOf(record));
+  }
+
+  /** After a restart, gives the host as long to report as a silent host would get. */
+  #awaitReport(): void {
+    const { limits } = this.#parts.brain;
+    const now = Date.now();
+    this.#missingSince ??= now;
+    const ranMs = this.#missingSince - (this.record.startedAt ?? now);
+    if (now - this.#missingSince > limits.majorityMs + patienceMs(patienceOf(limits), ranMs))
+      this.#lost("its host did not come back after the gateway's restart");
+  }
+
+  /** A kernel's only replica takes its log with it, so the cell of a lost host gets no reply. */
+  #checkHost(kernel: LiveKernel): void {
+    const { brain, save } = this.#parts;
+    const lost = [...kernel.members.values()].find(
+      ({ joined, givenUp, host }) => joined && (givenUp || brain.hosts.get(host)?.isLost),
+    );
+    const hasLog = !kernel.lacksMajority((host) => host !== lost?.host);
+    if (lost === undefined || hasLog) return;
+    const [cell] = kernel.cells.values();
+    if (this.record.isSent && cell?.attempt !== 0) {
+      this.#lost(`its host ${lost.host} was lost`);
+      return;
+    }
+    // Nothing has run, so this uses no retry.
+    this.#replaceKernel();
+    save();
+  }
+
+  #checkClient(): void {
+    const { record } = this;
+    const isGone = Date.now() - this.#clientSeenAt > this.#parts.brain.limits.jobClientMs;
+    if (!isGone || record.cancelledAt !== undefined) return;
+    if (record.terminal !== undefined) {
+      this.note('the terminal is gone, so the job is cancelled.');
+      this.cancel();
+    } else if (record.stdin && this.#isReachable) {
+      this.note('the client is gone, so standard input is closed. The job continues.');
+      this.#control({ end: true });
+      record.stdin = false;
+    }
+  }
+
+  #checkCancelled(): void {
+    const { cancelledAt, startedAt } = this.record;
+    if (cancelledAt === undefined) return;
+    if (startedAt === undefined) this.end('it had not started');
+    else if (Date.now() - cancelledAt >= this.#parts.brain.limits.jobKillMs)
+      this.end('it was killed, because it did not exit in time');
+    else if (!this.#isTerminated && this.#isReachable) {
+      this.#isTerminated = true;
+      this.#control({ terminate: true });
+    }
+  }
+
+  cancel(): void {
+    if (this.record.end !== undefined) return;
+    this.record.cancelledAt ??= Date.now();
+    this.#parts.save();
+    this.#checkCancelled();
+  }
+
+  /** Sends SIGINT to the command, or cancels a job that has not started. */
+  async interrupt(): Promise<void> {
+    if (this.state === 'waiting') this.cancel();
+    else if (!this.record.end) await this.#parts.brain.kernels.interrupt(this.record.kernel);
+  }
+
+  /** Resolves with false if the command cannot take the input now. The client then repeats it. */
+  async input(input: JobInput): Promise<boolean> {
+    this.#clientSeenAt = Date.now();
+    if (Object.keys(input).length === 0) return true;
+    if (!(await this.waiters.until(() => this.#isReachable, INPUT_REPLY_MS))) return false;
+    const id = this.#control(input);
+    this.#taken.set(id, undefined);
+    await this.waiters.until(() => this.#taken.get(id) !== undefined, INPUT_REPLY_MS);
+    const isTaken = this.#taken.get(id) === true;
+    this.#taken.delete(id);
+    if (isTaken && input.end) this.record.stdin = false;
+    return isTaken;
+  }
+
+  get #isReachable(): boolean {
+    return this.state === 'running' && this.#attachment !== undefined;
+  }
+
+  #control(content: JobInput | { terminate: true }): string {
+    const header = newHeader('nbos_job_request', JOB_SESSION);
+    this.#attachment?.receive('control', messageOf({ header, content }));
+    return header.msg_id;
+  }
+
+  /** Runs inside the gateway's delivery, so it must not change the kernel. */
+  #receive(message: JupyterMessage): void {
+    const type = readField(message.header, 'msg_type');
+    const parent = readField(message.parent, 'msg_id') ?? '';
+    const content = parseObject(message.content) ?? {};
+    this.waiters.changed();
+    if (type === 'nbos_job_reply' && this.#taken.has(parent))
+      this.#taken.set(parent, content['taken'] === true);
+    if (parent !== JOB_SESSION) return;
+    if (type === 'stream') this.#stream(message, content);
+    else if (type === 'execute_reply') {
+      this.#reply ??= content;
+      this.#parts.changed();
+    } else if (type?.endsWith('display_data'))
+      this.#setNotice(forJob(String(Object(content['data'])['text/plain'] ?? '')));
+  }
+
+  #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
+    const number = parseObject(metadata)?.['nbos_job'];
+    if (typeof number !== 'number') {
+      if (!LOSS_NOTE.test(String(text))) this.note(forJob(String(text)));
+      return;
+    }
+    if (this.record.startedAt === undefined) {
+      const kernel = this.#kernel;
+      this.record.startedAt = Date.now();
+      this.record.host = kernel?.members.get(kernel.executor)?.host ?? '';
+      this.#notice = '';
+      this.#parts.save();
+    }
+    if (number < this.#outputs || !this.#noteGap(number)) return;
+    const bytes = buffers[0] ?? Buffer.from(String(text));
+    this.#append(name === 'stdout' ? name : 'stderr', bytes, number + 1);
+  }
+
+  /** Logs a note if outputs before `number` are missing. Returns false if that failed. */
+  #noteGap(number: number): boolean {
+    const missing = number - this.#outputs;
+    return missing <= 0 || this.note(`${missing} pieces of output were lost here.`, number);
+  }
+
+  note(text: string, outputs = this.#outputs): boolean {
+    return this.#append('note', Buffer.from(`NotebookOS: ${text}\n`), outputs);
+  }
+
+  #append(stream: JobOutput['stream'], bytes: Uint8Array, outputs: number): boolean {
+    try {
+      this.output.append(stream, bytes, { attempt: this.record.restarts, outputs });
+    } catch (err) {
+      // Only the first output of a gap gets here: later ones fail at the note about the gap.
+      if (stream !== 'note') this.#parts.log.error({ err }, "a job's output was not written");
+      return false;
+    }
+    this.#outputs = outputs;
+    this.waiters.changed();
+    return true;
+  }
+
+  #setNotice(text: string): void {
+    this.#notice = text.slice(0, REASON_CHARS);
+    this.waiters.changed();
+  }
+
+  #conclude(reply: Record<string, unknown>): void {
+    const { ename, evalue } = reply;
+    const exit = EXITED.safeParse(reply).data?.payload[0];
+    if (exit !== undefined) {
+      const loss = this.#noteGap(exit.outputs) ? '' : 'the gateway could not write all output';
+      this.end(exit.reason || loss, exit.code);
+    } else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
+      this.#lost(forJob(String(evalue)));
+    else this.end(forJob(String(evalue || ename || 'its kernel was shut down or restarted')));
+  }
+
+  #lost(why: string): void {
+    const { record } = this;
+    if (record.restarts >= record.retries || record.cancelledAt !== undefined) {
+      this.end(why);
+      return;
+    }
+    this.#replaceKernel();
+    record.restarts++;
+    this.note(`the job starts again (retry ${record.restarts} of ${record.retries}): ${why}`, 0);
+    this.#parts.save();
+  }
+
+  #replaceKernel(): void {
+    const { record } = this;
+    this.#removeKernel();
+    record.kernel = newKernelId(record.id);
+    record.isSent = false;
+    record.startedAt = undefined;
+    record.host = '';
+    this.#missingSince = undefined;
+    this.#outputs = 0;
+  }
+
+  /** Ends the job at once, and kills what is left of it. */
+  end(reason: string, exitCode: number | null = null): void {
+    if (this.record.end !== undefined || this.#kernel?.isHandedOver) return;
+    this.record.end = { at: Date.now(), exitCode, reason: reason.slice(0, REASON_CHARS) };
+    this.#parts.save();
+    this.#removeKernel();
+    this.waiters.changed();
+  }
+
+  #removeKernel(): void {
+    const { brain, log } = this.#parts;
+    this.#attachment?.detach();
+    this.#attachment = undefined;
+    this.#reply = undefined;
+    const id = this.#kernel?.id;
+    if (id) inBackground(log, "a job's kernel was not removed", brain.kernels.remove(id, true));
+  }
+}
+
+/** Rewords a notice for a cell: sentences about magics and variables do not apply to a job. */
+function forJob(notice: string): string {
+  const sentences = notice
+    .replace(/^NotebookOS: /, '')
+    .trim()
+    .split(/(?<=\.)\s+/);
+  return sentences
+    .filter((each, at) => at === 0 || !/%gpus|# nbos:|KERNEL_GPUS|variables/i.test(each))
+    .join(' ')
+    .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
+}

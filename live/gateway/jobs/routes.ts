@@ -1,0 +1,81 @@
+import { z } from 'zod';
+import { INPUT_BYTES, type JobLogPage } from '../../job-types.ts';
+import { readJson } from '../http/bodies.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import type { Job } from './job.ts';
+import type { Jobs } from './jobs.ts';
+import { JOB_REQUEST, SIZE } from './record.ts';
+
+/** Longest wait for new output. It is below `closeMs`, so that it does not delay a shutdown. */
+const WAIT_MS = 3_000;
+
+export const JOB_INPUT = z.strictObject({
+  offset: z.int().min(0).optional(),
+  data: z
+    .base64()
+    .max(4 * Math.ceil(INPUT_BYTES / 3))
+    .optional(),
+  end: z.boolean().optional(),
+  size: SIZE.optional(),
+});
+
+/** /nbos/jobs: a user's own jobs. An admin can also see and stop those of others. */
+export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
+  if (jobs === undefined) return [];
+  const ofJob = (
+    method: Route['method'],
+    suffix: string,
+    act: (job: Job, context: ApiContext) => unknown,
+  ): Route => ({
+    method,
+    path: `/nbos/jobs/:id${suffix}`,
+    handle: async (context) => {
+      const job = jobs.get(context.req.param('id') ?? '', context.get('user'));
+      return context.json((await act(job, context)) ?? job.status());
+    },
+  });
+  return [
+    {
+      method: 'GET',
+      path: '/nbos/jobs',
+      handle: (context) => context.json(jobs.list(context.get('user')).map((job) => job.status())),
+    },
+    {
+      method: 'POST',
+      path: '/nbos/jobs',
+      handle: async (context) => {
+        const request = await readJson(context, JOB_REQUEST, limits.bodyBytes);
+        return context.json((await jobs.submit(request, context.get('user'))).status(), 201);
+      },
+    },
+    ofJob('GET', '', (job) => job.status()),
+    ofJob('GET', '/log', readLog),
+    ofJob('POST', '/interrupt', (job) => job.interrupt()),
+    ofJob('POST', '/cancel', (job) => job.cancel()),
+    ofJob('POST', '/input', async (job, context) => {
+      if (job.record.user.id !== context.get('user').id)
+        throw new Refusal(403, "Only a job's owner may send input to it");
+      return { taken: await job.input(await readJson(context, JOB_INPUT, limits.bodyBytes)) };
+    }),
+  ];
+}
+
+async function readLog(job: Job, context: ApiContext): Promise<JobLogPage> {
+  const { from: position = '0', wait } = context.req.query();
+  if (!/^\d{1,15}$/.test(position))
+    throw new Refusal(400, 'from: expected 0, or `next` of the previous answer');
+  const from = Number(position);
+  const { state, reason } = job.status();
+  const hasNews = (): boolean =>
+    job.output.end > from ||
+    !!job.record.end ||
+    job.state !== state ||
+    job.status().reason !== reason;
+  if (wait !== undefined) await job.waiters.until(hasNews, WAIT_MS);
+  // The status comes first: if it says that the job has ended, the log is complete.
+  const page = { job: job.status(), ...(await job.output.read(from)) };
+  // Logs are neither in backups nor on a standby gateway. That of a started job is never empty.
+  page.isCut ||= page.end === 0 && page.job.startedAt !== null && page.job.endedAt !== null;
+  return page;
+}

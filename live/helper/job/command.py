@@ -1,0 +1,206 @@
+"""The one cell of a job: runs a command and relays its input, output and signals.
+
+The gateway sends this text in the cell's metadata and calls `run`.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import fcntl
+import os
+import pwd
+import select
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+import termios
+import threading
+import time
+from typing import Any
+
+CHUNK_BYTES = 65536
+# Pause after each read. It joins small writes, and limits a stream to 16 MB a second.
+PAUSE_S = 0.004
+# Input is refused while the command has this much left to read.
+PENDING_BYTES = 1 << 20
+# Most reads after the command has exited: a daemon that it started may write for ever.
+LAST_READS = 64
+# ipykernel sets these for the output area of a notebook.
+NOTEBOOK_VARIABLES = ('TERM', 'CLICOLOR', 'CLICOLOR_FORCE', 'FORCE_COLOR', 'PAGER', 'GIT_PAGER')
+
+
+def environment_of(job: dict) -> dict:
+    env = {name: value for name, value in os.environ.items() if name not in NOTEBOOK_VARIABLES}
+    if 'inline' in env.get('MPLBACKEND', ''):
+        del env['MPLBACKEND']
+    return {'PYTHONUNBUFFERED': '1', **env, **job['env'], 'PWD': job['cwd']}
+
+
+def words_of(job: dict) -> list:
+    if job['kind'] == 'notebook':
+        return [sys.executable, '-c', job['notebookProgram'], *job['command']]
+    if job['kind'] == 'command':
+        return job['command']
+    shells = [os.environ.get('SHELL', ''), 'bash']
+    with contextlib.suppress(KeyError):
+        shells.insert(0, pwd.getpwuid(os.getuid()).pw_shell)
+    usable = (each for each in shells if not each.endswith(('nologin', 'false')))
+    return [next(filter(shutil.which, usable), '/bin/sh')]
+
+
+class Command:
+    def __init__(self, kernel: Any, job: dict) -> None:
+        self.kernel = kernel
+        self.request = kernel.get_parent()
+        self.job = job
+        self.terminal = job.get('terminal')
+        self.sent = 0
+        self.child: Any = None
+        self.early_signal = 0
+        self.streams: dict[int, str] = {}
+        self.stdin = -1
+        # The lock guards `pending`, which the kernel's control thread fills.
+        self.lock = threading.Lock()
+        self.pending = bytearray()
+        self.received = 0
+        self.has_input_ended = not job['stdin']
+        self.woken, self.waker = os.pipe()
+
+    def publish(self, name: str, data: bytes) -> None:
+        """Outputs are numbered, so that a restarted gateway logs each of them once."""
+        try:
+            text, buffers = data.decode(), None
+        except UnicodeDecodeError:
+            # The log takes the bytes. The text is only a preview for the dashboard.
+            text, buffers = data[-1024:].decode(errors='replace'), [data]
+        self.kernel.session.send(
+            self.kernel.iopub_socket, 'stream', {'name': name, 'text': text}, self.request,
+            metadata={'nbos_job': self.sent}, buffers=buffers)
+        self.sent += 1
+
+    def start(self) -> None:
+        if self.terminal:
+            self.stdin, stdin = os.openpty()
+            stdout = stderr = stdin
+            self.streams = {self.stdin: 'stdout'}
+            self.resize(self.terminal)
+        else:
+            (stdin, self.stdin), (out, stdout), (err, stderr) = os.pipe(), os.pipe(), os.pipe()
+            self.streams = {out: 'stdout', err: 'stderr'}
+        os.set_blocking(self.stdin, False)
+        self.child = subprocess.Popen(
+            words_of(self.job), stdin=stdin, stdout=stdout, stderr=stderr, cwd=self.job['cwd'],
+            env=environment_of(self.job), start_new_session=True,
+            preexec_fn=(lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)) if self.terminal else None)
+        for each in {stdin, stdout, stderr}:
+            os.close(each)
+        if self.early_signal:
+            self.send_signal(self.early_signal)
+        threading.Thread(target=self.await_exit, daemon=True).start()
+
+    def await_exit(self) -> None:
+        self.child.wait()
+        os.write(self.waker, b'.')
+
+    def resize(self, size: dict) -> None:
+        packed = struct.pack('HHHH', size['rows'], size['columns'], 0, 0)
+        fcntl.ioctl(self.stdin, termios.TIOCSWINSZ, packed)
+
+    def send_signal(self, number: int) -> None:
+        if self.child is None:
+            self.early_signal = number
+            return
+        # An interactive shell ignores SIGINT and SIGTERM. Its user's Ctrl-C arrives as input.
+        with contextlib.suppress(OSError):
+            os.killpg(self.child.pid, signal.SIGHUP if self.terminal else number)
+
+    async def handle_control(self, stream: Any, ident: Any, request: dict) -> None:
+        content = request['content']
+        if content.get('terminate'):
+            self.send_signal(signal.SIGTERM)
+        if self.terminal and 'size' in content:
+            self.resize(content['size'])
+        reply = {'status': 'ok', 'taken': self.take_input(content)}
+        os.write(self.waker, b'.')
+        self.kernel.session.send(stream, 'nbos_job_reply', reply, request, ident=ident)
+
+    def take_input(self, content: dict) -> bool:
+        with self.lock:
+            known = self.received - content.get('offset', self.received)
+            data = base64.b64decode(content.get('data', ''))[known:]
+            if self.has_input_ended:
+                return True
+            if known < 0 or (data and len(self.pending) >= PENDING_BYTES):
+                return False
+            self.pending += data
+            self.received += len(data)
+            self.has_input_ended = bool(content.get('end'))
+            return True
+
+    def write_input(self) -> None:
+        with self.lock:
+            try:
+                if self.pending:
+                    del self.pending[:os.write(self.stdin, self.pending)]
+            except BlockingIOError:
+                pass
+            except OSError:
+                self.pending.clear()
+                self.has_input_ended = True
+            if self.has_input_ended and not self.pending and self.stdin >= 0 and not self.terminal:
+                os.close(self.stdin)
+                self.stdin = -1
+
+    def read_output(self, timeout_s: float) -> bool:
+        writers = [self.stdin] if self.pending else []
+        ready, _, _ = select.select([self.woken, *self.streams], writers, [], timeout_s)
+        for each in ready:
+            try:
+                data = os.read(each, CHUNK_BYTES)
+            except BlockingIOError:
+                continue
+            except OSError:
+                # Linux reports the end of a terminal as EIO.
+                data = b''
+            if not data:
+                del self.streams[each]
+            elif each != self.woken:
+                self.publish(self.streams[each], data)
+                time.sleep(PAUSE_S)
+        return bool(ready)
+
+    def relay(self) -> int:
+        """Returns the exit code, or minus the number of the signal that ended the command."""
+        while self.child.returncode is None:
+            self.write_input()
+            # The timeout lets Python handle a signal that another thread has received.
+            self.read_output(0.5)
+        # A filter such as `exec > >(tee log)` may still be writing.
+        for _ in range(LAST_READS):
+            if not self.streams or not self.read_output(0.2):
+                break
+        self.send_signal(signal.SIGKILL)
+        return self.child.returncode
+
+
+def run(shell: Any, job: dict) -> None:
+    command = Command(shell.kernel, job)
+    signal.signal(signal.SIGINT, lambda number, _: command.send_signal(number))
+    try:
+        command.start()
+    except OSError as error:
+        code = 127 if isinstance(error, FileNotFoundError) else 126
+        reason = f'{error.filename or "the command"}: {error.strerror}'
+    else:
+        shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
+        # An empty first output tells the gateway that the command runs.
+        command.publish('stdout', b'')
+        code, reason = command.relay(), ''
+        if code < 0:
+            code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
+    # The reply is stored in the kernel's log, so the result outlasts the gateway.
+    result = {'source': 'nbos_job', 'code': code, 'reason': reason, 'outputs': command.sent}
+    shell.payload_manager.write_payload(result)

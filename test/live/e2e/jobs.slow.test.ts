@@ -1,0 +1,164 @@
+// time-limit: 600 s
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { JobStatus } from '../../../live/job-types.ts';
+import { PATIENT, System } from './system.ts';
+
+const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));
+let system: System;
+
+test.before(async () => {
+  const flags = ['--split', '--hosts', '1', '--gpus-per-host', '2', '--workspace', folder];
+  system = await System.up([...flags, ...PATIENT, '--trust-users', '--set', 'jobKillMs=120000']);
+});
+test.after(async () => {
+  await system.stop();
+  rmSync(folder, { recursive: true, force: true });
+});
+
+/** Starts `nbos` in the workspace, as an argument of `wrapper` if that is given. */
+function nbos(words: readonly string[], wrapper: readonly string[] = []) {
+  const [program, ...rest] = [...wrapper, process.execPath, system.program, ...words];
+  const env = { ...process.env, NBOS_URL: system.url, NBOS_TOKEN: system.token };
+  const child = spawn(program!, rest, { cwd: folder, env });
+  const [out, err]: [Buffer[], Buffer[]] = [[], []];
+  child.stdout.on('data', (data) => out.push(data));
+  child.stderr.on('data', (data) => err.push(data));
+  const ended = once(child, 'close').then(([code]) => {
+    const bytes = Buffer.concat(out);
+    return { code, bytes, stdout: `${bytes}`, stderr: `${Buffer.concat(err)}` };
+  });
+  const prints = (text: string) =>
+    system.until(text, async () => Buffer.concat(out).includes(text));
+  return { child, ended, prints };
+}
+
+test('a command gets its words, GPUs, secrets and input, and returns bytes and a code', async () => {
+  await system.json('/nbos/secrets/WORD', { method: 'PUT', body: '{"value":"sesame"}' });
+  const script = 'echo "$CUDA_VISIBLE_DEVICES $WORD $PWD $*" >&2; cat; exit 3';
+  const run = nbos([
+    'run',
+    '--gpus',
+    '2',
+    '--',
+    'sh',
+    '-c',
+    script,
+    'sh',
+    '1e-3',
+    '--help',
+    '"é😀',
+  ]);
+  const input = randomBytes(300_000);
+  run.child.stdin.end(input);
+  const { code, bytes, stderr } = await run.ended;
+  assert.is(code, 3, stderr);
+  assert.ok(bytes.equals(input));
+  assert.match(stderr, `0,1 sesame ${folder} 1e-3 --help "é😀\n`);
+});
+
+test('a missing program gives 127, also in JSON', async () => {
+  const { code, stdout } = await nbos(['run', '--json', '--', './missing']).ended;
+  const { job } = JSON.parse(stdout.trim().split('\n').at(-1)!) as { job: JobStatus };
+  assert.equal([code, job.state, job.exitCode], [127, 'failed', 127]);
+  assert.match(job.reason, './missing');
+});
+
+test('Ctrl-C reaches the script, and a second one cancels it', async () => {
+  const script = 'trap "echo caught" INT; echo ready; while :; do sleep 0.1; done';
+  const run = nbos(['run', '--', 'sh', '-c', script]);
+  await run.prints('ready');
+  run.child.kill('SIGINT');
+  await run.prints('caught');
+  run.child.kill('SIGINT');
+  const { code, stderr } = await run.ended;
+  assert.is(code, 143, stderr);
+  assert.match(stderr, 'cancelled');
+});
+
+test('a notebook gets the GPUs that it asks for, and its outputs up to an error', async () => {
+  const sources = ['%gpus 2\nimport os, nbos\nos.environ["CUDA_VISIBLE_DEVICES"]', '1 / 0', '3'];
+  const cells = sources.map((source) => ({ cell_type: 'code', source, metadata: {}, outputs: [] }));
+  const path = join(folder, 'report.ipynb');
+  writeFileSync(path, JSON.stringify({ nbformat: 4, nbformat_minor: 4, metadata: {}, cells }));
+  const { code, stderr } = await nbos(['run', 'report.ipynb']).ended;
+  assert.is(code, 1);
+  assert.match(stderr, 'Code cell 2 of 3 failed');
+  const [first, second, third] = JSON.parse(readFileSync(path, 'utf8')).cells;
+  assert.is(first.outputs.at(-1).data['text/plain'], "'0,1'");
+  assert.equal([second.outputs.at(-1).ename, second.execution_count], ['ZeroDivisionError', 2]);
+  assert.equal([third.outputs, third.execution_count], [[], null]);
+});
+
+const IN_TERMINAL = `
+import fcntl, os, pty, struct, sys, termios
+def resize(fd, *size): fcntl.ioctl(fd, termios.TIOCSWINSZ, struct.pack('HHHH', *size, 0, 0))
+def expect(text, seen=b''):
+    while text not in seen: seen += os.read(terminal, 4096)
+pid, terminal = pty.fork()
+if pid == 0:
+    resize(0, 31, 91)
+    os.execv(sys.argv[1], sys.argv[1:])
+os.write(terminal, b'''sh -c 'stty size; until stty size | grep -q ^40; do sleep 0.1; done'; exit 7\\n''')
+expect(b'31 91')
+resize(terminal, 40, 100)
+sys.exit(os.WEXITSTATUS(os.waitpid(pid, 0)[1]))
+`;
+
+test("a shell has a terminal that follows the size of the user's", async () => {
+  const { code, stderr } = await nbos(['shell', '--gpus', '1'], ['python3', '-c', IN_TERMINAL])
+    .ended;
+  assert.is(code, 7, stderr);
+});
+
+test('a detached job outlives the gateway, and its log has every line once', async () => {
+  const script = 'echo one; until [ -e go ]; do sleep 0.1; done; echo two; touch done; sleep 600';
+  const id = (await nbos(['run', '--detach', '--', 'sh', '-c', script]).ended).stdout.trim();
+  const logs = nbos(['logs', id, '--follow']);
+  await logs.prints('one');
+  system.kill((await system.status()).gateway.pid);
+  writeFileSync(join(folder, 'go'), '');
+  await system.until('the job goes on', async () => existsSync(join(folder, 'done')));
+  await system.start(['gateway', '--port', new URL(system.url).port]);
+  await logs.prints('two');
+  assert.is((await nbos(['cancel', id]).ended).code, 0);
+  const { code, stdout } = await logs.ended;
+  assert.equal([code, stdout], [143, 'one\ntwo\n']);
+  assert.match((await nbos(['jobs']).ended).stdout, new RegExp(`${id} +admin +cancelled +143`));
+  await system.until('no kernel is left', async () => (await system.status()).kernels.length === 0);
+});
+
+test('other users see no job, and a removed user leaves none', async () => {
+  const post = (body: object): RequestInit => ({ method: 'POST', body: JSON.stringify(body) });
+  const { token } = await system.json<{ token: string }>('/nbos/tokens', post({ name: 'ann' }));
+  const asAnn = (path: string, init: RequestInit = {}): Promise<Response> =>
+    fetch(`${system.url}/nbos/jobs${path}`, {
+      ...init,
+      headers: { authorization: `token ${token}` },
+    });
+  const [other] = await system.json<JobStatus[]>('/nbos/jobs');
+  assert.equal(await (await asAnn('')).json(), []);
+  assert.is((await asAnn(`/${other!.id}/log`)).status, 404);
+  assert.is((await asAnn('', post({ command: [] }))).status, 400);
+  assert.is((await asAnn('', post({ command: ['ls'], cwd: 'missing' }))).status, 400);
+  const { id } = (await (await asAnn('', post({ command: ['sleep', '600'] }))).json()) as JobStatus;
+  assert.is((await system.fetch(`/nbos/jobs/${id}/input`, post({ end: true }))).status, 403);
+  await system.json('/nbos/tokens/ann', { method: 'DELETE' });
+  assert.is((await system.fetch(`/nbos/jobs/${id}`)).status, 404);
+  assert.not(existsSync(join(system.data, 'gateway', 'job-logs', id)));
+});
+
+test.run();
