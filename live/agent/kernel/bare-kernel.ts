@@ -339,7 +339,7 @@ export class BareKernel {
       this.#iopubSeen = true;
     }
     const parent = this.#parentOf(message.parent);
-    if (parent.session === this.session && channel !== 'stdin') {
+    if (parent.session === this.session && channel !== 'stdin' && !isDebugEvent(message)) {
       if (channel === 'iopub') this.#owner.ownOutput(message);
       else this.#waiting.take(this.session, parent.msgId)?.resolve(message);
     } else this.#owner.message(channel, message, parent);
@@ -410,4 +410,9 @@ function failed(error: unknown, program: string, advice: string): NbosError {
   if (error instanceof NbosError && TELLING.has(error.code)) return error;
   const reason = error instanceof Error ? error.message : String(error);
   return new NbosError('kernel-failed', `${program}: ${reason}`, advice);
+}
+
+/** These are for clients, but their parent is the last control request, often the agent's ping. */
+function isDebugEvent({ header }: JupyterMessage): boolean {
+  return readField(header, 'msg_type') === 'debug_event';
 }

@@ -90,4 +90,17 @@ IOLoop.current().call_later(3600, tick);`);
   assert.is(delta?.pinned.filter((why) => why === 'an asyncio timer is pending').length, 2);
 });
 
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  "a debugger's event gets out after an agent's request",
+  async () => {
+    await kernel.runtime.cuda.measure().catch(() => undefined);
+    await kernel.run(`def stop(k):
+    k.session.send(k.iopub_socket, 'debug_event', {'event': 'stopped'}, k.get_parent('control'))
+stop(get_ipython().kernel)`);
+    await kernel.until(({ type }) => type === 'debug_event');
+  },
+);
+
 test.run();
