@@ -3,6 +3,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../live/e2e/notebook-client.ts';
 import {
+  CARDS,
   CELL_MS,
   IS_CONTAINED,
   IS_PRETEND,
@@ -88,6 +89,23 @@ test('a cell whose script uses CUDA is suspended, and goes on', async () => {
   await training.done;
   assert.match(textOf(training.outputs), 'finished');
   assert.is(await notebook.printed(PID), pid);
+});
+
+test('a server keeps running while its cell is parked', async () => {
+  const server = `import os, socket, time
+listener = socket.create_server(('127.0.0.1', 0)); print(flush=True)
+while not os.path.exists('served.ask'): time.sleep(0.05)
+open('served.go', 'w').close()`;
+  const code = `# nbos: background
+import subprocess, sys
+subprocess.Popen([sys.executable, '-c', """${server}"""], stdout=-1).stdout.readline()
+gpu.allocate(1); print('trains', flush=True); gpu.train('served')`;
+  const training = notebook.client.execute(code, { limitMs: CELL_MS });
+  await host.system.until('it trains', async () => textOf(training.outputs).includes('trains'));
+  await (await host.neighbour()).printed(`# nbos: gpus=${CARDS.length}
+import os, time; open('served.ask', 'w').close()
+while not os.path.exists('served.go'): time.sleep(0.05)`);
+  assert.is((await training.done)['status'], 'ok');
 });
 
 test('a detached job is counted and parked, although the kernel has no CUDA', async () => {

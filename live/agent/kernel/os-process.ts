@@ -131,6 +131,10 @@ export class KernelProcess implements StartedProcess {
     if (this.running) signalProcess(this.pid, name);
   }
 
+  members(): number[] {
+    return this.running ? this.#tree.members() : [];
+  }
+
   pause(): void {
     if (this.running) this.#tree.pause();
   }

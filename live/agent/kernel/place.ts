@@ -79,6 +79,8 @@ export interface StartedProcess {
   readonly anchor?: TreeAnchor;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
+  /** The kernel's process and all that it has started. Empty if the agent cannot see them. */
+  members(): number[];
   pause(): void;
   resume(): void;
   /**

@@ -37,6 +37,7 @@ import type { StartTurns } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
 import { forMainShell, Subshells } from './subshells.ts';
 import { isWidgetQuery } from './widget-queries.ts';
+import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
@@ -91,6 +92,7 @@ export class ProcessRuntime implements KernelRuntime {
     isLeased: () => this.#running?.hasGpus === true,
   });
   #isPaused = false;
+  #endPartialPause: (() => void) | undefined;
   /** True while state is being loaded. Output printed meanwhile is discarded. */
   #applying = false;
   /** The user has called `exit()`. */
@@ -529,14 +531,18 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  pause(): void {
+  pause(sparesServers = false): void {
     this.#isPaused = true;
-    this.#kernel?.process?.pause();
+    const process = this.#kernel?.process;
+    if (sparesServers && process) this.#endPartialPause ??= pauseExceptServers(process);
+    else process?.pause();
   }
 
   resume(): void {
     this.#isPaused = false;
-    this.#kernel?.process?.resume();
+    if (this.#endPartialPause) this.#endPartialPause();
+    else this.#kernel?.process?.resume();
+    this.#endPartialPause = undefined;
   }
 
   prioritize(): void {

@@ -54,8 +54,8 @@ export interface KernelRuntime {
   bridge?(port: number): Promise<PortBridge>;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
   interrupt(): Promise<void>;
-  /** Pauses and resumes all of the kernel's processes, for fencing and suspension. */
-  pause(): void;
+  /** Pauses the kernel's processes. A suspension spares servers like TensorBoard; a fence none. */
+  pause(sparesServers?: boolean): void;
   resume(): void;
   /** Normal priority from now on. */
   prioritize(): void;

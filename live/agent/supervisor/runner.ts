@@ -132,8 +132,10 @@ export class Supervisor {
         this.#end(effect.why, effect.isGraceful);
         break;
       case 'pause':
+        this.#runtime?.pause(this.state.cell?.phase.is === 'suspended');
+        break;
       case 'resume':
-        this.#runtime?.[effect.kind]();
+        this.#runtime?.resume();
         break;
       case 'interrupt':
         if (this.#runtime !== undefined && this.state.process?.is !== 'starting')

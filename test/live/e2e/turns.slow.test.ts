@@ -93,6 +93,36 @@ live('a restart ends its processes', async () => {
   assert.is((await cell.done)['status'], 'ok');
 });
 
+live('a server keeps running, unless the kernel is connected to it or has forked it', async () => {
+  const { client } = await system.notebook({ KERNEL_GPUS: '1' });
+  const [end, neighbour] = [gateIn(files), gateIn(files)];
+  const training = client.execute(`# nbos: background
+def train():
+    import os, re, socket, subprocess, sys, time
+    words = [sys.executable, '-um', 'http.server', '-b', '127.0.0.1', '0']
+    servers = [subprocess.Popen(words, stdout=subprocess.PIPE, text=True) for _ in range(2)]
+    ports = [int(re.search(r'port (\\d+)', each.stdout.readline())[1]) for each in servers]
+    own = socket.create_server(('127.0.0.1', 0))
+    worker = os.fork() or time.sleep(600)
+    link = socket.create_connection(('127.0.0.1', ports[1]))
+    pids = [each.pid for each in servers] + [worker]
+    print('ready', ports[0], *pids, os.getpid(), flush=True)
+${end.waits.replace(/^/gm, '    ')}
+    for pid in pids: os.kill(pid, 9)
+train()`);
+  const said = async () => /ready ([\d ]+)\n/.exec(textOf(training.outputs))?.[1];
+  const [port, server, ...others] = (await system.until('it runs', said)).split(' ').map(Number);
+  const cell = quick.client.execute(neighbour.waits);
+  await system.until('the others are paused', async () => others.every(isStopped));
+  assert.not.ok(isStopped(server!));
+  assert.ok((await fetch(`http://127.0.0.1:${port}/`, { method: 'HEAD' })).ok);
+  neighbour.open();
+  await cell.done;
+  await system.until('all continue', async () => !others.some(isStopped));
+  end.open();
+  assert.is((await training.done)['status'], 'ok');
+});
+
 live('it outlives its gateway, and goes on under the next', async () => {
   const { training, pids, end, neighbour } = await suspended();
   system.kill((await system.status()).gateway.pid);
