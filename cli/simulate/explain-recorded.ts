@@ -3,6 +3,7 @@ import type { History, PastCell } from '../../core/record/history.ts';
 import {
   historyOf,
   type JournalPart,
+  parseJournal,
   readJournal,
   replayPart,
   whyNotRepeated,
@@ -30,8 +31,8 @@ interface Wanted {
  */
 export async function explainLive(given: Arguments): Promise<Explanation> {
   const client = new AdminClient(findSystem());
-  const { kernels } = await client.status();
-  const { id, path } = kernelNamed(kernels, demandedText(given, 'run'));
+  const { kernels, user } = await client.status();
+  const { id, path, queue } = kernelNamed(kernels, demandedText(given, 'run'));
   const count = numberOf(given, 'cell');
   const cells = await client.cells(id);
   const cell = count === undefined ? cells.at(-1) : cells.find((each) => each.count === count);
@@ -42,7 +43,23 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
       'The latest cells are known by the number that stands beside them in the notebook.',
     );
   const title = `${path || id}, ${cell.count > 0 ? `cell [${cell.count}]` : 'a cell that waits'}`;
-  return explained(await liveJournal(), { kernel: id, cell: cell.cell }, title);
+  const wanted = { kernel: id, cell: cell.cell };
+  const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
+  const { text, json } = await explained(parts, wanted, title);
+  const now = queue.find((each) => each.cell === cell.cell)?.reason.replace('NotebookOS: ', '');
+  return now
+    ? { text: `${text}\nnow: ${now}`, json: { ...(json as object), now } }
+    : { text, json };
+}
+
+/** The journal from the cell's submission on, as far as an ordinary user may see it. */
+async function partsSince(client: AdminClient, wanted: Wanted): Promise<JournalPart[]> {
+  const parts: JournalPart[] = [];
+  for await (const text of client.journalParts()) {
+    parts.unshift(...(await parseJournal(text, client.url)));
+    if (placeOf(parts.slice(0, 1), wanted) !== undefined) break;
+  }
+  return parts;
 }
 
 /** A cell of a run that `nbos replay` recorded. @throws NbosError journal-invalid, usage */
@@ -64,7 +81,14 @@ async function explained(
   title: string,
   folder?: string,
 ): Promise<Explanation> {
-  const { at: first, session, cell } = placeOf(all, wanted);
+  const place = placeOf(all, wanted);
+  if (place === undefined)
+    throw new NbosError(
+      'usage',
+      `the journal has no such cell of ${wanted.kernel || 'any notebook'}`,
+      'It keeps 30 days, and cells that were not run for the scheduler are not in it.',
+    );
+  const { at: first, session, cell } = place;
   const { policy, hosts: names, start } = all[first]!;
   const about = {
     title: `${title}, policy ${policy instanceof NbosError ? start.policy : policy.name}`,
@@ -137,9 +161,5 @@ function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted
     );
     if (event?.kind === 'cell-submitted') return { at, session: event.session, cell: event.cell };
   }
-  throw new NbosError(
-    'usage',
-    `the journal has no such cell of ${kernel || 'any notebook'}`,
-    'It keeps 30 days, and cells that were not run for the scheduler are not in it.',
-  );
+  return undefined;
 }

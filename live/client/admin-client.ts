@@ -171,6 +171,14 @@ export class AdminClient {
     return (await this.send('/nbos/journal', { timeoutMs: JOURNAL_MS })).text();
   }
 
+  /** The journal's parts as NDJSON, newest first. Only admins get other users' names in them. */
+  async *journalParts(): AsyncGenerator<string> {
+    for (const { name } of (await this.json<{ name: string }[]>('/nbos/parts')).reverse()) {
+      const text = await (await this.send(`/nbos/parts/${name}`, { timeoutMs: JOURNAL_MS })).text();
+      if (text !== '') yield text;
+    }
+  }
+
   async json<T>(path: string, wanted: Wanted = {}): Promise<T> {
     const answer = await this.send(path, wanted);
     const text = await answer.text();

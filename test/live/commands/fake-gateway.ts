@@ -159,7 +159,9 @@ export class FakeGateway {
       const orders = { speed, isPaused: false, isStopped: false, rows: 1_000, hosts: {} };
       return { status: 200, value: orders };
     }
-    if (path === '/nbos/journal') return { status: 200, value: this.journal };
+    if (path === '/nbos/parts') return { status: 200, value: [{ name: '1' }] };
+    if (path === '/nbos/journal' || path === '/nbos/parts/1')
+      return { status: 200, value: this.journal };
     if (path.startsWith('/nbos/users')) {
       const used = { used: 1.5, most: 4 };
       const ann = { name: 'ann', kernels: used, gpus: used, gpuHours: used, stateMb: used };

@@ -56,6 +56,9 @@ test('a cell of a running notebook is explained from what its scheduler was told
     assert.match(said, /^submitted at 20\d\d-\d\d-\d\dT/m);
     assert.match(said, /^completed after .* of delay/m);
     assert.is(await works(['explain', KERNEL], env), said, 'the latest');
+    gateway.status.user = { id: 'ann', admin: false };
+    gateway.special.set('GET /nbos/journal', { status: 403, body: {} });
+    assert.is(await works(['explain', KERNEL], env), said, 'for a user who is no admin');
     await refuses(['explain', KERNEL, '--cell', '9'], env, /^usage: --cell: no cell \[9\]/);
   } finally {
     await gateway.stop();
