@@ -30,7 +30,7 @@ const ACTIONS = {
       'stay as they are at that moment.',
     losesHeld: false,
     whyNot: ({ state }) =>
-      state === 'running' || state === 'waiting' ? '' : 'No cell runs or waits.',
+      ['running', 'waiting', 'suspended'].includes(state) ? '' : 'No cell runs or waits.',
     doing: 'Interrupting …',
     run: async (id) => {
       await ask(`${kernel(id)}/interrupt`, 'POST');

@@ -47,7 +47,7 @@ export function Cell({ cell, record, path, isFirst }: CellProps) {
     >
       <summary>
         <span class={`status ${failed ? 'failed' : status}`}>
-          {failed ? 'error' : STATUS_WORDS[status]}
+          {failed ? 'error' : cell.isSuspended ? 'suspended' : STATUS_WORDS[status]}
         </span>
         <code>{line === '' ? `cell ${cell.cell + 1}` : line}</code>
         <span class="time">{timeText(total)}</span>
@@ -57,7 +57,9 @@ export function Cell({ cell, record, path, isFirst }: CellProps) {
           <Way cell={cell} total={total} />
           <p>{wayText(cell)}</p>
           {cell.refusals.length > 0 && <Refusals cell={cell} />}
-          {path !== '' && status !== 'waiting' && <Output path={path} isOpen={isOpen} />}
+          {path !== '' && (status !== 'waiting' || cell.isSuspended) && (
+            <Output path={path} isOpen={isOpen} />
+          )}
         </>
       )}
     </details>

@@ -102,6 +102,7 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
   switch (state) {
     case 'running':
       return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
+    case 'suspended':
     case 'waiting':
       return why;
     case 'asleep':

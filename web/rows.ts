@@ -29,7 +29,7 @@ export interface NotebookRow {
   readonly name: string;
   readonly user: string;
   /** lost: too few of its copies are left */
-  readonly state: NotebookView['state'] | 'lost';
+  readonly state: NotebookView['state'] | 'lost' | 'suspended';
   /** why it waits, '' when it does not */
   readonly why: string;
   /** where its last cell ran, or runs */
@@ -105,11 +105,14 @@ export function notebookRows(
     const isLoading = booked.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
     const notebook: NotebookView = isLoading ? { ...booked, state: 'waiting' } : booked;
     kernels.delete(notebook.id);
-    const { id, user, host, gpus, replicas } = notebook;
+    const { id, user, host, cell, replicas } = notebook;
+    // The scheduler does not know what `%gpus` has chosen for the next cells.
+    const gpus = cell?.gpus ?? kernel?.gpus ?? notebook.gpus;
+    const state = cell?.isSuspended ? 'suspended' : sleepsOr(notebook, kernel);
     return {
       ...{ id, user, host, gpus, kernel },
       name: nameOf(notebook),
-      state: kernel?.state === 'lost-quorum' ? 'lost' : sleepsOr(notebook, kernel),
+      state: kernel?.state === 'lost-quorum' ? 'lost' : state,
       why: whyItWaits(notebook, view!, kernel),
       hosts: inOrder(replicas),
       ...ofKernel(kernel),
@@ -164,6 +167,7 @@ function whyItWaits(
 ): string {
   if (state !== 'waiting' || cell === undefined) return '';
   const place = waiting.findIndex(({ notebook }) => notebook === id);
+  if (cell.isSuspended) return `until it gets its ${gpusText(cell.gpus)} back`;
   if (place !== -1) return `for ${gpusText(cell.gpus)}, number ${place + 1} in line`;
   const told = kernel?.queue[0]?.reason ?? '';
   const [, why = ''] = /^NotebookOS: (?:waiting: |waiting )?(.*?)\.?$/.exec(told) ?? [];

@@ -6,6 +6,7 @@ import type { CellView } from './model/view.ts';
 /** Labels of notebook states, in sort order: the most active first. */
 export const STATE_WORDS = {
   running: 'Running',
+  suspended: 'Suspended',
   waiting: 'Waiting',
   starting: 'Starting',
   lost: 'Needs help',
@@ -67,6 +68,8 @@ export function wayText(cell: CellView): string {
   const { status, reason, host } = cell;
   const delayMs = delayOf(cell);
   const delay = timeText(delayMs);
+  if (cell.isSuspended)
+    return 'It has given way to another cell, and will continue where it stopped.';
   if (status === 'waiting') return `It has waited for ${delay}: ${reasonText(reason)}.`;
   if (status === 'rejected') return `It did not run: ${reasonText(reason)}.`;
   if (status === 'aborted') return `It ended without a result: ${reasonText(reason)}.`;

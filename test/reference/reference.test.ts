@@ -50,7 +50,13 @@ test('only the health check, the login and invited hosts need no token', () => {
   const open = [...registeredRoutes()].filter(([, access]) => access === 'open');
   assert.equal(
     open.map(([route]) => route),
-    ['GET /healthz', 'GET /nbos/sign-in', 'GET /nbos/sign-in/callback', 'POST /nbos/join'],
+    [
+      'GET /healthz',
+      'GET /nbos/sign-in',
+      'GET /nbos/sign-in/callback',
+      'POST /',
+      'POST /nbos/join',
+    ],
   );
 });
 

@@ -180,6 +180,11 @@ const USERS: Descriptions = {
     status: 204,
     body: RELEASE,
   },
+  'POST /': {
+    summary: 'Log a browser in with the field `token`',
+    body: 'application/x-www-form-urlencoded',
+    status: 303,
+  },
   'POST /nbos/sign-out': { summary: 'End your login, and delete the cookie', status: 303 },
   'GET /nbos/usage': {
     summary: "Your GPU-hours by month; everyone's for admins",

@@ -121,6 +121,16 @@ test('a notebook says what it waits for, what it holds, and where its copies are
   assert.equal(faults, ['Too few copies are left of kernel c1234567.']);
 });
 
+test('a suspended cell is called so, and an idle notebook has the GPUs that %gpus chose', () => {
+  const suspended = cell({ status: 'waiting', isSuspended: true });
+  const notebooks = [opened('a', { state: 'waiting', cell: suspended }), opened('b')];
+  const rows = notebookRows(view({ notebooks }), status([], [kernelStatus('b', { gpus: 4 })]));
+  assert.equal(
+    rows.map(({ state, gpus }) => `${state} ${gpus}`),
+    ['suspended 2', 'idle 4'],
+  );
+});
+
 function hostIn(state: HostRowState): HostRow {
   return { id: state, state, note: '', gpus: [], replicas: [] };
 }

@@ -181,7 +181,8 @@ class Look {
     const { state } = execution;
     const isRunning = state === 'running' || state === 'suspending' || state === 'replying';
     const refused = this.#replay.refusedFor(execution);
-    return this.cell(rowOf(execution, isRunning ? 'running' : 'waiting', this.#at, refused));
+    const cell = this.cell(rowOf(execution, isRunning ? 'running' : 'waiting', this.#at, refused));
+    return state === 'suspended' ? { ...cell, isSuspended: true } : cell;
   }
 
   cell(row: CellRow): CellView {

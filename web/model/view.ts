@@ -94,6 +94,8 @@ export interface CellView {
   /** id of its notebook */
   readonly notebook: string;
   readonly cell: number;
+  /** a waiting cell that has begun, and has given its GPUs to another */
+  readonly isSuspended?: true;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
   /** reason code for the cell's start time or wait; see `reasonText` */
   readonly reason: string;

@@ -32,7 +32,7 @@ import type { Users } from '../users.ts';
 import { workloadRoutes } from '../workloads/routes.ts';
 import type { Workloads } from '../workloads/workloads.ts';
 import { adminRoutes } from './admin-routes.ts';
-import { frontPage, isFrontDoor } from './front-page.ts';
+import { frontPage, isFrontDoor, openLoginRoute } from './front-page.ts';
 import { openJoinRoute } from './join-route.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
@@ -171,6 +171,7 @@ function guard(app: App, parts: AppParts): void {
     return context.json(body, status);
   });
   signIn?.open(app);
+  openLoginRoute(app, admission);
   openJoinRoute(app, parts.enrolment);
   app.use(async (context, next) => {
     const { incoming } = context.env;

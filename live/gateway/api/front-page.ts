@@ -1,4 +1,11 @@
-import type { ApiContext } from '../http/responses.ts';
+import type { Hono } from 'hono';
+import { bodyLimit } from 'hono/body-limit';
+import { type Admission, isPageOpened } from '../http/admission.ts';
+import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses.ts';
+import { loginPage } from '../openid/pages.ts';
+
+const FORM_BYTES = 4096;
+const WRONG = 'This token is wrong or has ended. An administrator can make a new one.';
 
 const TEXT = `This is the gateway of NotebookOS. It runs the kernels of notebooks, which people
 open in JupyterLab, VS Code and other clients of Jupyter.
@@ -22,11 +29,30 @@ makes new ones with "npx nbos token add NAME".
 
 `;
 
-/** Plain-text instructions for connecting. Has no secrets: it is also the body of a 403. */
-export function frontPage(context: ApiContext, status: 200 | 403): Response {
+/** A login form for browsers, and instructions for other clients. Neither has secrets. */
+export function frontPage(context: ApiContext, status: 200 | 403): Response | Promise<Response> {
   context.set('route', '/');
   const why = context.req.query('token') === undefined ? 'You are signed out.\n\n' : REFUSED;
+  if (isPageOpened(context.env.incoming)) return loginPage(context, why);
   return context.text(status === 403 ? why + TEXT : TEXT, status);
+}
+
+/** Takes the login form. A POST keeps the token out of browser histories and proxy logs. */
+export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission): void {
+  const tooLarge = (): never => {
+    throw new Refusal(413, `The login form has at most ${FORM_BYTES} bytes`);
+  };
+  app.post('/', bodyLimit({ maxSize: FORM_BYTES, onError: tooLarge }), async (context) => {
+    context.set('route', '/');
+    const token = new URLSearchParams(await context.req.text()).get('token') ?? '';
+    try {
+      context.header('set-cookie', await admission.logIn(context.env.incoming, token.trim()));
+    } catch (error) {
+      if (error instanceof Refusal && error.status === 403) return loginPage(context, WRONG);
+      throw error;
+    }
+    return context.redirect('./', 303);
+  });
 }
 
 /** Whether this is the URL that `nbos up` prints, with or without its token. */

@@ -75,6 +75,17 @@ export class Admission {
     });
   }
 
+  /** Checks a token from the login form, and returns the Set-Cookie value. Throws as `admit`. */
+  async logIn(request: IncomingMessage, token: string): Promise<string> {
+    // Another site must not log the browser in to an account of its choice.
+    if (!isOwnPage(request, this.#options.publicUrl)) throw forbidden();
+    const url = new URL(`http://gateway/?${new URLSearchParams({ token })}`);
+    const admitted = await this.admit(request, url);
+    // A cookie that came with a wrong token must not be renewed.
+    if (!admitted.isInAddress) throw forbidden();
+    return this.cookie(request, admitted);
+  }
+
   /** The Set-Cookie value that replaces a token from the URL. */
   cookie(request: IncomingMessage, pass: Pass): string {
     const { users, behindProxy, limits, publicUrl } = this.#options;

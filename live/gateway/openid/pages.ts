@@ -47,6 +47,20 @@ export function doorPage(
   return page(context, 403, content);
 }
 
+/** The login form of a gateway without OpenID. It is served only at the gateway's root. */
+export function loginPage(context: ApiContext, trouble: string): Response | Promise<Response> {
+  const content = html`<p role="alert">${trouble}</p>
+    <form method="post" action="./">
+      <label>Token <input name="token" type="password" required autofocus /></label>
+      <button>Log in</button>
+    </form>
+    <p>
+      Use the token that <code>nbos up</code> printed or that an administrator gave you. If your
+      JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token.
+    </p>`;
+  return page(context, 403, content);
+}
+
 export function accountPage(
   context: ApiContext,
   { url, mostDays }: { url: string; mostDays: number },

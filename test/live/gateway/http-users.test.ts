@@ -26,6 +26,25 @@ test('a token that has ended is refused with its date, a valid one of the same u
   await http.users.remove('ada');
 });
 
+test('the login form gives a cookie for a valid token from its own page only', async () => {
+  const { token } = await http.users.add('eve', false, 1);
+  const logIn = async (given: string, site = 'same-origin', cookie = '') => {
+    const { status, headers } = await fetched(`${http.server.url}/`, {
+      method: 'POST',
+      redirect: 'manual',
+      headers: { 'sec-fetch-site': site, cookie },
+      body: new URLSearchParams({ token: given }),
+    });
+    return { status, cookie: headers.get('set-cookie')?.split(';')[0] ?? '' };
+  };
+  const { status, cookie } = await logIn(` ${token} `);
+  assert.is(status, 303);
+  assert.is((await fetched(`${http.server.url}/api/kernels`, { headers: { cookie } })).status, 200);
+  assert.equal(await logIn('wrong', 'same-origin', cookie), { status: 403, cookie: '' });
+  assert.equal(await logIn(token, 'cross-site'), { status: 403, cookie: '' });
+  await http.users.remove('eve');
+});
+
 test('limits of users are seen by themselves, and changed by administrators', async () => {
   const { token } = await http.users.add('ada', false);
   const headers = { authorization: `token ${token}` };
