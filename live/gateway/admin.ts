@@ -18,13 +18,13 @@ import type {
   SystemStatus,
   UserUsage,
 } from '../admin-types.ts';
+import { usualNeed } from '../log/entries.ts';
 import { pinsOf } from '../log/pins.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
 import type { Brain } from './brain.ts';
-import { suspendedText } from './cells/suspensions.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
@@ -114,6 +114,7 @@ export class Admin {
     const { meta, state, unreplicated, pinned, stateBytes, savedMs } = kernel;
     const executor = kernel.members.get(kernel.executor);
     const isLost = kernel.lacksMajority((host) => this.#options.brain.hosts.isUp(host));
+    const { dynamicRequests } = this.#options.brain.loop.core.state.policy;
     const noSleep = whyAwake(kernel);
     const { keepDeletedDays } = this.#options.limits;
     return {
@@ -131,7 +132,7 @@ export class Admin {
       stateBytes,
       savedMs,
       ...storeOf(kernel),
-      gpus: meta.need.gpuMillis / 1000,
+      gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.lastActivityMs),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthKeeping(kernel) ? { keptDays: keepDeletedDays } : {}),
@@ -161,7 +162,7 @@ export class Admin {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
     const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
-    let reason = suspendedText(this.#options.brain.loop, cell);
+    let reason = this.#options.brain.suspensionNotices.linesOf(cell).join(' ');
     if (!running) {
       const isFirst = isLoading || (at === 0 && kernel.running === undefined);
       reason = isFirst ? this.#options.brain.waiting.reasonOf(kernel) : 'behind another cell';

@@ -8,10 +8,13 @@ import type { AgentHello, AgentNotice } from '../wire/messages.ts';
 import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
+import { Forecast } from './cells/forecast.ts';
 import { Intake } from './cells/intake.ts';
+import { Prompts } from './cells/prompts.ts';
 import { Proposals } from './cells/proposals.ts';
 import { Refusals } from './cells/refusals.ts';
 import { SavedFirst } from './cells/saved-first.ts';
+import { SuspensionNotices } from './cells/suspension-notices.ts';
 import { Suspensions } from './cells/suspensions.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { Forgotten, type ForgottenFile } from './control/forgotten.ts';
@@ -119,6 +122,7 @@ export class Brain {
   readonly #suspensions: Suspensions;
   readonly #notices: Notices;
   readonly #forgotten: Forgotten;
+  readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new Waiters();
@@ -184,11 +188,15 @@ export class Brain {
     this.delivery = delivery;
     const { quotas, provisioning } = this;
     const allowance = new Allowance({ ...base, hosts, provisioning, quotas });
+    const forecast = new Forecast(base);
+    const suspensionNotices = new SuspensionNotices({ loop, delivery, forecast });
+    this.suspensionNotices = suspensionNotices;
     this.waiting = new WaitNotices(
       loop.core,
       delivery,
       limits.waitNoticeMs,
       allowance,
+      forecast,
       options.secretsNote,
     );
     this.#refusals = new Refusals(delivery);
@@ -197,6 +205,7 @@ export class Brain {
       allowance,
       quotas,
       notices: this.waiting,
+      suspensionNotices,
       hibernate: (kernel, force) => this.lifecycle.hibernate(kernel, force),
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
@@ -211,6 +220,8 @@ export class Brain {
       proposals,
       delivery,
       savedFirst,
+      suspensionNotices,
+      prompts: new Prompts(loop),
       forgotten,
     };
     const cells = new Cells({

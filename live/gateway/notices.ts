@@ -3,6 +3,7 @@ import { jupyterOf } from '../wire/codec.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { CellLimits } from './cells/cell-limits.ts';
 import type { Cells } from './cells/cells.ts';
+import type { Prompts } from './cells/prompts.ts';
 import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { Router } from './control/router.ts';
 import type { Delivery } from './delivery/delivery.ts';
@@ -20,6 +21,7 @@ export interface NoticesOptions extends Uses<'loop' | 'table' | 'log'> {
   cellLimits: CellLimits;
   delivery: Delivery;
   router: Router;
+  prompts: Prompts;
   pools: Pools;
   reconciler: Reconciler;
   recovery: Recovery;
@@ -96,5 +98,6 @@ export class Notices {
       cellLimits.output(kernel, sizeOf(message));
       delivery.output(kernel, notice, message);
     } else router.fromKernel(kernel, notice.member, notice.channel, message);
+    this.#options.prompts.observe(kernel, message);
   }
 }

@@ -96,8 +96,11 @@ function queueText({ queue, replicas }: KernelStatus): string {
   if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
   if (waiting.length > 0) {
     const { reason, sinceMs } = waiting[0]!;
-    // The reason is worded as a notice under a cell.
-    const clause = reason.replace(/^NotebookOS: (waiting: )?|\.$/g, '');
+    // The reason is worded as a notice under a cell. Its estimate would make the table too wide.
+    const clause = reason.replace(
+      /^NotebookOS: (waiting: )?|(?<=in line|came first)\. .*|\.$/g,
+      '',
+    );
     const why = reason === '' ? '' : `: ${clause}, ${formatDuration(sinceMs)}`;
     parts.push(`${waiting.length} waiting${why}`);
   }

@@ -148,7 +148,7 @@ function waitReason(message: JupyterMessage): string {
     transient?: { display_id?: unknown };
   };
   if (!String(transient?.display_id).startsWith('nbos-wait-')) return '';
-  const text = String(data?.['text/plain']);
+  const text = String(data?.['text/plain']).split('\n')[0]!;
   // The final notice only says how long the cell waited.
   return / after \d+ s/.test(text) ? '' : text.replace(/^NotebookOS: /, '');
 }

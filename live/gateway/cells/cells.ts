@@ -13,10 +13,12 @@ import { patienceOf } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
 import { isSuspended, submittedAtOf } from './core-terms.ts';
+import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
 import { abortOf, type CellEffect, type CellEvent, step } from './step.ts';
+import type { SuspensionNotices } from './suspension-notices.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
 export interface CellsOptions
@@ -24,6 +26,8 @@ export interface CellsOptions
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
+  suspensionNotices: SuspensionNotices;
+  prompts: Prompts;
   savedFirst: SavedFirst;
   quotas: Quotas;
   /** for testing: run each cell on a different replica than the previous cell */
@@ -152,12 +156,14 @@ export class Cells {
     const host = kernel.members.get(member)?.host;
     if (host === undefined) return;
     if (isSuspended(loop, cell)) loop.post({ kind: 'cell-interrupted', session: kernel.session });
+    this.#options.prompts.interrupted(kernel);
     const asked = links.request(host, { t: 'interrupt', kernel: kernel.id, member });
     inBackground(log, 'not interrupted', asked, { kernel: kernel.id });
   }
 
   #reply(kernel: LiveKernel, cell: Cell): void {
     const { delivery } = this.#options;
+    this.#options.suspensionNotices.ended(kernel, cell);
     kernel.cells.delete(cell.cell);
     remember(kernel, cell);
     noteAnswered(kernel, cell);

@@ -1,10 +1,6 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
 import { bitsOf } from '../../../core/books/keeper-book.ts';
-import { stoodStillMs } from '../../../core/cells/suspension.ts';
-import { formatDuration } from '../../../core/config/duration.ts';
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
 import type { GatewayRequest, ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
@@ -13,16 +9,14 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import { executionOf } from './core-terms.ts';
+import type { Prompts } from './prompts.ts';
+import type { SuspensionNotices } from './suspension-notices.ts';
 
 export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits'> {
   hosts: Hosts;
   delivery: Delivery;
-}
-
-/** The notice last shown under the cell, and when on core's clock. */
-interface Told {
-  readonly text: string;
-  readonly at: number;
+  suspensionNotices: SuspensionNotices;
+  prompts: Prompts;
 }
 
 /**
@@ -37,7 +31,6 @@ export class Suspensions {
   readonly #mostMb = new WeakMap<Cell, number>();
   /** cells that have a notice of a refused suspension */
   readonly #refused = new WeakSet<Cell>();
-  readonly #told = new WeakMap<Cell, Told>();
 
   constructor(options: SuspensionsOptions) {
     this.#options = options;
@@ -65,8 +58,9 @@ export class Suspensions {
   align(kernel: LiveKernel, isSuspended?: boolean): void {
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
+    this.#options.prompts.align(kernel);
     const execution = executionOf(this.#options.loop, cell);
-    if (execution !== undefined) this.#tell(kernel, cell, execution);
+    if (execution !== undefined) this.#options.suspensionNotices.update(kernel, cell, execution);
     if (this.#asked.has(cell)) return;
     const state = execution?.state;
     const isStopped = (execution?.turn?.stoppedAt ?? -1) !== -1;
@@ -128,47 +122,4 @@ export class Suspensions {
       .then((answer) => take(answer as Answer) && this.align(kernel))
       .catch((err) => log.warn({ err, kernel: kernel.id }, `${what.t} failed, and is asked again`));
   }
-
-  /** Updates the notice under the cell, less often the longer the cell has been suspended. */
-  #tell(kernel: LiveKernel, cell: Cell, execution: Execution): void {
-    const { suspensions, turn, state } = execution;
-    if (suspensions === 0 || turn === undefined || state === 'suspending') return;
-    const { loop, delivery } = this.#options;
-    const now = loop.now();
-    const told = this.#told.get(cell);
-    const isStopped = turn.stoppedAt !== -1;
-    const wasStopped = told?.text.startsWith(SUSPENDED) === true;
-    if (isStopped && wasStopped && now - told!.at < Math.max(1_000, (now - turn.stoppedAt) / 10))
-      return;
-    const text = isStopped ? suspendedText(loop, cell) : resumedText(execution, now);
-    if (text === told?.text) return;
-    this.#told.set(cell, { text, at: now });
-    if (!isInteractive(cell.submit)) return;
-    const id = `nbos-suspended-${cell.cell}`;
-    const message = notice(kernel.id, headerOf(cell), id, text, told !== undefined);
-    delivery.broadcast(kernel, message, cell.cell);
-  }
-}
-
-const SUSPENDED = 'NotebookOS: suspended ';
-
-/** Tells the user why a suspended cell waits; '' for any other cell. */
-export function suspendedText(loop: CoreLoop, cell: Cell): string {
-  const { turn, isOverQuota } = executionOf(loop, cell) ?? {};
-  if (turn === undefined || turn.stoppedAt === -1) return '';
-  const since = `${SUSPENDED}for ${secondsIn(loop.now() - turn.stoppedAt)} so far`;
-  if (turn.interrupt.startsWith('waits')) return `${since}. It stops once it has its GPUs back.`;
-  if (isOverQuota) return `${since}. Your other cells have all the GPUs that you may hold at once.`;
-  const when = turn.isBackground ? 'when they are idle again' : 'when it is its turn';
-  return `${since}, while another notebook has its GPUs. Nothing is lost: it goes on ${when}.`;
-}
-
-function resumedText(execution: Execution, now: number): string {
-  const times = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
-  const total = secondsIn(stoodStillMs(execution, now));
-  return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
-}
-
-function secondsIn(ms: number): string {
-  return formatDuration(1000 * Math.max(1, Math.round(ms / 1000)));
 }

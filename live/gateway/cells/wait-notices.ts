@@ -1,7 +1,4 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
-import { stuckGpus } from '../../../core/cards/keeping.ts';
 import { awaitsOwnCard, shutOut } from '../../../core/cards/own-card.ts';
-import { isUnparkable } from '../../../core/cells/suspension.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
@@ -11,6 +8,8 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
 import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import type { Allowance } from './allowance.ts';
+import type { Forecast } from './forecast.ts';
+import { NO_ESTIMATE, outlookOf } from './outlook.ts';
 
 const LOOK_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
@@ -24,6 +23,7 @@ export class WaitNotices {
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
+  readonly #forecast: Forecast;
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   readonly #said = new WeakMap<Cell, string>();
@@ -34,10 +34,12 @@ export class WaitNotices {
     delivery: Delivery,
     afterMs: number,
     allowance: Allowance,
+    forecast: Forecast,
     secretsNote = (_: LiveKernel): string => '',
   ) {
     this.#secretsNote = secretsNote;
     this.#allowance = allowance;
+    this.#forecast = forecast;
     this.#core = core;
     this.#delivery = delivery;
     this.#afterMs = afterMs;
@@ -54,6 +56,7 @@ export class WaitNotices {
   }
 
   #look(): void {
+    this.#forecast.advance();
     for (const kernel of this.#kernels) {
       const { running } = kernel;
       const first = running ?? kernel.waiting()[0];
@@ -68,31 +71,16 @@ export class WaitNotices {
 
   #say(kernel: LiveKernel, cell: Cell): void {
     if (performance.now() - cell.arrivedAt < this.#afterMs || !isInteractive(cell.submit)) return;
-    const reason = this.reasonOf(kernel);
     const { sessions, executions } = this.#core.state;
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
-    const obstacle = state === 'gpu-wait' ? this.#obstacleOf(kernel) : '';
-    const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
-    const text = [reason, obstacle, advice].filter(Boolean).join('\n');
+    const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : `${NO_ESTIMATE}.`;
+    const text = [this.#headOf(kernel), ...this.#outlookOf(kernel), advice]
+      .filter(Boolean)
+      .join('\n');
     if (this.#said.get(cell) === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     this.#send(kernel, cell, text);
-  }
-
-  /** Why others on this kernel's hosts do not give way, or ''. It names no notebook or user. */
-  #obstacleOf({ session }: LiveKernel): string {
-    const { state } = this.#core;
-    const hosts = state.sessions[session]!.replicas.flatMap(({ host }) => state.hosts[host] ?? []);
-    const refuses = (cell: Execution | undefined): boolean =>
-      cell?.state === 'running' &&
-      hosts.some(({ id }) => id === cell.host) &&
-      isUnparkable(state, cell);
-    if (state.executions.slots.some(refuses))
-      return "Another notebook's cell cannot be suspended, because its GPU memory cannot be parked. It keeps its GPUs until it ends.";
-    if (hosts.some((host) => stuckGpus(host, session) > 0))
-      return 'An idle notebook keeps a GPU, because its kernel can be neither parked nor restarted without loss.';
-    return '';
   }
 
   #send(kernel: LiveKernel, cell: Cell, text: string): void {
@@ -130,6 +118,17 @@ export class WaitNotices {
 
   /** Why the kernel's first waiting cell waits, as text for the user. */
   reasonOf(kernel: LiveKernel): string {
+    return [this.#headOf(kernel), ...this.#outlookOf(kernel)].join(' ');
+  }
+
+  #outlookOf({ session }: LiveKernel): string[] {
+    const { state } = this.#core;
+    const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
+    if (execution?.state === 'quota-wait') return [`${NO_ESTIMATE}: it depends on when they end.`];
+    return execution?.state === 'gpu-wait' ? outlookOf(state, this.#forecast, execution) : [];
+  }
+
+  #headOf(kernel: LiveKernel): string {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];

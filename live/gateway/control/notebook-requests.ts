@@ -15,7 +15,7 @@ import {
 import { framesOf } from '../../wire/codec.ts';
 import type { Allowance } from '../cells/allowance.ts';
 import { isSuspended } from '../cells/core-terms.ts';
-import { suspendedText } from '../cells/suspensions.ts';
+import type { SuspensionNotices } from '../cells/suspension-notices.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
 import { cellOutputs, recentCells } from '../delivery/reattach.ts';
@@ -30,6 +30,7 @@ export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' |
   allowance: Allowance;
   quotas: Quotas;
   notices: WaitNotices;
+  suspensionNotices: SuspensionNotices;
   hibernate: (kernel: LiveKernel, force: boolean) => Promise<void>;
 }
 
@@ -141,8 +142,8 @@ export class NotebookRequests {
   }
 
   #status(kernel: LiveKernel, page: string): NotebookStatus {
-    const { quotas, notices } = this.#options;
-    const suspended = kernel.running ? suspendedText(this.#options.loop, kernel.running) : '';
+    const { quotas, notices, suspensionNotices } = this.#options;
+    const suspended = kernel.running ? suspensionNotices.linesOf(kernel.running).join(' ') : '';
     const state = suspended === '' ? stateOf(kernel) : 'suspended';
     const reason = state === 'waiting' ? notices.reasonOf(kernel) : suspended;
     const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;

@@ -8,6 +8,7 @@ import { FEATURE, NOTEBOOK_REQUEST } from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
+import type { Prompts } from '../cells/prompts.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { notePage } from '../delivery/reattach.ts';
@@ -24,6 +25,7 @@ type ToKernel = 'shell' | 'control' | 'stdin';
 export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits' | 'tellLife'> {
   intake: Intake;
   cells: Cells;
+  prompts: Prompts;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
   notebookRequests: NotebookRequests;
@@ -168,6 +170,7 @@ export class Router {
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
     this.#options.links.tell(member.host, head, framesOf(message));
     this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
+    this.#options.prompts.observe(kernel, message);
   }
 
   /** Sends the held messages to a replica that has become ready. */

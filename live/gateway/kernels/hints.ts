@@ -34,6 +34,12 @@ const NEARLY_MAGIC = /^(%%?)gpus?[\s=:]*([\d./]+)$/i;
 /** Cell magics whose body is Python that runs in the kernel. */
 const RUNS_PYTHON = /^%%(gpus|time|timeit|capture|prun|debug)\b/;
 const NUMBER = /^(\d+\.?\d*|\.\d+)(?:\/([1-9]\d*))?$/;
+/** `nbos.status()` or `nbos.output()`, perhaps with a literal argument or subscripts. */
+const QUERY = /nbos\.(status|output)\((cell=)?(-?\d+)?\)(\[['"]\w+['"]\])*/.source;
+/** A statement that needs no GPU, after its white space is removed. */
+const QUERY_STATEMENT = new RegExp(
+  `^(importnbos|(\\w+=)?${QUERY}|(p?print|display)\\(${QUERY}\\)|)$`,
+);
 const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2';
 
 /** Comments and `%%gpus` count above the first line of code, `%gpus` on any line of its own. */
@@ -42,6 +48,7 @@ export function readHints(code: string): Hints {
   if (!MAY_HAVE_HINTS.test(code)) return hints;
   let [isHead, isPython, hasMagic, hasCode] = [true, true, false, false];
   let quotes = '';
+  let isOnlyQueries = true;
   for (const whole of code.split('\n')) {
     const line = whole.trim();
     if (line === '') continue;
@@ -57,12 +64,20 @@ export function readHints(code: string): Hints {
       if (isShort && quotes === '') otherLine(hints, line, isHead);
       if (isComment) continue;
       hasCode = true;
+      isOnlyQueries &&= isShort && isQuery(line);
       if (isHead && line.startsWith('%%')) isPython &&= RUNS_PYTHON.test(line);
       else [isHead, quotes] = [false, openQuotes(line, quotes)];
     }
   }
   if (hasMagic && !hasCode) hints.isOnlyMagic = true;
+  // These calls are how users look into a wait, so they must not wait for a GPU themselves.
+  if (hasCode && isOnlyQueries) hints.gpus ??= 0;
   return hints;
+}
+
+function isQuery(line: string): boolean {
+  const statements = line.split('#')[0]!.replaceAll(/\s/g, '').split(';');
+  return statements.every((each) => QUERY_STATEMENT.test(each));
 }
 
 /** The triple quotes that are open after this line; '' for none. */

@@ -483,6 +483,7 @@ export class FakeAgents implements Agents {
     { kernel, member, channel }: Extract<GatewayNotice, { t: 'to-kernel' }>,
     frames: readonly Uint8Array[],
   ): void {
+    if (channel === 'stdin') return;
     const reply = answerTo(frames[0]!, member);
     this.#tellGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
   }

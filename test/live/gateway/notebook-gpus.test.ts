@@ -171,7 +171,10 @@ test('a waiting cell says what helps, and the toolbar follows every state', asyn
   const lineOf = async (cell: string): Promise<string> =>
     JSON.stringify((await client.reply(cell, 'display_data'))['data']);
   const large = client.run('%%gpus 2\nprint 1', { cellId: 'a' });
-  assert.match(await lineOf(large), /waiting for 2 GPUs, number 1 in line\.\\nOne host has 1 free/);
+  assert.match(
+    await lineOf(large),
+    /waiting for 2 GPUs, number 1 in line\..*\\nOne host has 1 free/,
+  );
   const waiting = await ask(client);
   assert.equal([waiting.state, waiting.gpus.asked, waiting.gpus.held], ['waiting', 2, 0]);
   assert.ok(waiting.hours.used > 0 && waiting.hours.left! < 10);

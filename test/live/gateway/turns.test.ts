@@ -57,7 +57,7 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   await pause(20_000);
   assert.match(
     lines(long.client, training).at(-1)!,
-    /suspended for (18|19|20).0 s so far.*Nothing is lost/,
+    /suspended for (18|19|20).0 s so far.*timeouts may expire/s,
   );
   const asked = long.client.ask('nbos_notebook_request', {}, {}, 'control');
   const toolbar = await long.client.reply(asked, 'nbos_notebook_reply');

@@ -66,6 +66,9 @@ test.before(async () => {
     '%%gpus 9\ndone += ["train"]',
     'print("saved")',
   ]);
+  writeNotebook('ask.ipynb', 'nbos', [
+    '%xmode Minimal\nfor n in 1, 2: print("epoch", n); input(f"Rate {n}?")\nraise TimeoutError',
+  ]);
   writeNotebook('plain.ipynb', 'python3', ['print("plain", 6 * 7)']);
   const places = ['JUPYTER_DATA_DIR', 'JUPYTER_CONFIG_DIR', 'JUPYTERLAB_SETTINGS_DIR'];
   const env = {
@@ -105,9 +108,9 @@ test.after(async () => {
 const button = () => page.locator('.nbos-Indicator button:visible');
 const cell = (index: number) => page.locator('.jp-Notebook:visible .jp-Cell').nth(index);
 
-async function picture(name: string): Promise<void> {
+async function picture(name: string, of = page): Promise<void> {
   const into = process.env['NBOS_PICTURES'];
-  if (into) await page.screenshot({ path: join(into, `${name}.png`) });
+  if (into) await of.screenshot({ path: join(into, `${name}.png`) });
 }
 
 async function says(text: string): Promise<void> {
@@ -187,7 +190,38 @@ testWithPart(
     await choose('Open the Dashboard');
     const dashboard = await opened;
     await dashboard.waitForURL(`${system.url}/`);
+    await dashboard.getByLabel('Token').fill(system.token);
+    await picture('login', dashboard);
+    await dashboard.getByRole('button', { name: 'Log in' }).click();
+    await dashboard.getByText('train.ipynb').first().waitFor(WAIT);
     await dashboard.close();
+  },
+);
+
+testWithPart(
+  test,
+  missing,
+  'JupyterLab: a prompt gives way, and an error gets a hint',
+  async () => {
+    await page.goto(`${url}/lab/tree/ask.ipynb?reset`);
+    await says('1 GPU on demand');
+    await run(0);
+    const { client: neighbour } = await system.notebook({ KERNEL_GPUS: '2' });
+    for (const epoch of [1, 2]) {
+      await cell(0).locator('.jp-Stdin-prompt').getByText(`Rate ${epoch}?`).waitFor(WAIT);
+      const { done } = neighbour.execute(held(`lent ${epoch}`));
+      await cell(0).getByText('while it waits for you').waitFor(WAIT);
+      await picture(`prompt-${epoch}`);
+      await cell(0).locator('.jp-Stdin-input').press('Enter');
+      await cell(0)
+        .getByText('while it waits for you')
+        .waitFor({ ...WAIT, state: 'hidden' });
+      await picture(`answered-${epoch}`);
+      writeFileSync(join(folder, `lent ${epoch}`), '');
+      await done;
+    }
+    await cell(0).getByText('before this error').waitFor(WAIT);
+    await picture('hint');
   },
 );
 

@@ -1,0 +1,65 @@
+import { readField } from '../../jupyter/fields.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import type { CoreLoop } from '../core-loop.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { executionOf } from './core-terms.ts';
+
+/** After a stop, a debugger's front end fetches the stack and variables in several requests. */
+const DEBUGGER_QUIET_MS = 2_000;
+
+/** A cell that the debugger has stopped. */
+interface Stop {
+  /** debug requests that the process has yet to answer, which it cannot do while suspended */
+  unanswered: number;
+  /** time of the last debugger message, on core's clock */
+  activeAt: number;
+}
+
+/**
+ * Tells the scheduler which cells wait for their users: at `input()` or pdb, which ask on the stdin
+ * channel, or at a breakpoint of Jupyter's debugger.
+ */
+export class Prompts {
+  readonly #loop: CoreLoop;
+  readonly #stops = new WeakMap<Cell, Stop>();
+
+  constructor(loop: CoreLoop) {
+    this.#loop = loop;
+  }
+
+  /** Call with each message between a client and the kernel, once it has been routed. */
+  observe(kernel: LiveKernel, { header, content }: JupyterMessage): void {
+    const cell = kernel.running;
+    if (cell === undefined || !this.#loop.core.state.takesTurns) return;
+    const type = readField(header, 'msg_type');
+    const stop = this.#stops.get(cell);
+    if (type === 'debug_event') {
+      const event = readField(content, 'event');
+      if (event === 'stopped') this.#stops.set(cell, { unanswered: 0, activeAt: this.#loop.now() });
+      else if (event === 'continued' || event === 'terminated') this.#stops.delete(cell);
+    } else if (stop !== undefined && (type === 'debug_request' || type === 'debug_reply')) {
+      stop.unanswered = Math.max(0, stop.unanswered + (type === 'debug_request' ? 1 : -1));
+      stop.activeAt = this.#loop.now();
+      if (readField(content, 'command') === 'disconnect') this.#stops.delete(cell);
+    } else if (type === 'interrupt_request') this.interrupted(kernel);
+    this.align(kernel);
+  }
+
+  /** An interrupt ends the prompt, and the cell may catch it and continue to compute. */
+  interrupted(kernel: LiveKernel): void {
+    kernel.pendingInput = undefined;
+    if (kernel.running !== undefined) this.#stops.delete(kernel.running);
+    this.align(kernel);
+  }
+
+  /** Posts an event if the scheduler's view of the running cell is outdated. */
+  align({ running: cell, pendingInput, session }: LiveKernel): void {
+    const turn = cell && executionOf(this.#loop, cell)?.turn;
+    if (cell === undefined || turn === undefined) return;
+    const stop = this.#stops.get(cell);
+    const isQuiet = stop?.unanswered === 0 && this.#loop.now() - stop.activeAt >= DEBUGGER_QUIET_MS;
+    const on = pendingInput !== undefined || isQuiet;
+    if (on !== (turn.prompt === 'open')) this.#loop.post({ kind: 'cell-prompted', session, on });
+  }
+}

@@ -1,0 +1,126 @@
+import type { Execution } from '../../../core/books/execution-book.ts';
+import { stoodStillMs } from '../../../core/cells/suspension.ts';
+import { formatDuration } from '../../../core/config/duration.ts';
+import { readField } from '../../jupyter/fields.ts';
+import { notice } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, headerOf } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { isInteractive } from '../kernels/request.ts';
+import type { Uses } from '../shared.ts';
+import { executionOf } from './core-terms.ts';
+import type { Forecast } from './forecast.ts';
+import { NO_ESTIMATE, outlookOf } from './outlook.ts';
+
+export interface SuspensionNoticesOptions extends Uses<'loop'> {
+  delivery: Delivery;
+  forecast: Forecast;
+}
+
+/** The notice last shown under a cell. Times are on core's clock. */
+interface Told {
+  readonly text: string;
+  readonly at: number;
+  readonly id: string;
+  /** the number of the kernel's last output when the notice was placed */
+  readonly after: number;
+  /** the start of the latest suspension, and its end once the cell runs again */
+  readonly stoppedAt: number;
+  readonly resumedAt: number | undefined;
+}
+
+const CAUTION =
+  'It will continue where it stopped, but timeouts may expire and connections may close.';
+/** Any error this soon after a resumption gets a hint. Later, only those of NETWORK_ERROR do. */
+const SOON_MS = 30_000;
+const NETWORK_ERROR = /time.?out|timed out|deadline|connect|broken.?pipe|incomplete.?read|expired/i;
+
+/** Tells users about the suspensions of their cells. */
+export class SuspensionNotices {
+  readonly #options: SuspensionNoticesOptions;
+  readonly #told = new WeakMap<Cell, Told>();
+
+  constructor(options: SuspensionNoticesOptions) {
+    this.#options = options;
+  }
+
+  /** Why a suspended cell waits and for how long, in sentences. Empty for any other cell. */
+  linesOf(cell: Cell): string[] {
+    const { loop, forecast } = this.#options;
+    const execution = executionOf(loop, cell);
+    const turn = execution?.turn;
+    if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
+    const since = `NotebookOS: suspended for ${secondsIn(loop.now() - turn.stoppedAt)} so far.`;
+    if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
+    if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
+    if (turn.prompt === 'open')
+      return [since, 'Its GPUs are lent out while it waits for you. Respond to ask for them back.'];
+    if (execution.state === 'suspending') return [since, 'It is giving way to another notebook.'];
+    if (!execution.isOverQuota) return [since, ...outlookOf(loop.core.state, forecast, execution)];
+    const why = 'Your other cells have all the GPUs that you may hold at once.';
+    return [since, why, `${NO_ESTIMATE}: it depends on when they end.`];
+  }
+
+  /** Updates the notice under the cell, and moves it below any newer output. */
+  update(kernel: LiveKernel, cell: Cell, execution: Execution): void {
+    const { suspensions, turn, state } = execution;
+    if (suspensions === 0 || turn === undefined || state === 'suspending') return;
+    const now = this.#options.loop.now();
+    const told = this.#told.get(cell);
+    const { stoppedAt } = turn;
+    if (stoppedAt === -1) {
+      if (told === undefined || told.resumedAt !== undefined) return;
+      this.#told.set(cell, { ...told, resumedAt: now });
+      this.#send(kernel, cell, told.id, resumedText(execution, now), true);
+      return;
+    }
+    const sinceMs = told?.stoppedAt === stoppedAt ? now - told.at : Number.POSITIVE_INFINITY;
+    if (sinceMs < 1_000) return;
+    const [head, ...rest] = this.linesOf(cell);
+    const text = [...rest, CAUTION].join('\n');
+    const after = kernel.lastOutput;
+    const isLast = told?.after === after;
+    // If only the duration has changed, update less often the longer the suspension lasts.
+    if (isLast && text === told.text && sinceMs < (now - stoppedAt) / 10) return;
+    // Jupyter cannot move or delete an output, so empty the old notice and add a new one.
+    if (told !== undefined && !isLast) this.#send(kernel, cell, told.id, '', true);
+    const id = `nbos-suspended-${cell.cell}-${after}`;
+    this.#told.set(cell, { text, at: now, id, after, stoppedAt, resumedAt: undefined });
+    this.#send(kernel, cell, id, `${head}\n${text}`, isLast);
+  }
+
+  /** Call before the cell's reply. Adds a hint to an error that a suspension may have caused. */
+  ended(kernel: LiveKernel, cell: Cell): void {
+    const told = this.#told.get(cell);
+    if (told === undefined) return;
+    const now = this.#options.loop.now();
+    const { id, stoppedAt, resumedAt = now } = told;
+    const was = `NotebookOS: this cell was suspended for ${secondsIn(resumedAt - stoppedAt)}`;
+    if (told.resumedAt === undefined) this.#send(kernel, cell, id, `${was}.`, true);
+    if (cell.decision?.type !== 'end') return;
+    const reply = Buffer.from(cell.decision.reply.content);
+    const [status, name, value] = ['status', 'ename', 'evalue'].map((key) => readField(reply, key));
+    if (status !== 'error' || name === 'KeyboardInterrupt') return;
+    if (now - resumedAt > SOON_MS && !NETWORK_ERROR.test(`${name} ${value}`)) return;
+    const hint =
+      `${was}, until ${secondsIn(now - resumedAt)} before this error.\n` +
+      'If a timeout expired or a connection closed meanwhile, make the code reconnect and retry.';
+    this.#send(kernel, cell, `nbos-resumed-${cell.cell}`, hint, false);
+  }
+
+  #send(kernel: LiveKernel, cell: Cell, id: string, text: string, isUpdate: boolean): void {
+    if (!isInteractive(cell.submit)) return;
+    const message = notice(kernel.id, headerOf(cell), id, text, isUpdate);
+    this.#options.delivery.broadcast(kernel, message, cell.cell);
+  }
+}
+
+function resumedText(execution: Execution, now: number): string {
+  const times = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
+  const total = secondsIn(stoodStillMs(execution, now));
+  return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
+}
+
+function secondsIn(ms: number): string {
+  return formatDuration(1000 * Math.max(1, Math.round(ms / 1000)));
+}

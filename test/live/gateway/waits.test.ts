@@ -1,0 +1,163 @@
+import * as assert from 'uvu/assert';
+import { fair } from '../../../core/policies/fair.ts';
+import { notebookos } from '../../../core/policies/notebookos.ts';
+import { outputsOfCell } from '../../../live/gateway/delivery/shown-again.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { framesOf } from '../../../live/wire/codec.ts';
+import { virtualSuite } from '../../virtual-time.ts';
+import { Client, type Kit, type KitOptions, pause, startKit, stopKit, until } from './brain-kit.ts';
+
+const test = virtualSuite('what a waiting cell is told');
+let kit: Kit;
+test.after.each(() => stopKit(kit));
+
+function start(config: KitOptions['config'] = {}, more: KitOptions = {}): void {
+  const usual = { replicas: 1, prewarmPool: 'none', parkMs: 0, unparkMs: 0 } as const;
+  kit = startKit({ hosts: 1, policy: fair, config: { ...usual, ...config }, ...more });
+}
+
+/** A new notebook of this user, with a cell that wants both GPUs and does not end. */
+async function training(user: string, hint = '') {
+  const about = { path: `${user}.ipynb`, name: user, type: 'notebook', id: user, env: {} };
+  const owner = { id: user, admin: false };
+  const { id } = await kit.brain.kernels.create({ spec: 'python3', user: owner, ...about });
+  const client = new Client(user).attach(kit.brain, id);
+  client.run(`# nbos: gpus=2 ${hint}\nhang`, { cellId: 'a' });
+  const kernel = kit.brain.table.get(id)!;
+  const [cell] = kernel.cells.values();
+  await pause(1_000);
+  const run = () => kit.agents.groups.get(id)!.run;
+  const message = (type: string, content = {}) =>
+    messageOf({ header: newHeader(type, id), content });
+  return {
+    client,
+    runs: (): boolean => run()?.isSuspended === false,
+    end: (fails = false): void => run()!.end(fails),
+    say: (type: string, content: object): void =>
+      kit.agents.output(id, run()!.start, message(type, content)),
+    prompt: (): void => {
+      const head = {
+        t: 'from-kernel',
+        kernel: id,
+        member: kernel.executor,
+        channel: 'stdin',
+      } as const;
+      kit.brain.notice('h1', head, framesOf(message('input_request')));
+    },
+    /** The texts under the cell, as a notebook shows them. */
+    shown: (): string[] =>
+      outputsOfCell(kernel, cell!)
+        .map((each) =>
+          String('data' in each ? each.data['text/plain'] : 'text' in each && each.text),
+        )
+        .filter(Boolean),
+  };
+}
+
+test('the end of a time slice is foreseen, also from second place', async () => {
+  start({ timeSliceMs: 20_000 });
+  await training('ann');
+  const [bob, cid] = [await training('bob'), await training('cid')];
+  await pause(3_000);
+  assert.match(bob.shown()[0]!, /finish its time slice first\.\nIts turn comes in about 20 s/);
+  assert.match(cid.shown()[0]!, /number 2 in line.*about 40 s/s);
+  assert.not.match(cid.shown()[0]!, /\b(ann|bob)\b/);
+  await until(bob.runs, 'the first estimate holds', 20_000);
+  await until(cid.runs, 'the second estimate holds', 24_000);
+});
+
+test('a heavy user is told so, with an estimate that holds and changes no decision', async () => {
+  start({ timeSliceMs: 2_000 });
+  const ann = await training('ann');
+  await pause(15_000);
+  await training('bob');
+  await pause(2_000);
+  const [text] = ann.shown();
+  assert.match(text!, 'You have used more GPU time lately than the user who is running.');
+  assert.match(text!, 'about 40 s');
+  const { core } = kit.brain.loop;
+  const before = core.snapshot();
+  for (const { running } of kit.brain.table) kit.brain.suspensionNotices.linesOf(running!);
+  assert.equal(core.snapshot(), before);
+  await pause(28_000);
+  assert.not.ok(ann.runs());
+  await until(ann.runs, 'the estimate holds', 12_000);
+});
+
+for (const [user, hint, config, policy, expected] of [
+  ['bob', '', {}, notebookos, /keep their GPUs until they end\.\nNo estimate is possible/],
+  ['bob', 'background', {}, fair, /would otherwise be idle\.\nNo estimate is possible/],
+  ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority.*about 6[05] min/s],
+  ['ann', '', {}, fair, /Your other notebooks have the GPUs/],
+] as const)
+  test(`it reads ${expected.source}`, async () => {
+    start(config, { policy, witness: ({ quotas }) => ({ observers: [quotas.observe] }) });
+    await training('ann');
+    const waiting = await training(user, hint);
+    await pause(3_000);
+    assert.match(waiting.shown()[0]!, expected);
+  });
+
+for (const laterMs of [1_000, 31_000])
+  test(`the notice follows the output; an error comes ${laterMs} ms after the resumption`, async () => {
+    start();
+    const ann = await training('ann', 'background');
+    for (const text of ['one', 'two']) {
+      ann.say('stream', { name: 'stdout', text });
+      const bob = await training('bob');
+      assert.match(ann.shown().at(-1)!, /suspended for .* so far/);
+      bob.end();
+      await pause(1_000);
+    }
+    await pause(laterMs);
+    ann.end(true);
+    await pause(1_000);
+    const [one, two, summary, hint = ''] = ann.shown();
+    assert.equal([one, two], ['one', 'two']);
+    assert.match(summary!, 'was suspended 2 times');
+    assert.is(hint.includes('before this error'), laterMs === 1_000);
+  });
+
+test('a cell at a prompt gives way at once, and asks for its GPUs only when answered', async () => {
+  start({ timeSliceMs: 5_000, starvationMs: 8_000 });
+  const ann = await training('ann');
+  ann.prompt();
+  const bob = await training('bob');
+  assert.ok(bob.runs());
+  await pause(10_000);
+  assert.ok(bob.runs());
+  assert.match(ann.shown()[0]!, 'while it waits for you');
+  ann.client.ask('input_reply', { value: '' }, {}, 'stdin');
+  await until(ann.runs, 'it continues', 1_000);
+  await pause(3_000);
+  assert.ok(ann.runs(), 'it has a time slice');
+  kit.brain.loop.core.check();
+});
+
+test('a cell at a breakpoint gives way whenever the debugger is quiet', async () => {
+  start();
+  const ann = await training('ann');
+  await training('bob', 'background');
+  ann.say('debug_event', { event: 'stopped' });
+  for (const command of ['variables', 'continue']) {
+    await until(() => !ann.runs(), 'it gives way', 3_000);
+    await pause(500);
+    ann.client.ask('debug_request', { command }, {}, 'control');
+    await until(ann.runs, 'it can answer', 1_000);
+  }
+  ann.say('debug_event', { event: 'continued' });
+  await pause(5_000);
+  assert.ok(ann.runs());
+});
+
+test('GPUs that a host lacks add no GPU-hours', async () => {
+  start({ gpusPerHost: 8 });
+  const ann = await training('ann');
+  ann.end();
+  await pause(100);
+  const { totals } = kit.brain.loop.core.state;
+  assert.is(totals.provisionedGpuMs, 2_000 * totals.hostMs);
+  assert.is(totals.usedHostGpuMs, totals.allocatedGpuMs);
+});
+
+test.run();
