@@ -4,9 +4,9 @@ import { isOverWithin } from '../../within.ts';
 import { startTime } from '../kernel/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
-import { bridgeInContainer, runInContainer } from './container-exec.ts';
-import { pidsIn } from '../kernel/tree/descendants.ts';
+import { descendantsOf } from '../kernel/tree/descendants.ts';
 import { procFile } from '../kernel/tree/servers.ts';
+import { bridgeInContainer, runInContainer } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';
@@ -74,16 +74,13 @@ export class ContainerProcess implements StartedProcess {
     if (this.#running) void this.#try('a signal', (each) => each.kill({ signal: name }));
   }
 
-  /** Leaves out the container's init, which must keep running to report the kernel's end. */
+  /**
+   * Leaves out the container's init, which must keep running to report the kernel's end, and the
+   * processes that the engine has added, such as the bridges of `nbos forward`.
+   */
   members(): number[] {
     // In another pid namespace, the pid is a stranger's, whose cgroup lacks the container's id.
-    for (const line of procFile(this.pid, 'cgroup').split('\n')) {
-      const [, controllers, path = ''] = line.split(':');
-      if (!path.includes(this.#parts.id)) continue;
-      const pids = pidsIn(`/sys/fs/cgroup/${controllers}${path}/cgroup.procs`);
-      if (pids.includes(this.pid)) return pids.filter((pid) => pid !== this.pid);
-    }
-    return [];
+    return procFile(this.pid, 'cgroup').includes(this.#parts.id) ? descendantsOf(this.pid) : [];
   }
 
   pause(): void {

@@ -36,8 +36,8 @@ import type {
 import type { StartTurns } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
 import { forMainShell, Subshells } from './subshells.ts';
-import { isWidgetQuery } from './widget-queries.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
+import { isWidgetQuery } from './widget-queries.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {

@@ -95,7 +95,7 @@ testWithPart(
   MISSING_PYTHON,
   "a debugger's event gets out after an agent's request",
   async () => {
-    await kernel.runtime.cuda.measure().catch(() => undefined);
+    await kernel.runtime.cards!.measure().catch(() => undefined);
     await kernel.run(`def stop(k):
     k.session.send(k.iopub_socket, 'debug_event', {'event': 'stopped'}, k.get_parent('control'))
 stop(get_ipython().kernel)`);
