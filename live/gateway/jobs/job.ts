@@ -340,7 +340,9 @@ export class Job {
     if (exit !== undefined) {
       const loss = this.#noteGap(exit.outputs) ? '' : 'the gateway could not write all output';
       this.end(exit.reason || loss, exit.code);
-    } else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
+    } else if (ename === 'ExecutorLost' && /^its host/.test(String(evalue)))
+      this.#lost(`${this.record.host || 'its host'} was lost while the job ran`);
+    else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
       this.#lost(forJob(String(evalue)));
     else this.end(forJob(String(evalue || ename || 'its kernel was shut down or restarted')));
   }
