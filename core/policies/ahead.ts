@@ -15,6 +15,7 @@ import type {
 
 const HOUR_MS = 3_600_000;
 const EVERY_MS = 15_000;
+const TARGET_DELAY_MS = 5_000;
 /** Number of idle-time buckets, each twice as wide as the last. First cells have a separate set. */
 const CLASSES = 10;
 /** The first class is wider than the minute to which published traces are rounded. */
@@ -31,6 +32,8 @@ const WARM_UP_MS = 30_000;
  */
 const PRICE = 3;
 const KEPT_PRICE_SHARE = 1 / 16;
+/** The prices and the gain are for hosts that serve within this time: see `slownessOf`. */
+const QUICK_LEAD_MS = 60_000;
 /**
  * The price controller: target share of late cells, gain, and the bound on the log of the factor.
  */
@@ -40,7 +43,7 @@ const MOST_LOG_PRICE = 4;
 /**
  * Standbys are moved in advance only for notebooks whose next cell is expected within this time.
  */
-const SOON_MS = HOUR_MS;
+const SOON_MS = 24 * HOUR_MS;
 /** Target fraction of the subscription limit. The rest is headroom for migrations. */
 const SUBSCRIBED_SHARE = 0.85;
 /** A rank that is worse than that of any host in use. */
@@ -52,6 +55,8 @@ interface Learnt extends PolicyState {
   idleMs: number[];
   /** logarithm of the factor by which late cells have changed the price of an idle host */
   logPrice: number;
+  /** the latest result of `slownessOf`; absent in the snapshots of release 0.2.0 */
+  slowness?: number;
 }
 
 function classOf(idleMs: number, isFirst: boolean): number {
@@ -137,21 +142,30 @@ function leadMsOf({ hosts }: ClusterView): number {
   return bootMs + WARM_UP_MS;
 }
 
-/** Moves standbys of idle notebooks to hosts where their next cell would fit. */
+/**
+ * How many times slower than a quick host a new host is, at least 1. A slow host is paid for while
+ * it boots, and often arrives after the need has passed. So the price of requesting a host grows
+ * with this factor, and the price of keeping one only with its square root.
+ */
+function slownessOf(leadMs: number): number {
+  return Math.max(1, leadMs / QUICK_LEAD_MS);
+}
+
+/** Moves standbys of idle notebooks to hosts where their next cell would fit, soonest first. */
 function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
   const { nowMs, config } = view;
   const actions: PolicyAction[] = [];
   const up = view.hosts.filter(({ state }) => state === 'up');
   // One prewarmed container of each host is left to cells that cannot wait.
   const left = new Map(up.map(({ id, prewarmed }) => [id, prewarmed]));
-  for (const notebook of view.notebooks) {
+  const rate = (notebook: NotebookView): number => rateOf(learnt, notebook, nowMs);
+  for (const notebook of view.notebooks.toSorted((a, b) => rate(b) - rate(a))) {
     const { session, gpuMillis, hosts, executor } = notebook;
     if (notebook.state !== 'idle' || notebook.isMoving || hosts.length < 2) continue;
-    // A migration takes as long as transferring the model, and should end well before the next
-    // cell.
-    const untilCellMs = 1 / rateOf(learnt, notebook, nowMs);
+    // A migration takes as long as transferring the model, and should end before the next cell.
+    const untilCellMs = 1 / rate(notebook);
     const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
-    if (untilCellMs > SOON_MS || untilCellMs < 10 * moveMs) continue;
+    if (untilCellMs > SOON_MS || untilCellMs < 2 * moveMs) continue;
     const own = up.filter(({ id }) => hosts.includes(id));
     const fitting = own.filter((host) => host.idleGpuMillis >= gpuMillis);
     if (fitting.some((host) => !isIdle(host))) continue;
@@ -192,7 +206,10 @@ export const ahead = {
     subscriptionSamples: 0,
   },
   options: {
-    targetDelayMs: { default: 5_000, meaning: 'the delay that 99 % of the cells shall stay under' },
+    targetDelayMs: {
+      default: TARGET_DELAY_MS,
+      meaning: 'the delay that 99 % of the cells shall stay under',
+    },
   },
 
   state: (): Learnt => {
@@ -202,12 +219,16 @@ export const ahead = {
     return { cells: classes.map(() => 1), idleMs, logPrice: 0 };
   },
 
-  onCell: ({ delayMs, ownDelayMs, idleMs, isFirst }, state, { targetDelayMs }) => {
+  onCell: ({ delayMs, ownDelayMs, idleMs, isFirst, reason }, state, { targetDelayMs }) => {
     const learnt = state as Learnt;
     if (idleMs > AT_ONCE_MS) learnt.cells[classOf(idleMs, isFirst)]!++;
-    // A late cell lowers the price of idle hosts, and a punctual cell raises it.
-    const isLate = delayMs - ownDelayMs > targetDelayMs!;
-    const moved = learnt.logPrice + GAIN * (LATE_SHARE - Number(isLate));
+    // A cell that was late for lack of GPUs lowers the price of idle hosts, and any other cell
+    // raises it. More hosts would not shorten the time to load or move a model.
+    const lackedGpus = reason === 'scaled-out' || reason === 'waited-for-gpus';
+    const isLate = lackedGpus && delayMs - ownDelayMs > targetDelayMs!;
+    // With slow hosts, one shortage makes several cells late.
+    const gain = GAIN / Math.sqrt(learnt.slowness ?? 1);
+    const moved = learnt.logPrice + gain * (LATE_SHARE - Number(isLate));
     // Bounded, since hosts do not cure every delay.
     learnt.logPrice = Math.max(-MOST_LOG_PRICE, Math.min(MOST_LOG_PRICE, moved));
   },
@@ -235,11 +256,15 @@ export const ahead = {
     const learnt = state as Learnt;
     const leadMs = leadMsOf(view);
     const expected = expectedHosts(view, learnt, leadMs);
-    const price = PRICE * Math.exp(learnt.logPrice);
+    const slowness = slownessOf(leadMs);
+    // A shorter target than the default buys more idle hosts from the start.
+    const patience = Math.max(0.1, Math.min(1, view.options['targetDelayMs']! / TARGET_DELAY_MS));
+    const price = PRICE * Math.exp(learnt.logPrice) * slowness * patience;
+    const keptPrice = (price * KEPT_PRICE_SHARE) / Math.sqrt(slowness);
     const used = view.hosts.filter((host) => host.state !== 'draining' && !isIdle(host)).length;
     const subscribed = view.hosts.reduce((sum, host) => sum + host.subscriptionRatio, 0);
     const forStandbys = subscribed / (SUBSCRIBED_SHARE * view.config.maxSubscriptionRatio);
-    const kept = used + sparesFor(expected, leadMs, price * KEPT_PRICE_SHARE);
+    const kept = used + sparesFor(expected, leadMs, keptPrice);
     return [used + sparesFor(expected, leadMs, price), Math.max(kept, Math.ceil(forStandbys))];
   },
 
@@ -249,6 +274,7 @@ export const ahead = {
     const learnt = state as Learnt;
     for (const { state: at, idleSinceMs, cells } of view.notebooks)
       if (at !== 'busy') learnt.idleMs[classOf(view.nowMs - idleSinceMs, cells === 0)]! += EVERY_MS;
+    learnt.slowness = slownessOf(leadMsOf(view));
     return moves(view, learnt);
   },
 } satisfies Policy;

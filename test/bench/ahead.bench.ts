@@ -10,7 +10,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
 
-/** `ahead` was tuned on the demo's seeds 11 to 18, and on one synthetic workload of 96 hours. */
+/** `ahead` was tuned on the demo's seeds 11 to 34, and on one synthetic workload of 96 hours. */
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];
 const COLUMNS = {
   hours: 'paid_gpu_hours',

@@ -133,4 +133,15 @@ test('ahead needs fewer GPU-hours than notebookos, and more for a shorter target
   assert.ok(usual < (await hours(ahead, { policyOptions: { targetDelayMs: 500 } })));
 });
 
+test('ahead keeps no more hosts for cells that were late because their model had to move', () => {
+  const learntFrom = (reason: 'migrated' | 'scaled-out', delayMs: number) => {
+    const state = ahead.state();
+    const cell = { session: 0, cell: 1, gpuMillis: 1000, ownDelayMs: 0, idleMs: 0, isFirst: false };
+    ahead.onCell({ ...cell, reason, delayMs }, state, { targetDelayMs: 5_000 });
+    return state;
+  };
+  assert.equal(learntFrom('migrated', 30_000), learntFrom('migrated', 0));
+  assert.ok(learntFrom('scaled-out', 30_000).logPrice < 0);
+});
+
 test.run();
