@@ -130,7 +130,9 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
     config.ownCardWaitMs === -1 ? savedMs(state, session, execution, keeper) : config.ownCardWaitMs;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
   const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
-  return state.takesTurns ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
+  // A suspended neighbour could not move to idle GPUs, so this cell moves there instead.
+  const claimsOwn = state.takesTurns && !state.index.mayFit(execution.need);
+  return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
 }
 
 /**

@@ -18,7 +18,7 @@ import { cardsToResume, suspend } from '../cells/suspension.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
-import { givesWayAtOnce, mostMbOf, type Verdict, verdictOn } from './victims.ts';
+import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
 
 /**
  * Preemption under fair sharing. Waiting cells claim hosts in queue order. A claim reserves its
@@ -28,6 +28,8 @@ import { givesWayAtOnce, mostMbOf, type Verdict, verdictOn } from './victims.ts'
 
 /** Only so many waiting cells are looked at, which bounds the work for each event. */
 const MOST_CLAIMANTS = 64;
+/** A cell waits this many time slices for a host that is starting, before it suspends others. */
+const SCALE_OUT_SLICES = 10;
 
 /** Where a cell could run. */
 interface Place {
@@ -169,11 +171,33 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
     Number(!isDue),
     Number(victims.length > 0),
     Number(ordinary.length > 0),
+    harmOf(state, ordinary) * (1 + effort / 2) * (isCrowded ? 2 : 1),
     effort,
     gpuMillis,
     Number(isCrowded),
     -standing,
   ];
+}
+
+/**
+ * A measure of the time that the victims will lose. Each takes turns with the claimant until one of
+ * the two ends, and the longer a cell has run, the longer it is likely to go on. So each victim
+ * counts with the binary logarithm of its minutes so far.
+ */
+function harmOf(state: State, victims: readonly Execution[]): number {
+  return victims.reduce(
+    (sum, each) => sum + 31 - Math.clz32(2 + servedMs(state, each) / 60_000),
+    0,
+  );
+}
+
+/**
+ * Whether the cell should wait for the host that is starting for it. Running cells cannot change
+ * hosts, so after a suspension two long cells would take turns while the new host stands idle.
+ */
+function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Execution): boolean {
+  const isComing = nominated !== -1 && !config.fixed;
+  return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
 }
 
 /**
@@ -211,7 +235,7 @@ function verdictFor(state: State, victim: Execution, claimant: Execution): Verdi
   const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
   const isUnparkable = own?.isKnown === true && !own.isParked && !own.canPark;
   const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
-  return isUnparkable && !isTolerated ? 'never' : verdict;
+  return (isUnparkable || awaitsNewHost(state, claimant)) && !isTolerated ? 'never' : verdict;
 }
 
 function bySacrifice(a: Execution, b: Execution): number {

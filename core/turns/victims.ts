@@ -50,7 +50,7 @@ export function givesWayAtOnce({ turn }: Execution): boolean {
   return turn!.isBackground || turn!.prompt === 'open';
 }
 
-function servedMs({ now }: State, execution: Execution): number {
+export function servedMs({ now }: State, execution: Execution): number {
   return now - execution.executedAt - stoodStillMs(execution, now);
 }
 

@@ -20,7 +20,7 @@ import {
 import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
 
-/** `fair` was tuned on the seeds 11 to 18. */
+/** `fair` was tuned on the seeds 11 to 50. */
 const SEEDS = [7001, 7002, 7003, 7004, 7005, 7006, 7007, 7008];
 const LENGTH_MS = 12 * DAY_MS;
 const SOON_MS = 30_000;

@@ -69,6 +69,22 @@ test('a cell that waits for its own GPU does not keep the other GPUs of its host
   assert.is(reserving, 0);
 });
 
+test('a cell waits for a host that is starting, but for ten slices at most', () => {
+  const trace = traceOf([TRAINING, { user: 'bob', gpus: 2, cells: [[2 * HOUR_MS, HOUR_MS]] }]);
+  const elastic = { ...ONE_HOST, fixed: false, hosts: 2, minHosts: 1, bufferHosts: 0 };
+  const withBoot = (minutes: number) =>
+    bySession(trace, { ...elastic, scaling: 'on-demand', hostStartMeanMs: minutes * MINUTE_MS });
+  assert.is(withBoot(5)[0].suspensions, 0);
+  assert.is(Math.floor(withBoot(30)[1].delayMs / MINUTE_MS), 10);
+});
+
+test('of the trainings on two hosts, the one that began later is suspended', () => {
+  const later: Notebook = { user: 'cem', gpus: 2, cells: [[5 * HOUR_MS, HOUR_MS]] };
+  const trace = traceOf([TRAINING, later, quickAt(5 * HOUR_MS + 10 * MINUTE_MS)]);
+  const [old, young] = bySession(trace, { ...ONE_HOST, hosts: 2 });
+  assert.equal([old.suspensions, young.suspensions], [0, 1]);
+});
+
 test('a cell gets its slice first', () => {
   const trace = traceOf([TRAINING, quickAt(2 * MINUTE_MS)]);
   const [, quick] = bySession(trace, { ...ONE_HOST, timeSliceMs: 10 * MINUTE_MS });
