@@ -31,7 +31,9 @@ export function sumAfterWarmup(whole: ResultRow, warmup: ResultRow, column: stri
 }
 
 /** The delays of the completed cells that were submitted after the warm-up. */
-export async function delaysAfterWarmup({ folder }: ResultRow): Promise<Float64Array> {
+export async function delaysAfterWarmup({
+  folder,
+}: Pick<ResultRow, 'folder'>): Promise<Float64Array> {
   const cells = await readReport(folder, 'cells.csv', ['status', 'warmup', 'delay_ms']);
   const [status, isWarmup] = [cells.texts('status'), cells.numbers('warmup')];
   return cells
