@@ -235,7 +235,8 @@ function verdictFor(state: State, victim: Execution, claimant: Execution): Verdi
   const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
   const isUnparkable = own?.isKnown === true && !own.isParked && !own.canPark;
   const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
-  return (isUnparkable || awaitsNewHost(state, claimant)) && !isTolerated ? 'never' : verdict;
+  const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
+  return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
 }
 
 function bySacrifice(a: Execution, b: Execution): number {
