@@ -34,6 +34,8 @@ test.before(async () => {
     'gpuParkMs=8000',
     'collectAfterMs=1',
     'gpuSyncMb=16',
+    // Otherwise a save that is slow on a busy machine puts off the next one.
+    'gpuSaveFreeMs=600000',
     'queueOrder=fair',
     'timeSliceMs=0',
   ]);
