@@ -76,13 +76,17 @@ testWithPart(
         const isWaiting = all.some(({ reason }) => reason.startsWith('waiting for 2 GPU'));
         return isWaiting && all.some(({ letters }) => letters.endsWith('r'));
       });
-      const paused = await workloads.change('long', { isPaused: true, speed: 50 });
+      await workloads.change('long', { isPaused: true, speed: 50 });
       system.kill((await system.status()).gateway.pid);
       await system.start(['gateway', '--port', new URL(system.url).port]);
       const after = await workloads.until('long', 'reports again', ({ rows = {} }) => 'u2' in rows);
       assert.equal([after.state, after.isPaused, after.speed], ['running', true, 50]);
       assert.is(after.player, player);
-      assert.ok(after.atMs < paused.atMs + 10 * 100_000, 'time stands still');
+      let last = { atMs: -1, since: 0 };
+      await workloads.until('long', 'its time stands still over several reports', ({ atMs }) => {
+        if (atMs !== last.atMs) last = { atMs, since: Date.now() };
+        return Date.now() - last.since > 2_500;
+      });
 
       await workloads.change('long', { isStopped: true });
       await workloads.until('long', 'is stopped', ({ state }) => state === 'stopped');
