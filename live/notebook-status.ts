@@ -24,8 +24,8 @@ export interface NotebookRequest {
    * messages before them are included and those after them are not.
    */
   outputs?: string;
-  /** the notebook was saved, so `cells` need not list the finished ones again */
-  saved?: true;
+  /** `finished` from before a save of the notebook: `cells` need not list those cells again */
+  saved?: number;
 }
 
 /** An execute_request that is open, or has finished since its notebook was saved. */
@@ -91,6 +91,8 @@ export interface NotebookStatus {
   page: string;
   /** see NotebookRequest; left out by gateways of 0.2 */
   keepsRunning?: boolean;
+  /** all cells below this internal number have finished */
+  finished?: number;
   /** which cells the last shutdown ended, until the next cell is sent */
   loss?: string;
   /** the input_request that the cell `msgId` is waiting at */

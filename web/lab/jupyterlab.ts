@@ -54,7 +54,7 @@ export interface NotebookPanel extends Widget {
   readonly context: { readonly ready: Promise<void>; readonly saveState: Signal<string> };
   readonly content: {
     readonly widgets: readonly CodeCell[];
-    readonly model: { readonly sharedModel: { addCell(cell: object): void } };
+    readonly model: { readonly sharedModel: { insertCell(at: number, cell: object): void } };
   };
   readonly toolbar: {
     insertAfter(other: string, name: string, widget: Widget): boolean;

@@ -15,6 +15,9 @@ export class Reattachment {
   #followed: Map<string, FollowedCell> | undefined;
   #askAgainAt = 0;
   #isClosed = false;
+  /** `finished` of the latest status, and as it was when the latest save began */
+  #finished = 0;
+  #saving = 0;
 
   constructor(lab: Lab, panel: NotebookPanel, kernel: Kernel) {
     this.#lab = lab;
@@ -25,7 +28,8 @@ export class Reattachment {
   }
 
   /** Call it with each new status. It repeats the requests that got no answer. */
-  async update({ input }: NotebookStatus): Promise<void> {
+  async update({ input, finished = 0 }: NotebookStatus): Promise<void> {
+    this.#finished = finished;
     for (const each of this.#followed?.values() ?? []) each.prompt(input);
     if (Date.now() < this.#askAgainAt) return;
     this.#askAgainAt = Number.POSITIVE_INFINITY;
@@ -56,8 +60,10 @@ export class Reattachment {
 
   /** Outputs that the user has cleared before saving must not come back with the next reload. */
   readonly #saved = (_: unknown, state: string): void => {
-    if (state === 'completed' && this.#followed !== undefined && this.#pending().length === 0)
-      ask(this.#kernel, { saved: true }, ANSWER_MS).catch(() => undefined);
+    const showsAll = this.#followed !== undefined && this.#pending().length === 0;
+    if (state === 'started') this.#saving = showsAll ? this.#finished : 0;
+    else if (state === 'completed')
+      ask(this.#kernel, { saved: this.#saving }, ANSWER_MS).catch(() => undefined);
   };
 
   async #list(): Promise<void> {
@@ -71,10 +77,12 @@ export class Reattachment {
     const absent: RecentCell[] = [];
     for (const run of latest.values()) {
       if (run.session === this.#kernel.clientId) continue;
+      const own = this.#cellWith(run.cellId);
       // Notebooks before format 4.5 store no ids, so their cells are known by their code.
       const cell =
-        this.#codeCells().find(({ model }) => model.id === run.cellId) ??
-        [...free].find(({ model }) => model.sharedModel.getSource() === run.code);
+        own && [run.code, ''].includes(sourceOf(own))
+          ? own
+          : [...free].find((each) => sourceOf(each) === run.code);
       if (cell === undefined) absent.push(run);
       else {
         free.delete(cell);
@@ -88,19 +96,25 @@ export class Reattachment {
     return this.#panel.content.widgets.filter(({ model }) => model.type === 'code');
   }
 
+  #cellWith(id: string): CodeCell | undefined {
+    return this.#codeCells().find(({ model }) => model.id === id);
+  }
+
   #follow(cell: CodeCell, { msgId, code }: RecentCell): void {
-    const { sharedModel } = cell.model;
-    if (sharedModel.getSource() === '') sharedModel.setSource(code);
+    if (sourceOf(cell) === '') cell.model.sharedModel.setSource(code);
     this.#followed!.set(msgId, new FollowedCell(this.#kernel, cell, msgId));
   }
 
-  /** Offers to append the cells that were typed and run after the last save. */
+  /**
+   * Offers to add the cells whose code is not in the file. An edited cell gets a new one below it:
+   * either text may be the newer, and outputs must stand under the code that produced them.
+   */
   async #offer(absent: readonly RecentCell[]): Promise<void> {
     const { Dialog } = this.#lab;
-    const cells = absent.length === 1 ? 'a cell that is' : `${absent.length} cells that are`;
+    const cells = absent.length === 1 ? 'a cell' : `${absent.length} cells`;
     const { button } = await this.#lab.showDialog({
       title: 'Restore unsaved cells?',
-      body: `You started ${cells} not in the saved notebook. Add the code and outputs at its end?`,
+      body: `You started ${cells} whose code is not in the saved notebook. Add the code that ran, with its outputs? Existing cells stay as they are.`,
       buttons: [Dialog.cancelButton(), Dialog.okButton({ label: 'Add' })],
     });
     if (!button.accept || this.#isClosed) return;
@@ -108,8 +122,13 @@ export class Reattachment {
     for (const run of absent) {
       const isFree = run.cellId !== '' && content.widgets.every((c) => c.model.id !== run.cellId);
       const id = isFree ? { id: run.cellId } : {};
-      content.model.sharedModel.addCell({ cell_type: 'code', source: run.code, ...id });
-      this.#follow(content.widgets.at(-1)!, run);
+      const at = content.widgets.indexOf(this.#cellWith(run.cellId)!) + 1 || content.widgets.length;
+      content.model.sharedModel.insertCell(at, { cell_type: 'code', source: run.code, ...id });
+      this.#follow(content.widgets[at]!, run);
     }
   }
+}
+
+function sourceOf({ model }: CodeCell): string {
+  return model.sharedModel.getSource();
 }

@@ -93,7 +93,7 @@ function savedSentences({ state, variables }: NotebookStatus): string[] {
       ? [`Not verified: ${saving.reason}.`]
       : []),
     ...(saving?.state === 'incomplete' ? [`Could not be loaded: ${saving.reason}.`] : []),
-    ...(pin === '' ? [] : [`Pinned to its host by ${pin}.`]),
+    ...(pin === '' ? [] : [`Pinned to its host: ${pin}.`]),
     ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
   ];
 }

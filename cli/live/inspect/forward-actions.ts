@@ -18,6 +18,7 @@ type Ask = (step: PortStep) => Promise<PortAnswer>;
 export async function forwardPort(given: Arguments): Promise<void> {
   const { local, port } = parsePorts(demandedText(given, 'port'));
   const { client, kernel } = await connectToKernel(given);
+  const name = kernel.path || kernel.id;
   const ask: Ask = (body) =>
     client.json(`/nbos/kernels/${kernel.id}/forward`, {
       method: 'POST',
@@ -30,7 +31,10 @@ export async function forwardPort(given: Arguments): Promise<void> {
     // Browsers reset connections that they no longer need.
     socket.on('error', () => undefined);
     carry(ask, port, socket).catch((error: Error) => {
-      if (error instanceof NbosError) printNote(given, `nbos: ${error.message}`);
+      if (error instanceof NbosError) {
+        const isGone = error.code === 'kernel-unknown';
+        printNote(given, `nbos: ${name}: ${isGone ? 'its kernel was shut down' : error.message}`);
+      }
       socket.destroy();
     });
   });
@@ -44,7 +48,7 @@ export async function forwardPort(given: Arguments): Promise<void> {
     );
   });
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const text = `${url} leads to port ${port} of ${kernel.path || kernel.id}. Ctrl-C ends it.`;
+  const text = `${url} leads to port ${port} of ${name}. Ctrl-C ends it.`;
   printResult(given, text, { url, kernel: kernel.id, port });
   if (!interruption.signal.aborted) await once(interruption.signal, 'abort');
   process.exit(0);

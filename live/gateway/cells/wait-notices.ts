@@ -4,6 +4,7 @@ import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
+import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
 import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
@@ -96,6 +97,9 @@ export class WaitNotices {
     if (isCounted(cell.submit)) kernel.notice += this.#secretsNote(kernel);
     if (kernel.notice !== '' && isCounted(cell.submit)) {
       const note = streamNote(kernel.notice, headerOf(cell), kernel.id);
+      // The notice of a reopening has said what the kernel came back with.
+      if (kernel.notice.startsWith(REOPENED) && !kernel.holds && !kernel.unloaded)
+        kernel.hasSlept = false;
       kernel.notice = '';
       this.#delivery.broadcast(kernel, note, cell.cell);
     }

@@ -9,7 +9,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import { formerKernels, keptBeyond, kernelToReopen } from '../kernels/kept.ts';
+import { formerKernels, keptBeyond, kernelToReopen, REOPENED } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { Locate } from '../kernels/notebook.ts';
@@ -69,7 +69,6 @@ export interface KernelsOptions
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
-const BACK = 'NotebookOS: this notebook has the kernel back that it had before';
 const DETACH_ADVICE = 'Cells that begin with "# nbos: detach" continue after a shutdown.';
 /** How long an interrupt of a detachable cell waits for a shutdown that cancels it. */
 const SHUTDOWN_FOLLOWS_MS = 1_500;
@@ -162,8 +161,8 @@ export class Kernels implements KernelService {
     kernel.lastActivityMs = Date.now();
     const { loss } = kernel.meta;
     kernel.notice = loss
-      ? `${BACK}. ${loss} ${DETACH_ADVICE}\n`
-      : `${BACK}, with its variables. Restart the kernel to begin without them.\n`;
+      ? `${REOPENED}. ${loss} ${DETACH_ADVICE}\n`
+      : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });

@@ -40,7 +40,7 @@ const REQUEST = z.object({
   keepsRunning: z.boolean().optional(),
   cells: z.literal(true).optional(),
   outputs: z.string().optional(),
-  saved: z.literal(true).optional(),
+  saved: z.number().optional(),
 });
 type Request = z.infer<typeof REQUEST>;
 /** Least interval between answers to a process, which may be asking in a loop. */
@@ -159,6 +159,7 @@ export class NotebookRequests {
       page,
       keepsRunning: kernel.meta.keepsRunning === true,
       ...(kernel.meta.loss && { loss: kernel.meta.loss }),
+      finished: Math.min(kernel.nextCell, ...kernel.cells.keys()),
       ...pendingInput(kernel),
     };
   }
@@ -190,7 +191,8 @@ function reattach(
   header: Uint8Array,
   request: Request,
 ) {
-  if (request.saved) for (const cell of kernel.decided.values()) cell.outputs = 'saved';
+  for (const cell of kernel.decided.values())
+    if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
   if (request.outputs !== undefined) {
     const outputs = cellOutputs(kernel, request.outputs);
     if (outputs === undefined)

@@ -3,6 +3,9 @@ import type { LiveKernel } from './kernel.ts';
 import { isSameNotebook, type Notebook } from './notebook.ts';
 import type { KernelTable } from './table.ts';
 
+/** How the notice for a reopened notebook begins. */
+export const REOPENED = 'NotebookOS: this notebook has the kernel back that it had before';
+
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts
  * its kernels down, and a killed one leaves them behind. People expect their variables after both.

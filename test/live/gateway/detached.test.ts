@@ -141,8 +141,10 @@ test('a page that reattaches gets all output of a long cell, until the notebook 
   ]);
   kit.agents.end(id);
   assert.is(await nextCellText(page), '0\n');
-  await ask(page, { saved: true });
-  assert.equal(await listed(), []);
+  const { finished } = await ask(page, {});
+  await page.reply(page.run('print 1', { cellId: 'during the save' }));
+  await ask(page, { saved: finished as number });
+  assert.equal(await listed(), ['during the save']);
 });
 
 test('output beyond the limit leaves a note in its place', async () => {

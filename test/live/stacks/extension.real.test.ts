@@ -300,16 +300,18 @@ for step in widget(tqdm(range(4), mininterval=0), mininterval=0, desc='widget'):
   );
 
   await leave('SIGTERM');
+  // The file has other code than the queued cell, as after an edit that was not saved.
+  writeNotebook('long.ipynb', 'nbos', [train, 'print("older code")']);
   await step(3);
   await startServer();
   await open();
-  await cell(1).locator('.jp-Stdin-input').fill('ann', WAIT);
+  await page.locator('.jp-Dialog').getByRole('button', { name: 'Add' }).click(WAIT);
+  await cell(2).locator('.jp-Stdin-input').fill('ann', WAIT);
   await page.keyboard.press('Enter');
-  await shows(1, 'hello ann');
-  for (const index of [0, 1])
-    await cell(index)
-      .getByText(`[${index + 1}]:`)
-      .waitFor(WAIT);
+  await shows(2, 'hello ann');
+  await cell(0).getByText('[1]:').waitFor(WAIT);
+  await cell(2).getByText('[2]:').waitFor(WAIT);
+  assert.is(await output(1).innerText(), '');
   assert.equal((await output(0).innerText()).match(/begun in \S+|loss \d/g), [
     'loss 3',
     'begun in long.ipynb',

@@ -28,7 +28,9 @@ NOTE = (
     'this kernel now runs in a new process. Your variables were restored, but the internal state '
     'of these libraries is not tested and may have been reset: %s.'
 )
-KERNEL_LIBRARIES = frozenset('IPython ipykernel matplotlib_inline autoreload storemagic'.split())
+KERNEL_LIBRARIES = frozenset(
+    'IPython ipykernel debugpy matplotlib_inline autoreload storemagic'.split()
+)
 # Cell magics that run their body as Python in this process.
 PYTHON_MAGICS = re.compile(r'\A(\s*%%(time|timeit|capture|prun)\b.*\n)+')
 CONTAINERS = (list, tuple, set, frozenset)

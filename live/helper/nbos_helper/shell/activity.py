@@ -156,7 +156,8 @@ def command_line(pid):
 
 
 def command_of(pid):
-    return command_line(pid).replace(b'\0', b' ').decode(errors='replace')[:60].strip()
+    command = command_line(pid).replace(b'\0', b' ').decode(errors='replace').strip()
+    return command if len(command) <= 60 else command[:60] + '...'
 
 
 def is_benign_child(pid):

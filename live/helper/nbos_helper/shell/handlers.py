@@ -268,6 +268,9 @@ def install():
         if kind in shell:
             shell[kind] = marks_foreign(shell[kind])
     kernel.do_execute = wrap_do_execute(kernel.do_execute)
+    # Makes the debugger skip the helper's frames, where it skips ipykernel's own.
+    with contextlib.suppress(AttributeError):
+        kernel.debugger.kernel_modules.append('**/nbos_helper/**')
     keep_all_output(kernel)
     leave_out_huge_output(kernel)
     take_shortcuts(kernel)
