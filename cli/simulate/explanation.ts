@@ -120,7 +120,10 @@ function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
     const host = names?.get(hop.host) ?? (hop.host < 0 ? 'a host' : `host ${hop.host}`);
     lines.push(`  +${formatDuration(hop.at - start).padEnd(12)} ${sentence(hop, host)}`);
   }
-  if (told.length === 0 && note === undefined) lines.push(cell === undefined ? '  nothing is recorded for it yet' : '  nothing stood in its way');
+  if (told.length === 0 && note === undefined)
+    lines.push(
+      cell === undefined ? '  nothing is recorded for it yet' : '  nothing stood in its way',
+    );
   if (cell !== undefined) lines.push(...outcomeLines(cell));
   return lines.join('\n');
 }
