@@ -41,7 +41,7 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { comparisonText, demoText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
-import { siteConfig, siteNote } from '../trace/site.ts';
+import { ampleHosts, siteConfig, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
 
@@ -50,7 +50,7 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const policies = commaList('policies', demandedText(given, 'policies'));
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { notes, recordedOn, site } = await loadSource(given, source);
+  const { notes, recordedOn, site, trace } = await loadSource(given, source);
   // Notes that affect a share of the work are printed above the table instead.
   printImportNotes(
     given,
@@ -58,7 +58,8 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   );
   const chosen: PartialConfig = Object.assign({}, recordedOn, ...layers);
   const config = { ...siteConfig(site, chosen) };
-  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
+  if (site !== undefined && !chosen.hostTypes) Object.assign(config, ampleHosts(config, trace));
+  if (site !== undefined) printNote(given, `note: ${siteNote(site, chosen)}`);
   const replicas = chosen.replicas ?? Math.max(...(await Promise.all(policies.map(replicasOf))));
   if (site !== undefined && chosen.hosts === undefined && config.hosts! < replicas) {
     printNote(given, `note: simulating up to ${replicas} hosts, one for each replica of a kernel`);

@@ -19,6 +19,7 @@ import { resolvePolicy } from '../../sim/policy-file.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
+import type { LoadedTrace } from '../../traces/formats/load.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import { NoteList, noteText, workOf } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -34,13 +35,14 @@ import {
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
-import { serversText, siteConfig } from '../trace/site.ts';
+import { ampleHosts, serversText, siteConfig } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'notebookos,culling,culling-saved,reservation';
 const TARGET = 'delay.p99<30s';
+const LEAST_OTHER_SHARE = 0.05;
 /** Notes that the assumptions cover. Every other note of the import is a warning. */
 const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
 
@@ -56,14 +58,19 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const { site } = loaded;
   const chosen: PartialConfig = Object.assign({}, loaded.recordedOn, ...layers);
   const known = siteConfig(site, chosen);
-  const config = { ...SCENARIOS.lab, ...known };
+  const config = {
+    ...SCENARIOS.lab,
+    ...known,
+    ...(!chosen.hostTypes && ampleHosts(known, loaded.trace)),
+  };
   const usual = configOf({ policy: policies[0]!, config, hosts: demandHosts(known) });
   const servers = serversOf(usual);
   const fitting = new NoteList();
   const trace = fitToCluster(loaded.trace, { container: 'session' }, usual, fitting);
   if (trace.cells.count === 0)
     throw new NbosError('trace-empty', `${trace.name}: no GPU was ever busy`, 'Check the metrics.');
-  const [hosts, seeds] = [servers.length, numberOf(given, 'seeds')!];
+  const otherWork = otherWorkOf(loaded, servers);
+  const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), numberOf(given, 'seeds')!];
   const question = { trace, policies, hosts, config, target, seeds, signal: interruption.signal };
   const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
   const plan = await planSite({ ...question, onProgress: bar.update }).finally(bar.end);
@@ -72,6 +79,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const report: SiteReport = {
     ...plan,
     hosts,
+    otherWork,
     target,
     spanMs,
     gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
@@ -115,6 +123,22 @@ function serversOf(config: Config): number[] {
     .slice(0, config.hosts);
 }
 
+/** Sets whole servers aside for the peak of the work outside the log, if that work matters. */
+function otherWorkOf(
+  { notes, site }: Pick<LoadedTrace, 'notes' | 'site'>,
+  servers: number[],
+): SiteReport['otherWork'] {
+  const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
+  const gpus = site?.otherGpus ?? 0;
+  if (share < LEAST_OTHER_SHARE) return undefined;
+  let [count, taken] = [0, 0];
+  while (taken < gpus && count < servers.length - 1) {
+    count++;
+    taken += servers.at(-count)!;
+  }
+  return { gpus, gpuHours, servers: count, isCovered: taken >= gpus };
+}
+
 function gpuHoursOf(trace: Trace, servers: number[], spanMs: number): SiteReport['gpuHours'] {
   const { count, shape, startMs, endMs } = trace.sessions;
   let held = 0;
@@ -137,6 +161,11 @@ function assumptionsOf(
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
   const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
+  const cores = chosen.hostTypes
+    ? ''
+    : ' Their cores and memory are taken to suffice for any work that fits their GPUs.';
+  const floor =
+    config.replicas > 1 ? ` A kernel's ${config.replicas} replicas need as many servers.` : '';
   const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
   const measured = site?.modelMb === undefined ? 'a guess' : 'the median of peak GPU memory';
   const sampling =
@@ -144,11 +173,11 @@ function assumptionsOf(
     ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
   return [
     `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. The tables show the worst values.`,
-    `You have ${serversText(servers)}, ${origin}.${mixed} No server is set aside for failures.`,
-    `The record is typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling ?? ''}`,
+    `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
+    `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling ?? ''}`,
     `Models take ${sizes.join(', ')} GB (${chosen.modelSizesMb ? 'as given' : measured}). Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
-    'Further users work like the recorded ones, on the same days and up to two hours earlier or later.',
+    'Further users work like the recorded ones, on the same days and up to two hours earlier or later. They may add two hours a week to the wait of the worst-off user.',
   ];
 }
 
@@ -164,7 +193,9 @@ function doubtsOf(
     tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
   ];
   if (site === undefined)
-    doubts.push('without --gpu-metrics, each job or cell counts as busy from start to end.');
+    doubts.push(
+      'without --gpu-metrics, the time for which GPUs were busy is assumed, not measured.',
+    );
   if (site?.modelMb === undefined && chosen.modelSizesMb === undefined)
     doubts.push(
       'the size of your models is a guess. Give it with --model-gb, or append a query for DCGM_FI_DEV_FB_USED to the metrics.',

@@ -1,19 +1,42 @@
+import { isDeepStrictEqual } from 'node:util';
+import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { counted } from '../../experiments/capacity/site-page.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { modelsOf } from '../../sim/scenarios.ts';
 import type { Site } from '../../traces/formats/site.ts';
+import type { Trace } from '../../traces/native/trace.ts';
 
 /** The options that a site's metrics imply, under those that the user has chosen. */
 export function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
   const { servers = [], modelMb } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
   return {
-    ...(hasServers && { hosts: servers.length }),
+    ...(servers.length > 0 && { hosts: servers.length }),
     ...(hasServers && chosen.gpusPerHost === undefined && serverOptions(servers, chosen)),
     ...(modelMb !== undefined && modelsOf(modelMb / 1000)),
     ...chosen,
   };
+}
+
+/**
+ * Host types with enough cores and memory that only GPUs limit this trace, or nothing if the
+ * default hosts have them. Exports do not describe the servers, but the work did run on them.
+ */
+export function ampleHosts(config: PartialConfig, { shapes }: Trace): PartialConfig {
+  const perGpu = (key: 'cpuMillis' | 'memoryMb'): number =>
+    shapes.reduce(
+      (most, each) =>
+        Math.max(most, each.gpuMillis && Math.ceil((1000 * each[key]) / each.gpuMillis)),
+      0,
+    );
+  const usual = hostTypesOf(resolveConfig(config, { hosts: 1_000_000 }));
+  const hostTypes = usual.map((type) => ({
+    ...type,
+    cpuMillis: Math.max(type.cpuMillis, type.gpus * perGpu('cpuMillis')),
+    memoryMb: Math.max(type.memoryMb, type.gpus * perGpu('memoryMb')),
+  }));
+  return isDeepStrictEqual(hostTypes, usual) ? {} : { hostTypes };
 }
 
 /** Describes servers by their GPUs: "3 servers of 4 GPUs and 1 server of 2 GPUs". */
@@ -25,8 +48,12 @@ export function serversText(servers: readonly number[]): string {
 }
 
 /** Says which facts the metrics gave, and which flags supply the others. */
-export function siteNote({ servers, modelMb }: Site): string {
+export function siteNote({ servers, modelMb }: Site, chosen: PartialConfig): string {
   const hosts = serversText(servers) || 'no server names';
   const models = modelMb === undefined ? 'no model sizes' : `models of ${modelMb} MB`;
-  return `the metrics show ${hosts}, and ${models} (--hosts, --gpus-per-host and --model-gb set them)`;
+  const unused =
+    modelMb !== undefined && chosen.modelSizesMb
+      ? ". This run uses your flags' or scenario's model size instead"
+      : '';
+  return `the metrics show ${hosts}, and ${models} (--hosts, --gpus-per-host and --model-gb set them)${unused}`;
 }

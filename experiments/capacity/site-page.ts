@@ -9,7 +9,12 @@ import type { Target } from './target.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteReport extends SitePlan {
+  /** the site's servers, without those of `otherWork` */
   readonly hosts: number;
+  /** GPU use outside the log: its peak, and the servers that are set aside for it */
+  readonly otherWork:
+    | { gpus: number; gpuHours: number; servers: number; isCovered: boolean }
+    | undefined;
   readonly target: Target;
   readonly spanMs: number;
   readonly gpuHours: { readonly owned: number; readonly held: number; readonly used: number };
@@ -48,18 +53,34 @@ function within(ms: number): string {
 function needText(sizing: Sizing, owned: number): string {
   const [label, servers] = [labelOf(sizing), counted(sizing.hosts, 'server')];
   const delay = `99 % of the cells start within ${within(sizing.delayP99Ms)}`;
-  if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.`;
+  const floor =
+    sizing.usefulHosts === undefined
+      ? ''
+      : ` Beyond ${counted(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
+  if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.${floor}`;
   const need =
     sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
   const losses = counted(sizing.stateLosses, 'time');
   const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
-  return `${label} needs ${need}, and ${delay}.${cost}`;
+  const { worstUserHours: hours } = sizing;
+  const worst = hours >= 1 ? ` But one user waits ${hours.toFixed(1)} hours in all.` : '';
+  return `${label} needs ${need}, and ${delay}.${worst}${cost}`;
+}
+
+function otherWorkText({ otherWork, hosts }: SiteReport): string {
+  if (otherWork === undefined) return '';
+  const { gpus, servers, isCovered } = otherWork;
+  const fact = `Work outside the log keeps up to ${counted(gpus, 'GPU')} busy`;
+  return isCovered
+    ? `${fact}, and needs ${servers} of your ${servers + hosts} servers. The rest of this page counts only the other ${hosts}. `
+    : `${fact}, and needs all your servers at its peak, so none can go. The rest of this page supposes that it leaves one free. `;
 }
 
 /** The answer in sentences, the main one first. */
-function answerOf({ policies, variations, hosts, users }: SiteReport): string[] {
+function answerOf(report: SiteReport): string[] {
+  const { policies, variations, hosts, users } = report;
   const main = policies[0]!;
-  const sentences = [needText(main, hosts)];
+  const sentences = [otherWorkText(report) + needText(main, hosts)];
   if (main.moreUsers !== null)
     sentences.push(
       `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : ''}` +
@@ -75,8 +96,16 @@ function answerOf({ policies, variations, hosts, users }: SiteReport): string[] 
   return sentences;
 }
 
-function hoursOf({ gpuHours: { owned, held, used } }: SiteReport): [text: string, share: number][] {
-  const parts = { owned, 'held by notebooks or jobs': held, 'used for computing': used };
+function hoursOf({
+  gpuHours: { owned, held, used },
+  otherWork,
+}: SiteReport): [text: string, share: number][] {
+  const parts = {
+    owned,
+    'held by notebooks or jobs': held,
+    'used for computing': used,
+    ...(otherWork && { 'used by work outside the log': otherWork.gpuHours }),
+  };
   return Object.entries(parts).map(([name, hours]) => [
     `${shortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
     hours / owned,
@@ -89,9 +118,11 @@ function hoursTitle({ spanMs }: SiteReport): string {
 
 function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
   const columns = ['servers', '99 % start within', 'hours waited', 'by worst-off user'];
+  const missed = ({ hosts: most, usefulHosts }: Sizing): string =>
+    usefulHosts === undefined ? `not met on ${most}` : `not met; no gain beyond ${usefulHosts}`;
   const cells = (sizing: Sizing): string[] => [
     labelOf(sizing),
-    sizing.isMet ? String(sizing.hosts) : `not met on ${sizing.hosts}`,
+    sizing.isMet ? String(sizing.hosts) : missed(sizing),
     within(sizing.delayP99Ms),
     sizing.waitedHours.toFixed(1),
     sizing.worstUserHours.toFixed(1),
@@ -102,7 +133,12 @@ function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
     {
       name: 'policies',
       title: 'The alternatives',
-      columns: ['policy', ...columns, 'variables lost', `more users on ${hosts}`],
+      columns: [
+        'policy',
+        ...columns,
+        'variables lost',
+        `more users on ${counted(hosts, 'server')}`,
+      ],
       rows: policies.map((each) => [...cells(each), counted(each.stateLosses, 'time'), room(each)]),
     },
     {

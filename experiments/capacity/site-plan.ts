@@ -7,11 +7,13 @@ import { simulate } from '../../sim/simulate.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { fewest } from './plan.ts';
-import { isMet, type Target } from './target.ts';
+import { isMet, parseTarget, type Target } from './target.ts';
 import { mostThatFit } from './users.ts';
 
 /** The searches end at this multiple of the site's servers and users. */
 const MOST_GROWTH = 5;
+/** What further users may add to the worst-off user's wait: two hours a week. */
+const EXTRA_HOURS_PER_MS = 2 / (7 * 86_400_000);
 
 export interface SiteQuestion {
   readonly trace: Trace;
@@ -33,6 +35,8 @@ export interface Sizing {
   readonly isMet: boolean;
   /** the most that were tried, if the target is not met */
   readonly hosts: number;
+  /** if it is missed: the fewest servers whose p99 is within a tenth of that on `hosts` */
+  readonly usefulHosts?: number;
   readonly replicas: number;
   readonly delayP99Ms: number;
   readonly worstUserHours: number;
@@ -82,8 +86,13 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
     question.onProgress?.(policies.length + variations.length, trials.length + varied.length);
   for (const trial of trials) {
     report();
+    let worstHours = 0;
+    for await (const summary of runs(trial, question.hosts))
+      worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
+    // A percentile of cells hides a user who is locked out, and so sends only one.
+    const mostHours = worstHours + EXTRA_HOURS_PER_MS * question.trace.endMs;
     const fits = (moreUsers: number): Promise<boolean> =>
-      meetsTarget({ ...trial, moreUsers }, question.hosts);
+      meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);
     const moreUsers = (await fits(0)) ? await mostThatFit(users, limit, fits) : null;
     const sizing = await size(trial.policy.name, trial);
     policies.push({ ...sizing, moreUsers, isAtLimit: moreUsers === limit });
@@ -141,9 +150,14 @@ async function* runs(trial: Trial, hosts: number): AsyncGenerator<Summary> {
   }
 }
 
-async function meetsTarget(trial: Trial, hosts: number): Promise<boolean> {
+async function meetsTarget(trial: Trial, hosts: number, mostHours = Infinity): Promise<boolean> {
   for await (const summary of runs(trial, hosts))
-    if (!isMet(trial.target, summary) || Number(summary['rejected']) > 0) return false;
+    if (
+      !isMet(trial.target, summary) ||
+      Number(summary['rejected']) > 0 ||
+      Number(summary['worst_user_waited_hours']) > mostHours
+    )
+      return false;
   return true;
 }
 
@@ -156,8 +170,14 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
   for await (const summary of runs(trial, hosts ?? most)) summaries.push(summary);
   const worst = (column: string): number =>
     summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
+  const target = parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`);
+  const isAsGood = (count: number): Promise<boolean> => meetsTarget({ ...trial, target }, count);
+  const useful =
+    hosts === undefined ? await fewest(replicas, trial.hosts, { most }, isAsGood) : undefined;
   return {
     name,
+    // Near the limit of the search, a lack of servers may still be the cause.
+    ...(useful !== undefined && useful <= most / 2 && { usefulHosts: useful }),
     isMet: hosts !== undefined,
     hosts: hosts ?? most,
     replicas,

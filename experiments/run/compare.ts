@@ -6,6 +6,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
 import type { Summary } from '../../sim/record/summary.ts';
+import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Names } from '../figures/drawing/looks.ts';
 import { MOST_SEEDS } from '../matrix/limits.ts';
@@ -52,6 +53,9 @@ export interface CompareOptions {
   readonly onWarning?: ((warning: string) => void) | undefined;
 }
 
+const KEYS =
+  'trace policies config seeds resample out reports replace check jobs command names signal onProgress onWarning';
+
 export interface ComparedRun {
   readonly policy: string;
   readonly seed: number;
@@ -76,7 +80,8 @@ export interface ComparedPolicies extends Comparison {
  */
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
-  const matrix = matrixOf(options);
+  warnOfUnknownKeys('compare()', options, KEYS.split(' '));
+  const matrix = matrixOf({ ...options, config: scriptConfig('compare()', options.config) });
   if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(
       'file-exists',

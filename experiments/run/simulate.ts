@@ -6,6 +6,7 @@ import {
   type SimulateOptions,
   simulate as simulateRun,
 } from '../../sim/simulate.ts';
+import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
   /** name of a built-in policy, path of a policy file, or a policy */
@@ -14,13 +15,21 @@ export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'confi
   readonly config?: PartialConfig | undefined;
 }
 
+const KEYS =
+  'trace policy config out reports replace provenance check explain counts onProgress importNotes onWarning signal';
+
 /**
  * Replays a trace under a policy in this process. Throws what the simulator throws, and
  * `policy-unknown`, `policy-invalid`, `config-bad-value`.
  */
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
+  warnOfUnknownKeys('simulate()', request, KEYS.split(' '));
   const { policy: given, config, ...rest } = request;
   const policy =
     typeof given === 'string' ? (await resolvePolicy(given)).policy : adoptPolicy(given);
-  return simulateRun({ ...rest, policy, config: configFor(policy, config ?? {}) });
+  return simulateRun({
+    ...rest,
+    policy,
+    config: configFor(policy, scriptConfig('simulate()', config)),
+  });
 }

@@ -60,7 +60,10 @@ test('the plan asks for what the files lack, and says when the target is missed'
   await refuses(['plan', '--gpu-metrics', gpuMetrics], /without --trace/);
   const flags = '--hosts 1 --gpus-per-host 4 --seeds 1 --target delay.p99<1ms'.split(' ');
   const text = await works(['plan', ...log, ...flags]);
-  assert.match(text, /^NotebookOS misses the target even on 5 servers.*--model-gb/s);
+  assert.match(
+    text,
+    /^NotebookOS misses the target even on 5 servers.*more hardly help.*--model-gb/s,
+  );
 });
 
 test('unassigned GPUs are owned too, on servers of different sizes', async () => {
@@ -77,6 +80,20 @@ test('unassigned GPUs are owned too, on servers of different sizes', async () =>
     'reservation',
   );
   assert.equal([gpuHours.owned, policies[0]!.hosts], [25, 3]);
+});
+
+test('slices of one GPU need one server, whatever cores they are assumed to take', async () => {
+  const sliced = metrics('sliced.json', (user) => ({ ...podOf(user), Hostname: 'n0' }));
+  const { policies } = await plan(...log, '--gpu-metrics', sliced, '--policies', 'reservation');
+  assert.is(policies[0]!.hosts, 1);
+});
+
+test('servers that other work fills are not given away', async () => {
+  const batch = ['a', 'b'].map((pod) => series({ Hostname: pod, gpu: '0', pod }, () => 90));
+  const file = metrics('other.json', podOf, ...batch);
+  const text = await works(['plan', ...log, '--gpu-metrics', file, '--policies', 'reservation']);
+  assert.match(text, /^Work outside.* 2 of your 6 servers.* needs the 4 servers that you have/);
+  assert.match(text, '10 used by work outside the log');
 });
 
 test('compare uses the servers, and warns while the minimum of hosts decides', async () => {

@@ -136,19 +136,26 @@ function isUnassigned(owner: string): boolean {
   return owner === '' || owner.includes('dcgm-exporter');
 }
 
-/** Warns of the busy samples that no session has taken, with their share of the work. */
+/** Warns of the busy samples that no session has taken. Returns the site with their peak. */
 export function noteUnclaimed(
   { notes, options }: ImportContext,
   { samples, owners, orders, shares, site }: Utilisation,
   isUsed: Uint8Array,
   sessions: 'servers' | 'jobs',
-): void {
+): Site {
   let strays = 0;
+  let otherGpus = 0;
+  const busyAt = new Map<number, number>();
   for (const [owner, order] of orders.entries()) {
     const busy = order.filter(
       (i) => isUsed[i] === 0 && samples.value.data[i]! > options.rawThresholdPct,
     );
-    for (const i of busy) strays += shares[i]!;
+    for (const i of busy) {
+      strays += shares[i]!;
+      const step = Math.floor(samples.timeMs.data[i]! / site.intervalMs);
+      busyAt.set(step, (busyAt.get(step) ?? 0) + shares[i]!);
+      otherGpus = Math.max(otherGpus, busyAt.get(step)!);
+    }
     if (busy.length > 0)
       notes.add(
         'work-of-others',
@@ -157,6 +164,7 @@ export function noteUnclaimed(
       );
   }
   notes.concerns('work-of-others', 'dropped', strays * site.intervalMs * 1_000);
+  return { ...site, otherGpus: Math.ceil(otherGpus - 0.001) || 0 };
 }
 
 /** Reads the samples of one series. `full` is the metric's largest valid value. */

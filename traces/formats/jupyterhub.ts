@@ -209,8 +209,7 @@ async function addMeasured(
         (owners.slice(1, 4).join(', ') || 'no pod or user'),
       'Expected the same days in both files, and a label pod="jupyter-NAME" or username="NAME".',
     );
-  noteUnclaimed(context, use, isUsed, 'servers');
-  return site;
+  return noteUnclaimed(context, use, isUsed, 'servers');
 }
 
 function isEventLog({ headers: [header] }: Head): boolean {

@@ -80,8 +80,8 @@ export async function measureJobs(
   // The log's own notes are shares of the hours that jobs held, not of the busy hours.
   notes.weigh(jobs);
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
-  noteUnclaimed(context, use, isUsed, 'jobs');
-  return { trace: builder.build({ name, source, licence, rebase: true }), site };
+  const surveyed = noteUnclaimed(context, use, isUsed, 'jobs');
+  return { trace: builder.build({ name, source, licence, rebase: true }), site: surveyed };
 }
 
 function splitAtGaps(order: Uint32Array, time: Float64Array, gapMs: number): Uint32Array[] {

@@ -7,6 +7,8 @@ export interface Site {
   readonly hasUnassigned: boolean;
   /** the median of the peak memory that an owner used on a GPU; undefined if not measured */
   readonly modelMb: number | undefined;
+  /** the most GPUs that work outside the log kept busy at once */
+  readonly otherGpus?: number;
   /** from the first sample to the end of the last one */
   readonly spanMs: number;
   readonly intervalMs: number;

@@ -1,0 +1,36 @@
+import type { PartialConfig } from '../../core/config/options.ts';
+import { suggestion } from '../../core/config/suggest.ts';
+import { NbosError } from '../../core/errors.ts';
+import { parseConfig } from './config.ts';
+
+/**
+ * The command line's checks, for the arguments of the JavaScript API. They only warn,
+ * because scripts that a release ran must keep running.
+ */
+
+const MOST_REMEMBERED = 1_000;
+const warned = new Set<string>();
+
+function warnOnce(code: string, text: string): void {
+  if (!warned.has(text)) process.emitWarning(text, { code });
+  if (warned.size < MOST_REMEMBERED) warned.add(text);
+}
+
+export function warnOfUnknownKeys(where: string, given: object, known: readonly string[]): void {
+  for (const key of Object.keys(given))
+    if (!known.includes(key))
+      warnOnce('config-unknown-key', `${where}: "${key}" is ignored. ${suggestion(key, known)}`);
+}
+
+/** Reads options as from a file, with durations and partial host types. Bad ones stay as given. */
+export function scriptConfig(where: string, given: PartialConfig | undefined): PartialConfig {
+  const config = { ...given };
+  for (const [key, value] of Object.entries(config))
+    try {
+      if (value !== undefined) Object.assign(config, parseConfig({ [key]: value }, where));
+    } catch (error) {
+      if (!(error instanceof NbosError)) throw error;
+      warnOnce(error.code, `${error.message}. ${error.hint || 'The results may be wrong.'}`);
+    }
+  return config;
+}
