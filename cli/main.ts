@@ -63,6 +63,12 @@ function usageError(message: string, at: Program): NbosError {
   const option = nearestWord(word, known.options);
   const command = nearestWord(word, known.commands);
   const asOption = process.argv.some((given) => given.replace(/=.*/, '') === `--${word}`);
+  if (asOption && process.argv[2] === 'run' && !process.argv.includes('--'))
+    return new NbosError(
+      'usage',
+      `unknown option --${word}`,
+      'Put "--" before a command: nbos run --gpus 1 -- python train.py --lr 3',
+    );
   if (asOption && word === 'data')
     return new NbosError(
       'usage',

@@ -54,6 +54,8 @@ export interface HostStatus {
 }
 
 export interface KernelStatus {
+  /** id of the job that the kernel runs; absent for a notebook */
+  job?: string;
   id: string;
   user: string;
   spec: string;

@@ -62,3 +62,6 @@ export interface JobInput {
   end?: boolean | undefined;
   size?: TerminalSize | undefined;
 }
+
+/** The Jupyter session and session type of a job's kernel, and the msg_id of its cell. */
+export const JOB_SESSION = 'nbos-job';

@@ -42,7 +42,7 @@ const ACTIONS = {
     warning: () =>
       'All variables are lost, and what a running cell is doing. The notebook’s file stays as it is.',
     losesHeld: false,
-    whyNot: () => '',
+    whyNot: (row) => (row.kernel?.job ? 'Start a job again with nbos run.' : ''),
     doing: 'Restarting …',
     run: async (id) => {
       await ask(`${kernel(id)}/restart`, 'POST');
@@ -55,7 +55,10 @@ const ACTIONS = {
       'One of its copies moves to another host, with all variables. Nothing is lost, and cells run ' +
       'meanwhile.',
     losesHeld: false,
-    whyNot: ({ hosts }) => (hosts.length === 0 ? 'It is on no host now.' : ''),
+    whyNot: (row) => {
+      if (row.kernel?.job) return 'A job stays on its host.';
+      return row.hosts.length === 0 ? 'It is on no host now.' : '';
+    },
     doing: 'Moving …',
     run: async (id, to) => {
       const wanted = to === '' ? {} : { to };
@@ -79,6 +82,7 @@ const ACTIONS = {
   end: {
     title: 'Shut down',
     warning: (row) => {
+      if (row.kernel?.job) return 'The job is killed at once. nbos cancel would let it clean up.';
       const days = row.kernel?.keptDays ?? 0;
       const kept = `Its variables are kept for ${days} days: open the notebook again to have them back.`;
       return `A cell that runs stops. ${days === 0 ? 'All its variables are lost.' : kept}`;

@@ -70,7 +70,7 @@ function Verdict({ faults, isBusy, isPast }: VerdictProps) {
     return (
       <p class="verdict good">
         <b>Everything is in order.</b>
-        {isBusy && ' All GPUs are busy: cells that wait start when others end.'}
+        {isBusy && ' All GPUs are busy: cells that wait start when others end or give way.'}
       </p>
     );
   return faults.map(({ what, advice }) => (

@@ -22,6 +22,8 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const isLive = kernel !== undefined;
   const newest = cells[0];
   const section = useFocus();
+  // The first sentence of the gateway's notice repeats the state.
+  const outlook = /\. (.+)/.exec(kernel?.queue[0]?.reason ?? '')?.[1];
   // Refetch whenever the newest cell or its status changes.
   useEffect(() => {
     if (!isLive) return;
@@ -53,6 +55,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       <p>
         <State state={row.state} /> {doingText(row, newest)}
       </p>
+      {outlook && <p>{outlook}</p>}
       {isLive && <Actions row={row} />}
       <Outcome id={id} />
       <Facts row={row} />
@@ -116,7 +119,7 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
 
 function Facts({ row }: { row: NotebookRow }) {
   const { user, hosts, host, gpus, bytes, kernel } = row;
-  const saving = kernel?.saving;
+  const saving = kernel?.job ? undefined : kernel?.saving;
   const size = bytesText(bytes);
   const none = view.value?.note ? 'not recorded' : 'no host now';
   return (

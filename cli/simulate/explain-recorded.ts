@@ -12,6 +12,7 @@ import { notebookName, recordedWork } from '../../experiments/fidelity/recorded-
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
+import { JOB_ID, type JobStatus } from '../../live/job-types.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
@@ -32,7 +33,13 @@ interface Wanted {
 export async function explainLive(given: Arguments): Promise<Explanation> {
   const client = new AdminClient(findSystem());
   const { kernels, user } = await client.status();
-  const { id, path, queue } = kernelNamed(kernels, demandedText(given, 'run'));
+  const name = demandedText(given, 'run');
+  if (JOB_ID.test(name) && !kernels.some((each) => each.id.startsWith(name) && each.queue.length)) {
+    // A job has no cell before it joins the scheduler's queue, and none after its end.
+    const job = await client.json<JobStatus>(`/nbos/jobs/${name}`).catch(() => undefined);
+    if (job) return { text: `job ${name}: ${job.state}\n${job.reason}`.trim(), json: { job } };
+  }
+  const { id, path, queue } = kernelNamed(kernels, name);
   const count = numberOf(given, 'cell');
   const cells = await client.cells(id);
   const cell = count === undefined ? cells.at(-1) : cells.find((each) => each.count === count);

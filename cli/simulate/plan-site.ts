@@ -19,7 +19,6 @@ import { resolvePolicy } from '../../sim/policy-file.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
-import type { LoadedTrace } from '../../traces/formats/load.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import { NoteList, noteText, workOf } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -36,7 +35,7 @@ import {
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { ampleHosts, serversText, siteConfig } from '../trace/site.ts';
-import { loadSource, sourceOf } from '../trace/source.ts';
+import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -124,10 +123,7 @@ function serversOf(config: Config): number[] {
 }
 
 /** Sets whole servers aside for the peak of the work outside the log, if that work matters. */
-function otherWorkOf(
-  { notes, site }: Pick<LoadedTrace, 'notes' | 'site'>,
-  servers: number[],
-): SiteReport['otherWork'] {
+function otherWorkOf({ notes, site }: SourcedTrace, servers: number[]): SiteReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
   const gpus = site?.otherGpus ?? 0;
   if (share < LEAST_OTHER_SHARE) return undefined;

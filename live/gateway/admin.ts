@@ -18,6 +18,7 @@ import type {
   SystemStatus,
   UserUsage,
 } from '../admin-types.ts';
+import { JOB_SESSION } from '../job-types.ts';
 import { usualNeed } from '../log/entries.ts';
 import { pinsOf } from '../log/pins.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
@@ -122,6 +123,7 @@ export class Admin {
       user: meta.userId,
       spec: meta.spec,
       path: meta.path,
+      ...(meta.sessionType === JOB_SESSION && { job: meta.name }),
       state: isLost ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
       executor: executor === undefined ? '' : replicaId(kernel, executor),
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),

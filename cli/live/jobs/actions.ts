@@ -1,4 +1,4 @@
-import { fstatSync, readFileSync } from 'node:fs';
+import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { formatDuration } from '../../../core/config/duration.ts';
 import { NbosError } from '../../../core/errors.ts';
@@ -42,6 +42,12 @@ function workOf(given: Arguments): Partial<JobRequest> {
   const [notebook, ...more] = wordsOf(given, 'notebook');
   const output = textOf(given, 'output');
   if (notebook?.endsWith('.ipynb') && more.length + command.length === 0) {
+    if (textOf(given, 'cwd') === undefined && !existsSync(notebook))
+      throw new NbosError(
+        'file-not-found',
+        `${notebook}: no such notebook`,
+        'If only the hosts have it, name its directory with --cwd.',
+      );
     const gpus = gpusOfNotebook(resolve(textOf(given, 'cwd') ?? '', notebook));
     return { kind: 'notebook', command: [notebook, output ?? notebook], gpus };
   }
@@ -153,7 +159,8 @@ function pathOf(id: string): string {
 function jobsText(jobs: readonly JobStatus[]): string {
   if (jobs.length === 0) return 'no jobs';
   const rows = jobs.map((job) => {
-    const words = job.kind === 'command' ? job.command.join(' ') : (job.command[0] ?? '(shell)');
+    const words =
+      job.kind === 'command' ? job.command.map(quoted).join(' ') : (job.command[0] ?? '(shell)');
     return [
       job.id,
       job.user,
@@ -169,6 +176,10 @@ function jobsText(jobs: readonly JobStatus[]): string {
   const header = ['job', 'user', 'state', 'exit', 'GPUs', 'host', 'submitted', 'time', 'command'];
   const reasons = jobs.map(({ id, reason }) => reason && `${id}: ${printable(reason)}\n`);
   return textTable(header, rows) + reasons.join('');
+}
+
+function quoted(word: string): string {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 /** An admin's list has text of other users, which must not control the terminal. */

@@ -58,6 +58,7 @@ export async function attach(
     // While the job waits or is suspended, Ctrl-C must remain a signal for this process.
     if (input === 'terminal' && process.stdin.readable)
       process.stdin.setRawMode(state === 'running');
+    if (input === 'terminal' && state === 'running') interrupts = 0;
     if (isFeeding || state !== 'running' || input === 'none') return;
     isFeeding = true;
     void report(job.feed(process.stdin));

@@ -46,6 +46,7 @@ export class RemoteJob {
       // A reason that differs only in its numbers is not printed again.
       const reason = job.endedAt === null ? job.reason.replaceAll(/\d[\w.]*/g, '') : '';
       if (reason !== '' && reason !== told) this.note(`job ${job.id}: ${job.reason}`);
+      if (told !== '' && job.state === 'running') this.note(`job ${job.id} is running.`);
       told = reason;
       from = page.next;
       if (!follows || job.endedAt !== null) until = Math.min(until, page.end);
@@ -93,7 +94,9 @@ export class RemoteJob {
     for (let deadline: number | undefined; ; await sleep(RETRY_MS))
       try {
         const request = body && { method: 'POST', body };
-        return await this.#client.json<Answer>(`/nbos/jobs/${this.id}/${what}`, request);
+        const answer = await this.#client.json<Answer>(`/nbos/jobs/${this.id}/${what}`, request);
+        if (deadline !== undefined && !body) this.note('the gateway answers again.');
+        return answer;
       } catch (error) {
         if (!isTransient(error)) throw error;
         if (deadline === undefined && !body) this.note('the gateway does not answer; retrying.');

@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
+import { JOB_SESSION } from '../../job-types.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
@@ -559,8 +560,10 @@ export class ProcessRuntime implements KernelRuntime {
     this.#hurry.abort();
     clearInterval(this.#pings);
     const kernel = this.#kernel ?? this.#taken;
+    // A job has had its grace period, and its GPUs go to the next cell now.
+    const isJob = this.#options.meta.sessionType === JOB_SESSION;
     // After `exit()`, let Python flush files and run its exit handlers, as in plain Jupyter.
-    if (now && !this.#exits) await kernel?.kill();
+    if (isJob || (now && !this.#exits)) await kernel?.kill();
     else await kernel?.shutdown();
     this.#state = 'dead';
     await this.#exchange?.folders.remove();

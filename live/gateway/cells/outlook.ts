@@ -48,7 +48,7 @@ function causeOf(real: State, execution: Execution, rivals: readonly Execution[]
   const share = real.shares.get(owner(execution));
   const state = { ...real, shares: new Map(share && [[share.user, { ...share }]]) };
   const others = rivals.filter((each) => owner(each) !== owner(execution));
-  if (others.length === 0) return 'Your other notebooks have the GPUs.';
+  if (others.length === 0) return 'Your other cells or jobs have the GPUs.';
   const who = new Set(others.map(owner)).size === 1 ? 'the user who is' : 'the users who are';
   const outranked = others.filter((each) => outranks(state, execution, each));
   if (outranked.length > 0) return whyNotYet(state, execution, outranked);

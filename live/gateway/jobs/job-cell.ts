@@ -2,14 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { helperFolder } from '../../agent/kernel/injection.ts';
+import { JOB_SESSION } from '../../job-types.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { JobRecord } from './record.ts';
 
-/** The Jupyter session and session type of a job's kernel, and the msg_id of its cell. */
-export const JOB_SESSION = 'nbos-job';
-
-/** The program is in the metadata, because the dashboard shows a cell's code. */
+/** The program is in the metadata, because the dashboard shows the code, after the command. */
 const CODE = "exec(get_ipython().kernel.get_parent()['metadata']['nbos_job'], {})";
 
 function program(name: string): string {
@@ -29,7 +27,11 @@ export function cellOf(record: JobRecord): JupyterMessage {
       nbos: { gpus, background, notices: true },
       nbos_job: `${program('command.py')}\n${call}`,
     },
-    content: { code: CODE, silent: false, allow_stdin: false },
+    content: {
+      code: `${JSON.stringify(command.join(' ') || kind)}\n${CODE}`,
+      silent: false,
+      allow_stdin: false,
+    },
   });
 }
 

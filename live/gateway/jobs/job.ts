@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
-import type { JobInput, JobOutput, JobStatus } from '../../job-types.ts';
+import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../job-types.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -14,7 +14,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
 import { patienceOf } from '../limits.ts';
 import { Waiters } from '../waiters.ts';
-import { cellOf, EXITED, JOB_SESSION } from './job-cell.ts';
+import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
 import type { JobRecord } from './record.ts';
 
@@ -149,7 +149,8 @@ export class Job {
   #awaitProcess(kernel: LiveKernel): void {
     if (kernel.failedStarts > 0)
       this.end(`its kernel did not start: ${kernel.refusal || kernel.lastFailure}`);
-    else if (kernel.members.size === 0) this.#setNotice('waiting for a host with room.');
+    else if (kernel.members.size === 0)
+      this.#setNotice('waiting for a host that is up and has room. No estimate is possible.');
     else this.#checkHost(kernel);
   }
 
@@ -244,7 +245,15 @@ export class Job {
   /** Sends SIGINT to the command, or cancels a job that has not started. */
   async interrupt(): Promise<void> {
     if (this.state === 'waiting') this.cancel();
+    else if (this.record.terminal !== undefined) this.#interruptShell();
     else if (!this.record.end) await this.#parts.brain.kernels.interrupt(this.record.kernel);
+  }
+
+  /** An interrupt of the cell would hang the shell up, which is for limits such as `maxCellMs`. */
+  #interruptShell(): void {
+    if (this.state === 'suspended')
+      this.#parts.brain.loop.post({ kind: 'cell-interrupted', session: this.#kernel!.session });
+    this.#control({ interrupt: true });
   }
 
   /** Resolves with false if the command cannot take the input now. The client then repeats it. */
@@ -265,7 +274,7 @@ export class Job {
     return this.state === 'running' && this.#attachment !== undefined;
   }
 
-  #control(content: JobInput | { terminate: true }): string {
+  #control(content: JobInput | { terminate: true } | { interrupt: true }): string {
     const header = newHeader('nbos_job_request', JOB_SESSION);
     this.#attachment?.receive('control', messageOf({ header, content }));
     return header.msg_id;

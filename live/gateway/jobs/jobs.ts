@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
+import { JOB_SESSION } from '../../job-types.ts';
 import type { Brain } from '../brain.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import type { User } from '../kernels/service.ts';
 import type { Users } from '../users.ts';
 import { Job, newKernelId } from './job.ts';
-import { JOB_SESSION } from './job-cell.ts';
 import { JobLog } from './job-log.ts';
 import { type JobRecord, type JobRequest, type JobsFile, jobsFile } from './record.ts';
 
@@ -107,6 +107,8 @@ export class Jobs {
       const message = 'the gateway cannot write its list of jobs';
       throw new NbosError('file-unwritable', message, 'Ask the operator to check its disk.');
     }
+    if (gpus > 1 && gpus > (request.gpus ?? gpus))
+      job.note(`${request.gpus} GPUs are rounded up to ${gpus}: only a single GPU can be shared.`);
     if (folder.cwd !== request.cwd) job.note(`the working directory is ${folder.cwd}`);
     this.#advance();
     return job;

@@ -122,7 +122,7 @@ export class Reconciler {
       const cell = kernel.cells.get(submit.cell);
       if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
     }
-    const message = 'its host was lost while it ran, and what it did with it';
+    const message = 'its host was lost while it ran, and so were its changes to variables';
     for (const cell of [...kernel.cells.values()])
       if (cell.state === 'running')
         cells.step(kernel, cell, { kind: 'given-up', reason: 'host-lost', message });

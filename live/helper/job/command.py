@@ -121,6 +121,9 @@ class Command:
         content = request['content']
         if content.get('terminate'):
             self.send_signal(signal.SIGTERM)
+        if self.terminal and content.get('interrupt'):
+            with contextlib.suppress(OSError):
+                os.killpg(os.tcgetpgrp(self.stdin), signal.SIGINT)
         if self.terminal and 'size' in content:
             self.resize(content['size'])
         reply = {'status': 'ok', 'taken': self.take_input(content)}

@@ -125,6 +125,8 @@ class Run:
                     return message
             except queue.Empty:
                 if kernel.poll() is not None:
+                    if self.stop_signal:
+                        sys.exit(128 + self.stop_signal)
                     sys.exit(f"The notebook's kernel ended with status {kernel.returncode}.")
 
     def run_cell(self, cell: dict, client: Any, kernel: subprocess.Popen) -> bool:
@@ -206,6 +208,6 @@ if __name__ == '__main__':
     try:
         main(*sys.argv[1:])
     except OSError as error:
-        sys.exit(str(error))
+        sys.exit(f'{error.filename}: {error.strerror}' if error.filename else str(error))
     except KeyboardInterrupt:
         sys.exit(130)

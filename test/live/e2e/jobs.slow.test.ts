@@ -124,6 +124,24 @@ test("a shell has a terminal that follows the size of the user's", async () => {
   assert.is(code, 7, stderr);
 });
 
+test("an interrupt from outside its terminal reaches a shell's command, not the shell", async () => {
+  const post = (path: string, body: object) =>
+    system.json<JobStatus & { taken: boolean }>(`/nbos/jobs${path}`, {
+      method: 'POST',
+      body: JSON.stringify(body),
+    });
+  const terminal = { rows: 24, columns: 80, name: 'dumb' };
+  const { id } = await post('', { kind: 'shell', stdin: true, terminal, cwd: folder });
+  const data = btoa(`sh -c 'trap "exit 5" INT; : >begun; while :; do sleep 0.1; done'; exit $?\n`);
+  await system.until(
+    'it reads',
+    async () => (await post(`/${id}/input`, { offset: 0, data })).taken,
+  );
+  await system.until('it runs', async () => existsSync(join(folder, 'begun')));
+  await post(`/${id}/interrupt`, {});
+  assert.is((await nbos(['logs', id, '--follow']).ended).code, 5);
+});
+
 test('a detached job outlives the gateway, and its log has every line once', async () => {
   const script = 'echo one; until [ -e go ]; do sleep 0.1; done; echo two; touch done; sleep 600';
   const id = (await nbos(['run', '--detach', '--', 'sh', '-c', script]).ended).stdout.trim();

@@ -1,4 +1,4 @@
-import { JOB_SESSION } from '../../../live/gateway/jobs/job-cell.ts';
+import { JOB_SESSION } from '../../../live/job-types.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, EndEntry, StartEntry } from '../../../live/log/entries.ts';

@@ -88,7 +88,7 @@ for (const [user, hint, config, policy, expected] of [
   ['bob', '', {}, notebookos, /keep their GPUs until they end\.\nNo estimate is possible/],
   ['bob', 'background', {}, fair, /would otherwise be idle\.\nNo estimate is possible/],
   ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority.*about 6[05] min/s],
-  ['ann', '', {}, fair, /Your other notebooks have the GPUs/],
+  ['ann', '', {}, fair, /Your other cells or jobs have the GPUs/],
 ] as const)
   test(`it reads ${expected.source}`, async () => {
     start(config, { policy, witness: ({ quotas }) => ({ observers: [quotas.observe] }) });
