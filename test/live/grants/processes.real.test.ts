@@ -3,6 +3,7 @@ import { linkSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import type { JobLogPage } from '../../../live/job-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
 import { DEBIAN_PYTHON, missingDebianJupyter } from '../stacks/python.ts';
@@ -107,6 +108,36 @@ testWithPart(test, missing, 'a kernel is its user, before and after it sleeps', 
   await kernel.sleep();
   assert.equal(await kernel.value(`[${who}, len(large)]`), [expected, 5_120_000]);
 });
+
+testWithPart(
+  test,
+  missing,
+  'a job has its account and data sets, and can serve a port',
+  async () => {
+    const code = `import os, signal, socket
+server = socket.create_server(('127.0.0.1', 0))
+os.write(1, f"{server.getsockname()[1]} {os.getuid()} {os.environ['DATASET_LAB_DATA']}".encode())
+signal.pause()`;
+    const { body: job } = await site.ask(ann, 'POST', '/nbos/jobs', {
+      command: ['python3', '-c', code],
+    });
+    const said = await site.system.until('it prints', async () => {
+      const { outputs }: JobLogPage = (await site.ask(ann, 'GET', `/nbos/jobs/${job.id}/log`)).body;
+      return outputs.find(({ stream, data }) => stream === 'stdout' && data !== '')?.data;
+    });
+    const [port, ...rest] = atob(said).split(' ');
+    assert.equal(rest, [`${ANN}`, join(site.folder, 'sets')]);
+    const open = async (user: string) =>
+      (
+        await site.ask(user, 'POST', `/nbos/kernels/${job.kernel}/forward`, {
+          step: 'open',
+          port: Number(port),
+        })
+      ).status;
+    assert.equal([await open(ann), await open('bob')], [200, 404]);
+    await site.ask(ann, 'DELETE', `/api/kernels/${job.kernel}?final`);
+  },
+);
 
 testWithPart(test, missing, 'nested homes and links are served, under both names', async () => {
   for (const [name, home, uid] of [
