@@ -226,7 +226,7 @@ export const ahead = {
     // raises it. More hosts would not shorten the time to load or move a model.
     const lackedGpus = reason === 'scaled-out' || reason === 'waited-for-gpus';
     const isLate = lackedGpus && delayMs - ownDelayMs > targetDelayMs!;
-    // With slow hosts, one shortage makes several cells late.
+    // While a slow host boots, one shortage delays many cells, so each moves the price less.
     const gain = GAIN / Math.sqrt(learnt.slowness ?? 1);
     const moved = learnt.logPrice + gain * (LATE_SHARE - Number(isLate));
     // Bounded, since hosts do not cure every delay.

@@ -42,7 +42,7 @@ export async function bridgeInContainer(
     const exec = await engine.patient.getContainer(id).exec(request);
     return exec.start({ hijack: true, stdin: true });
   });
-  // Reads and writes get the error.
+  // An unhandled `error` event would crash the agent. Pending reads and writes report it.
   stream.on('error', () => undefined);
   return { input: stream, output: payloads(stream), close: () => stream.destroy() };
 }

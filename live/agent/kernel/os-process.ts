@@ -175,7 +175,7 @@ export class KernelProcess implements StartedProcess {
       stdio: ['pipe', 'pipe', 'ignore'],
     });
     await once(child, 'spawn');
-    // The callback of `write` gets the error.
+    // An unhandled `error` event would crash the agent. The callback of `write` reports it.
     const input = child.stdin.on('error', () => undefined);
     const close = (): void => {
       child.kill('SIGKILL');

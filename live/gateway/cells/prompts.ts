@@ -5,7 +5,7 @@ import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { executionOf } from './core-terms.ts';
 
-/** After a stop, a debugger's front end fetches the stack and variables in several requests. */
+/** Time without debugger requests after which a cell at a breakpoint may be suspended. */
 const DEBUGGER_QUIET_MS = 2_000;
 
 /** A cell that the debugger has stopped. */
