@@ -158,6 +158,8 @@ export interface CellSubmitted {
   moves?: boolean;
   /** under fair sharing, the cell uses only GPUs that would otherwise be idle */
   background?: boolean;
+  /** under fair sharing, the cell comes after its user's notebook cells and earlier jobs */
+  isJob?: boolean;
   job?: JobFacts | undefined;
 }
 export interface ContainerStarted {
@@ -234,6 +236,7 @@ export interface ExecutionAdopted {
   /** the device ids that it holds, as a bit set; 0 with `deviceIds` off */
   devices: number;
   background?: boolean;
+  isJob?: boolean;
   /** the cell is suspended in place: it holds no resources, and needs `devices` to resume */
   isSuspended?: boolean;
 }

@@ -22,6 +22,8 @@ export const URGENCY = { interrupted: 0, starved: 1, fresh: 2, none: 3, backgrou
 /** An execution's state for fair sharing and suspension. Plain data. */
 export interface Turn {
   isBackground: boolean;
+  /** Set for a job of `nbos run`, which comes after its user's cells and earlier jobs. */
+  isJob?: true;
   /** The cell's place in the queue. These three change only when the queue is sorted again. */
   urgency: number;
   priority: number;
@@ -56,8 +58,8 @@ export interface Turn {
   prompt?: 'open' | 'answered';
 }
 
-export function newTurn(isBackground: boolean): Turn {
-  return {
+export function newTurn(isBackground: boolean, isJob = false): Turn {
+  const turn: Turn = {
     isBackground,
     urgency: URGENCY.none,
     priority: 0,
@@ -74,6 +76,8 @@ export function newTurn(isBackground: boolean): Turn {
     protectedUntil: 0,
     interrupt: 'none',
   };
+  if (isJob) turn.isJob = true;
+  return turn;
 }
 
 interface Books {

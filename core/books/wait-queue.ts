@@ -203,7 +203,7 @@ export function byExpectedTime(a: Execution, b: Execution): number {
 
 /**
  * Fair order: interrupted cells, then starved cells, then ordinary cells, then background cells.
- * Within each group: by priority, new cells first, then by least recent usage.
+ * Within each group: by priority, new cells first, then by least recent usage, and jobs last.
  */
 export function byTurn(a: Execution, b: Execution): number {
   const [left, right] = [a.turn!, b.turn!];
@@ -214,6 +214,7 @@ export function byTurn(a: Execution, b: Execution): number {
     right.priority - left.priority ||
     byUrgency ||
     left.standing - right.standing ||
+    (left.isJob ? 1 : 0) - (right.isJob ? 1 : 0) ||
     bySubmission(a, b)
   );
 }

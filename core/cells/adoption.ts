@@ -104,7 +104,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.step = STEP.queue;
   execution.stepSince = event.at;
   session!.active = execution.slot;
-  if (state.takesTurns || isSuspended) execution.turn = newTurn(event.background === true);
+  if (state.takesTurns || isSuspended)
+    execution.turn = newTurn(event.background === true, event.isJob);
   if (isSuspended) {
     adoptSuspended(state, execution, event, container);
     return;

@@ -46,10 +46,10 @@ export function applyQuotas(state: State): void {
   }
 }
 
-/** Ordinary cells come before background cells, and new cells before suspended ones. */
+/** New cells come first, then suspended cells, then jobs; background work follows likewise. */
 function byQuotaOrder(a: Execution, b: Execution): number {
   const rank = ({ turn, state }: Execution): number =>
-    (turn?.isBackground ? 2 : 0) + (state === 'suspended' ? 1 : 0);
+    (turn?.isBackground ? 3 : 0) + (turn?.isJob ? 2 : Number(state === 'suspended'));
   return rank(a) - rank(b) || bySubmission(a, b);
 }
 

@@ -122,7 +122,7 @@ function leaveTurns(state: State, execution: Execution): void {
     stopWaiting(state, execution);
     markHost(state, execution.ranOn);
   } else endTurn(state, execution);
-  execution.turn = newTurn(execution.turn!.isBackground);
+  execution.turn = newTurn(execution.turn!.isBackground, execution.turn!.isJob);
 }
 
 /** After a run, stops the execution's containers or returns them to the pool. Replicas stay. */

@@ -41,6 +41,8 @@ export function beginTurn(state: State, execution: Execution): void {
   if (isAnswered) delete turn.prompt;
   if (config.timeSliceMs === 0 || turn.isBackground) return;
   if (execution.suspensions > 0 && !isRescued && !isAnswered) return;
+  // A job that waited for its turn leaves the credit to its user's notebooks.
+  if (turn.isJob && turn.urgency === URGENCY.none) return;
   share.early += earlyOf(need.gpuMillis, 1);
   turn.earlyUntil = now + config.timeSliceMs;
 }

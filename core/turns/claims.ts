@@ -18,6 +18,7 @@ import { cardsToResume, suspend } from '../cells/suspension.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
+import { haveSameUser, isJobInLine } from './jobs.ts';
 import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
 
 /**
@@ -76,6 +77,9 @@ export function makeWay(state: State): void {
     )
       continue;
     if (!isDue && !(mayAwait && isImpatient(state, execution))) continue;
+    // A reserved host would let a job overtake its user's other work.
+    if (!isDue && isJobInLine(execution))
+      if (waiting.find((each) => haveSameUser(state, each, execution)) !== execution) continue;
     mayAwait &&= isDue;
     claimants.set(host, execution);
     for (const victim of isDue ? victims : [])

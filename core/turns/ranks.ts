@@ -3,6 +3,7 @@ import { type Share, shareOf, URGENCY, userOf } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
+import { rankJobs } from './jobs.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -11,6 +12,8 @@ import type { UserShared } from '../events.ts';
  * user's fair share.
  */
 const EARLY_SHARE = 0.75;
+/** Jobs stop sooner, so that a sweep cannot use up the credit of its user's notebooks. */
+const JOB_EARLY_SHARE = EARLY_SHARE / 2;
 /**
  * Suspended cells fill host memory, so a user with this many cannot jump the queue with another.
  */
@@ -42,7 +45,8 @@ export function rankCells(state: State): void {
   const suspended = new Map<Share, number>();
   for (const execution of active) {
     const share = shareOfCell(state, execution);
-    const counts = execution.state === 'suspended' && !execution.turn!.isBackground;
+    const { isBackground, isJob } = execution.turn!;
+    const counts = execution.state === 'suspended' && !isBackground && !isJob;
     suspended.set(share, (suspended.get(share) ?? 0) + Number(counts));
   }
   let weights = 0;
@@ -52,11 +56,13 @@ export function rankCells(state: State): void {
     const turn = execution.turn!;
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
     const pilesUp = execution.state !== 'suspended' && suspended.get(share)! >= MOST_SUSPENDED;
-    const hasCredit = share.early <= EARLY_SHARE * dueGpuMillis && !pilesUp;
+    const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
+    const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;
     turn.urgency = urgencyOf(state, execution, hasCredit);
     turn.priority = share.priority;
     turn.standing = share.lately / share.weight;
   }
+  if (active.some(({ turn }) => turn!.isJob)) rankJobs(state, active);
   state.queue.sortAgain();
 }
 

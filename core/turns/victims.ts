@@ -4,6 +4,7 @@ import { URGENCY } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
 import { cardsFor, roomToSuspendMb } from '../cards/keeping.ts';
 import { stoodStillMs } from '../cells/suspension.ts';
+import { haveSameUser, isJobInLine } from './jobs.ts';
 import { shareOfCell } from './ranks.ts';
 
 /** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
@@ -36,8 +37,11 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
 
 export function outranks(state: State, claimant: Execution, victim: Execution): boolean {
   const { urgency, priority, standing, isBackground } = claimant.turn!;
+  if (isJobInLine(claimant) && haveSameUser(state, claimant, victim)) return false;
   if (urgency <= URGENCY.starved) return true;
   if (isBackground && !victim.turn!.isBackground) return false;
+  if (victim.turn!.isJob && !claimant.turn!.isJob && haveSameUser(state, claimant, victim))
+    return true;
   if (priority !== victim.turn!.priority) return priority > victim.turn!.priority;
   if (urgency === URGENCY.fresh) return true;
   const { timeSliceMs, usageMemoryMs } = state.config;

@@ -8,7 +8,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import { backgroundOf, needOfGpus } from '../kernels/request.ts';
+import { needOfGpus, turnFieldsOf } from '../kernels/request.ts';
 import { patienceOf } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
@@ -144,8 +144,8 @@ export class Cells {
     const moves = moveEveryCell() ? { moves: true } : {};
     const asked = { session: kernel.session, cell: cell.cell, need: cell.submit.need, ...moves };
     const submittedAt = submittedAtOf(loop, cell);
-    const background = loop.core.state.takesTurns && backgroundOf(cell.submit);
-    loop.post({ kind: 'cell-submitted', ...asked, ...background, expectedMs: -1, submittedAt });
+    const turn = loop.core.state.takesTurns && turnFieldsOf(cell.submit);
+    loop.post({ kind: 'cell-submitted', ...asked, ...turn, expectedMs: -1, submittedAt });
     notices.watch(kernel);
   }
 

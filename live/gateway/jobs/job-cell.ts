@@ -24,7 +24,8 @@ export function cellOf(record: JobRecord): JupyterMessage {
   return messageOf({
     header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
     metadata: {
-      nbos: { gpus, background, notices: true },
+      // A person waits at a shell, so it is scheduled like a notebook's cell.
+      nbos: { gpus, background, job: kind !== 'shell', notices: true },
       nbos_job: `${program('command.py')}\n${call}`,
     },
     content: {

@@ -80,6 +80,14 @@ export class Job {
     return cell && isSuspended(this.#parts.brain.loop, cell) ? 'suspended' : 'running';
   }
 
+  /** True while the job's kernel is starting and the scheduler does not have its cell yet. */
+  get isEnteringQueue(): boolean {
+    const kernel = this.#kernel;
+    if (this.#isCreating) return true;
+    if (kernel === undefined || kernel.members.size === 0) return false;
+    return this.#parts.brain.loop.core.state.sessions[kernel.session]?.active === -1;
+  }
+
   status(): JobStatus {
     const { record, state } = this;
     const { id, kind, command, cwd, gpus, background, retries, restarts, kernel, host } = record;
@@ -106,7 +114,7 @@ export class Job {
   }
 
   /** Takes the next step that the record and the kernel call for, also after a restart. */
-  advance(mayCreate: boolean): void {
+  advance(mayCreate: boolean, maySend: boolean): void {
     const { record } = this;
     const { table, draining } = this.#parts.brain;
     if (this.#reply !== undefined) this.#conclude(this.#reply);
@@ -116,6 +124,7 @@ export class Job {
     const kernel = this.#kernel;
     if (kernel?.isKept || table.wasRemoved(record.kernel)) this.end('its kernel was shut down');
     else if (kernel?.everReady === false && !record.isSent) this.#awaitProcess(kernel);
+    else if (kernel !== undefined && !record.isSent && !maySend) this.#checkHost(kernel);
     else if (kernel !== undefined && this.#attachment === undefined) this.#attach();
     else if (kernel !== undefined) this.#checkHost(kernel);
     else if (record.isSent) this.#awaitReport();
@@ -309,6 +318,7 @@ export class Job {
       this.record.host = kernel?.members.get(kernel.executor)?.host ?? '';
       this.#notice = '';
       this.#parts.save();
+      this.#parts.changed();
     }
     if (number < this.#outputs || !this.#noteGap(number)) return;
     const bytes = buffers[0] ?? Buffer.from(String(text));

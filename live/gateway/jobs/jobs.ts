@@ -173,21 +173,33 @@ export class Jobs {
     const { brain, log } = this.#options;
     if (this.#isClosed || !brain.recovery.isDone) return;
     try {
-      // A job in the scheduler's queue has a process, so only the first few of a sweep go there.
-      const waiting = new Map<string, number>();
-      for (const job of this.#jobs.values()) {
-        const { end, user, gpus, background, kind, environment } = job.record;
-        if (end !== undefined) continue;
-        const sweep = [user.id, gpus, background, kind, environment].join('\0');
-        const ahead = waiting.get(sweep) ?? 0;
-        job.advance(ahead < brain.limits.jobsInLine);
-        if (job.state === 'waiting') waiting.set(sweep, ahead + 1);
-      }
+      const lines = new Map<string, Job[]>();
+      for (const job of this.#jobs.values())
+        if (job.record.end === undefined) this.#advanceInLine(job, lines);
       this.#removeStrayKernels();
       this.#delete(this.#expired());
     } catch (err) {
       log.error({ err }, 'jobs were not advanced');
     }
+  }
+
+  /** `lines` collects the waiting jobs, grouped by which jobs must wait behind each other. */
+  #advanceInLine(job: Job, lines: Map<string, Job[]>): void {
+    const { limits, loop } = this.#options.brain;
+    const { user, gpus, background, kind, environment } = job.record;
+    const isOrdered = loop.core.state.takesTurns && gpus > 0 && kind !== 'shell';
+    const key = [user.id, background, ...(isOrdered ? [] : [gpus, kind, environment])].join('\0');
+    const ahead = lines.get(key) ?? [];
+    lines.set(key, ahead);
+    // A job in the scheduler's queue has a process, so only the first few of a sweep go there.
+    // That queue keeps the order only among requests of one size.
+    const mayCreate =
+      ahead.length < limits.jobsInLine && ahead.every(({ record }) => record.gpus === gpus);
+    // Kernels that start together become ready in any order.
+    const isHeld =
+      isOrdered && ahead.slice(0, limits.jobsInLine).some((each) => each.isEnteringQueue);
+    job.advance(mayCreate, !isHeld);
+    if (job.state === 'waiting') ahead.push(job);
   }
 
   /** A host that was given up may return with the kernel of an earlier attempt. */

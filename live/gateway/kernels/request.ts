@@ -53,9 +53,12 @@ export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
-/** The field that marks a background cell in core's events. */
-export function backgroundOf(submit: SubmitEntry): { background?: true } {
-  return hintsOf(submit).background ? { background: true } : {};
+/** The fields that mark background cells and jobs in core's events. */
+export function turnFieldsOf(submit: SubmitEntry): { background?: true; isJob?: true } {
+  return {
+    ...(hintsOf(submit).background && { background: true }),
+    ...((nbosOf(parse(submit.metadata)) as { job?: unknown }).job === true && { isJob: true }),
+  };
 }
 
 /** The approximate size of a whole request. */

@@ -2,7 +2,7 @@ import { patienceMs } from '../../log/patience.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import { backgroundOf } from '../kernels/request.ts';
+import { turnFieldsOf } from '../kernels/request.ts';
 import { patienceOf } from '../limits.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { dismissSurplus } from './changes.ts';
@@ -103,7 +103,7 @@ export function adoptRun(turn: Turn, { cell, submittedAt }: Of<'run-adopted'>): 
     ...run,
     ...place,
     ...isSuspended,
-    ...backgroundOf(cell.submit),
+    ...turnFieldsOf(cell.submit),
     attempt: 1,
   });
 }

@@ -15,6 +15,8 @@ import { streamNote } from '../../../live/jupyter/headers.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   brainOver,
+  Client,
+  create,
   type Kit,
   type KitOptions,
   locateNowhere,
@@ -165,6 +167,48 @@ test('unfinished and finished jobs are limited', async () => {
     [second.record.id],
   );
   assert.is([...kit.brain.table].length, 0);
+});
+
+const FAIR: KitOptions = {
+  policy: fair,
+  hosts: 1,
+  config: {
+    replicas: 1,
+    prewarmPool: 'none',
+    timeSliceMs: 2_000,
+    starvationMs: 10_000,
+    parkMs: 0,
+    unparkMs: 0,
+  },
+  limits: { jobKillMs: 100 },
+};
+
+test("fair: a user's jobs start in order, and do not suspend each other", async () => {
+  start(FAIR);
+  const sweep: Job[] = [];
+  for (const gpus of [1, 2, 2, 2, 1]) sweep.push(await submit({ gpus }));
+  for (const job of sweep) {
+    await started(job);
+    await pause(15_000);
+    assert.is(sweep.filter(hasCell).length, 1);
+    job.cancel();
+    await ended(job);
+  }
+  assert.is(kit.brain.loop.core.state.totals.suspensions, 0);
+});
+
+test("fair: a cell goes before its user's starved jobs, and the suspended job is next", async () => {
+  start(FAIR);
+  const [first, ...later] = [await started(await submit()), await submit(), await submit()];
+  await pause(15_000);
+  const id = await create(kit);
+  new Client('owner').attach(kit.brain, id).run('# nbos: gpus=2\nhang');
+  await until(() => first.state === 'suspended', 'the job gives way', 1_000);
+  await pause(5_000);
+  assert.not.ok(kit.agents.groups.get(id)!.run!.isSuspended);
+  kit.agents.end(id);
+  await until(() => first.state === 'running', 'the job resumes');
+  assert.not.ok(later.some(hasCell));
 });
 
 test.run();

@@ -1,0 +1,30 @@
+import type { Execution } from '../books/execution-book.ts';
+import { URGENCY, userOf } from '../books/share-book.ts';
+import type { State } from '../books/state.ts';
+import { bySubmission } from '../books/wait-queue.ts';
+
+/** The order within one user's work: notebook cells first, then jobs by submission. */
+
+export function haveSameUser({ sessions }: State, a: Execution, b: Execution): boolean {
+  return userOf(sessions[a.session]!) === userOf(sessions[b.session]!);
+}
+
+/** An interrupted job needs GPUs in order to stop, so it is exempt from its user's order. */
+export function isJobInLine({ turn }: Execution): boolean {
+  return turn!.isJob === true && turn!.interrupt !== 'waits' && turn!.interrupt !== 'waits-again';
+}
+
+/** Makes no waiting job more urgent than its user's waiting cells and earlier jobs. */
+export function rankJobs(state: State, active: readonly Execution[]): void {
+  const waiting = active
+    .filter(({ host, state: at, need }) => host === -1 && at !== 'replying' && need.gpuMillis > 0)
+    .filter(({ turn }) => turn!.urgency !== URGENCY.background)
+    .sort((a, b) => Number(isJobInLine(a)) - Number(isJobInLine(b)) || bySubmission(a, b));
+  const weakestByUser = new Map<number, number>();
+  for (const execution of waiting) {
+    const user = userOf(state.sessions[execution.session]!);
+    const weakest = Math.max(weakestByUser.get(user) ?? 0, execution.turn!.urgency);
+    weakestByUser.set(user, weakest);
+    if (isJobInLine(execution)) execution.turn!.urgency = weakest;
+  }
+}
