@@ -102,6 +102,7 @@ function outcomeOf(cell: PastCell) {
     submit_ms: cell.submittedAt,
     delay_ms: isKnown ? delayOf(cell) : null,
     tct_ms: isKnown ? tctOf(cell) : null,
+    suspended_ms: cell.steps[STEP.suspended] ?? 0,
     ...Object.fromEntries(steps),
   };
 }
@@ -168,8 +169,10 @@ function outcomeLines(cell: PastCell): string[] {
   const parts = DELAY_STEPS.map((step) => [step, cell.steps[STEP[step]]!] as const)
     .filter(([, ms]) => ms > 0)
     .map(([step, ms]) => `${step.replace('_', ' ')} ${formatDuration(ms)}`);
+  const suspendedMs = cell.steps[STEP.suspended] ?? 0;
+  const suspended = suspendedMs > 0 ? ` and ${formatDuration(suspendedMs)} of suspension` : '';
   return [
-    `${cell.status} after ${formatDuration(delayOf(cell))} of delay: ${reasonText(cell.reason)}`,
+    `${cell.status} after ${formatDuration(delayOf(cell))} of delay${suspended}: ${reasonText(cell.reason)}`,
     `the delay: ${parts.length > 0 ? parts.join(', ') : 'none'}`,
   ];
 }

@@ -358,6 +358,8 @@ export interface KernelPosition {
   isSuspended?: boolean;
   /** total time for which its running cell has been suspended; left out by agents of 0.2.0 */
   suspendedMs?: number;
+  /** the part of `suspendedMs` that belongs to the current suspension */
+  suspensionMs?: number;
 }
 
 /** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */

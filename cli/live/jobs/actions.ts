@@ -1,6 +1,7 @@
 import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { formatDuration } from '../../../core/config/duration.ts';
+import { shellWord } from '../../../core/config/shell-word.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
@@ -23,6 +24,7 @@ import { attach, isInBackground, reportEnd, terminalSize } from './attach.ts';
 import { RemoteJob } from './remote-job.ts';
 
 const COMMAND_COLUMNS = 60;
+const FAILURES_EXPLAINED = 3;
 
 /** `nbos run`. */
 export async function runJob(given: Arguments): Promise<void> {
@@ -160,7 +162,7 @@ function jobsText(jobs: readonly JobStatus[]): string {
   if (jobs.length === 0) return 'no jobs';
   const rows = jobs.map((job) => {
     const words =
-      job.kind === 'command' ? job.command.map(quoted).join(' ') : (job.command[0] ?? '(shell)');
+      job.kind === 'command' ? job.command.map(shellWord).join(' ') : (job.command[0] ?? '(shell)');
     return [
       job.id,
       job.user,
@@ -174,12 +176,30 @@ function jobsText(jobs: readonly JobStatus[]): string {
     ];
   });
   const header = ['job', 'user', 'state', 'exit', 'GPUs', 'host', 'submitted', 'time', 'command'];
-  const reasons = jobs.map(({ id, reason }) => reason && `${id}: ${printable(reason)}\n`);
-  return textTable(header, rows) + reasons.join('');
+  return (
+    textTable(header, rows) +
+    reasonLines(jobs)
+      .map((line) => `${printable(line)}\n`)
+      .join('')
+  );
 }
 
-function quoted(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+/** The latest failures, and last, where a terminal still shows them, the reasons for waits. */
+export function reasonLines(jobs: readonly JobStatus[]): string[] {
+  const explained = jobs.filter(({ reason }) => reason !== '');
+  const ended = explained.filter(({ endedAt }) => endedAt !== null);
+  const lines = ended
+    .filter(({ state }) => state !== 'cancelled' || jobs.length === 1)
+    .sort((a, b) => a.endedAt!.localeCompare(b.endedAt!))
+    .slice(-FAILURES_EXPLAINED)
+    .map(({ id, reason }) => `${id}: ${reason}`);
+  if (ended.length > lines.length) lines.push('"nbos jobs ID" says why any other job ended.');
+  const idsByReason = new Map<string, string[]>();
+  for (const { id, reason, endedAt } of explained)
+    if (endedAt === null) idsByReason.set(reason, [...(idsByReason.get(reason) ?? []), id]);
+  for (const [reason, [first, ...more]] of idsByReason)
+    lines.push(`${first}${more.length > 0 ? ` and ${more.length} more` : ''}: ${reason}`);
+  return lines;
 }
 
 /** An admin's list has text of other users, which must not control the terminal. */

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { PassThrough, type Readable } from 'node:stream';
 import type { JobStatus, TerminalSize } from '../../../live/job-types.ts';
 import { type RemoteJob, write } from './remote-job.ts';
 
@@ -6,6 +7,7 @@ import { type RemoteJob, write } from './remote-job.ts';
 const FAILED = 125;
 const CANCELLED = 130;
 const HEARTBEAT_MS = 15_000;
+const FOREGROUND_CHECK_MS = 250;
 
 export function terminalSize(): TerminalSize {
   return { rows: process.stdout.rows, columns: process.stdout.columns };
@@ -17,6 +19,25 @@ export function isInBackground(): boolean {
   const stat = readFileSync('/proc/self/stat', 'utf8');
   const [, , group, , , foreground] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return group !== foreground;
+}
+
+/** Standard input, left unread between `bg` and `fg`: reading it then would stop this process. */
+function foregroundInput(): Readable {
+  const { stdin } = process;
+  if (!stdin.isTTY) return stdin;
+  const input = new PassThrough();
+  let timer: NodeJS.Timeout | undefined;
+  const update = (): void => {
+    clearTimeout(timer);
+    stdin.unpipe(input);
+    // A shell need not send a signal when it brings a running process to the foreground.
+    if (isInBackground()) timer = setTimeout(update, FOREGROUND_CHECK_MS);
+    else stdin.pipe(input);
+  };
+  stdin.on('error', (error) => input.destroy(error));
+  process.on('SIGCONT', update);
+  update();
+  return input;
 }
 
 /** Connects this process's streams and signals to a job, and exits as the job does. */
@@ -61,7 +82,7 @@ export async function attach(
     if (input === 'terminal' && state === 'running') interrupts = 0;
     if (isFeeding || state !== 'running' || input === 'none') return;
     isFeeding = true;
-    void report(job.feed(process.stdin));
+    void report(job.feed(foregroundInput()));
     if (input === 'terminal') process.stdout.on('resize', resize).emit('resize');
   });
   const code = await reportEnd(ended);

@@ -91,15 +91,17 @@ export class RemoteJob {
   }
 
   async #ask<Answer>(what: string, body?: object): Promise<Answer> {
+    let failures = 0;
     for (let deadline: number | undefined; ; await sleep(RETRY_MS))
       try {
         const request = body && { method: 'POST', body };
         const answer = await this.#client.json<Answer>(`/nbos/jobs/${this.id}/${what}`, request);
-        if (deadline !== undefined && !body) this.note('the gateway answers again.');
+        if (failures > 1 && !body) this.note('the gateway answers again.');
         return answer;
       } catch (error) {
         if (!isTransient(error)) throw error;
-        if (deadline === undefined && !body) this.note('the gateway does not answer; retrying.');
+        // One failure proves nothing: a request also times out while Ctrl-Z has stopped us.
+        if (++failures === 2 && !body) this.note('the gateway does not answer; retrying.');
         deadline ??= performance.now() + RECONNECT_MS;
         if (performance.now() < deadline) continue;
         const hint = `The job may still run: nbos logs ${this.id} --follow`;

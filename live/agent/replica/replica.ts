@@ -493,7 +493,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return { ...this.#reporter.report(), ...this.#kept() };
   }
 
-  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended' | 'suspendedMs'> {
+  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended' | 'suspendedMs' | 'suspensionMs'> {
     const kept = this.#options.devices.kept();
     if (this.#cell === undefined) return { ...(kept && { kept }) };
     const now = this.#options.now();
@@ -501,7 +501,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
     return {
       ...(kept && { kept }),
-      ...(isSuspended && { isSuspended }),
+      ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),
     };
   }

@@ -37,7 +37,10 @@ function obstacleOf(state: State, { session }: Execution, rivals: readonly Execu
 }
 
 function causeOf(real: State, execution: Execution, rivals: readonly Execution[]): string {
-  if (rivals.length === 0) return '';
+  if (rivals.length === 0)
+    return execution.state === 'suspended'
+      ? 'It gave way to other work, and its GPUs are not available again yet.'
+      : '';
   const { turn } = execution;
   if (turn?.isBackground) return 'A background cell gets only GPUs that would otherwise be idle.';
   if (!real.takesTurns || turn === undefined || real.config.timeSliceMs === 0)

@@ -50,7 +50,8 @@ export class SuspensionNotices {
     const execution = executionOf(loop, cell);
     const turn = execution?.turn;
     if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
-    const since = `NotebookOS: suspended for ${secondsIn(loop.now() - turn.stoppedAt)} so far.`;
+    const ms = loop.now() - suspendedSince(cell, execution);
+    const since = `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
     if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (turn.prompt === 'open')
@@ -67,13 +68,13 @@ export class SuspensionNotices {
     if (suspensions === 0 || turn === undefined || state === 'suspending') return;
     const now = this.#options.loop.now();
     const told = this.#told.get(cell);
-    const { stoppedAt } = turn;
-    if (stoppedAt === -1) {
+    if (turn.stoppedAt === -1) {
       if (told === undefined || told.resumedAt !== undefined) return;
       this.#told.set(cell, { ...told, resumedAt: now });
-      this.#send(kernel, cell, told.id, resumedText(execution, now), true);
+      this.#send(kernel, cell, told.id, resumedText(cell, execution, now), true);
       return;
     }
+    const stoppedAt = suspendedSince(cell, execution);
     const sinceMs = told?.stoppedAt === stoppedAt ? now - told.at : Number.POSITIVE_INFINITY;
     if (sinceMs < 1_000) return;
     const [head, ...rest] = this.linesOf(cell);
@@ -115,9 +116,17 @@ export class SuspensionNotices {
   }
 }
 
-function resumedText(execution: Execution, now: number): string {
-  const times = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
-  const total = secondsIn(stoodStillMs(execution, now));
+/** The start of the current suspension. Core counts an adopted one only from its adoption. */
+function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
+  const isFirst = turn!.suspendedMs === 0;
+  return turn!.stoppedAt - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
+}
+
+function resumedText(cell: Cell, execution: Execution, now: number): string {
+  const { suspendedMs = 0, suspensionMs = 0 } = cell.beforeAdoption ?? {};
+  const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
+  const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
+  const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
   return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 

@@ -1,3 +1,4 @@
+import { shellWord } from '../../../core/config/shell-word.ts';
 import type { CellOutputs, RecentCell } from '../../notebook-status.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
@@ -62,12 +63,11 @@ export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
   const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';
-  const file = /^[\w.]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
   return [
     'this page may lack the outputs of cells that ran while you were away:',
     ...lines,
     'To fetch them, save the notebook, run this command, and reload the notebook from disk:',
-    `  nbos output ${kernel.id.slice(0, 8)} --into ${file}`,
+    `  nbos output ${kernel.id.slice(0, 8)} --into ${shellWord(name)}`,
   ].join('\n');
 }
 

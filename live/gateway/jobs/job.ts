@@ -101,7 +101,7 @@ export class Job {
       gpus,
       background,
       state,
-      reason: record.end?.reason ?? (state === 'running' ? '' : this.#notice),
+      reason: record.end?.reason ?? (state === 'running' ? '' : this.#waitReason()),
       exitCode: record.end?.exitCode ?? null,
       retries,
       restarts,
@@ -113,6 +113,12 @@ export class Job {
     };
   }
 
+  /** The notice of a suspension arrives only after the host has parked the job. */
+  #waitReason(): string {
+    const isUntold = this.state === 'suspended' && !this.#notice.startsWith('suspended');
+    return isUntold ? 'giving way to other work.' : this.#notice;
+  }
+
   /** Takes the next step that the record and the kernel call for, also after a restart. */
   advance(mayCreate: boolean, maySend: boolean): void {
     const { record } = this;
@@ -122,7 +128,8 @@ export class Job {
     if (record.end === undefined) this.#checkCancelled();
     if (record.end !== undefined || this.#isCreating || draining) return;
     const kernel = this.#kernel;
-    if (kernel?.isKept || table.wasRemoved(record.kernel)) this.end('its kernel was shut down');
+    if (kernel?.isKept || table.wasRemoved(record.kernel))
+      this.#endCancelled('its kernel was shut down');
     else if (kernel?.everReady === false && !record.isSent) this.#awaitProcess(kernel);
     else if (kernel !== undefined && !record.isSent && !maySend) this.#checkHost(kernel);
     else if (kernel !== undefined && this.#attachment === undefined) this.#attach();
@@ -363,7 +370,14 @@ export class Job {
       this.#lost(`${this.record.host || 'its host'} was lost while the job ran`);
     else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
       this.#lost(forJob(String(evalue)));
-    else this.end(forJob(String(evalue || ename || 'its kernel was shut down or restarted')));
+    else if (evalue || ename) this.end(forJob(String(evalue || ename)));
+    else this.#endCancelled('its kernel was shut down or restarted');
+  }
+
+  #endCancelled(reason: string): void {
+    if (this.record.end !== undefined || this.#kernel?.isHandedOver) return;
+    this.record.cancelledAt ??= Date.now();
+    this.end(reason);
   }
 
   #lost(why: string): void {

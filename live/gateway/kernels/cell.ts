@@ -79,6 +79,8 @@ export interface Cell {
   noticed: boolean;
   /** `missed`: no page may have shown their end. `saved`: the notebook's file has them. */
   outputs: 'sent' | 'missed' | 'saved';
+  /** time suspended under earlier gateways: in all, and in the suspension that was under way */
+  beforeAdoption?: { suspendedMs: number; suspensionMs: number };
 }
 
 /** The part of a kernel's state that the cell state machine uses. */

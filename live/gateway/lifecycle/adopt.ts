@@ -98,6 +98,8 @@ export function adoptRun(turn: Turn, { cell, submittedAt }: Of<'run-adopted'>): 
   const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
   const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
+  const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
+  if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };
   tellCore(turn, {
     kind: 'execution-adopted',
     ...run,

@@ -124,6 +124,54 @@ test("a shell has a terminal that follows the size of the user's", async () => {
   assert.is(code, 7, stderr);
 });
 
+/** Acts as a shell with job control. Exits with 99 if the command stops in the background. */
+const STOP_BG_FG = `
+import fcntl, os, signal, subprocess, sys, termios
+os.setsid()
+keys, terminal = os.openpty()
+fcntl.ioctl(terminal, termios.TIOCSCTTY, 0)
+signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+def foreground():
+    os.setpgid(0, 0)
+    os.tcsetpgrp(terminal, os.getpid())
+run = subprocess.Popen(sys.argv[1:], stdin=terminal, stdout=subprocess.PIPE, preexec_fn=foreground)
+def advance(name):
+    open(name, 'w').close()
+    run.stdout.readline()
+advance('one')
+os.write(keys, bytes([26]))
+os.waitpid(run.pid, os.WUNTRACED)
+os.tcsetpgrp(terminal, os.getpid())
+run.send_signal(signal.SIGCONT)
+advance('two')
+advance('three')
+signal.signal(signal.SIGCHLD, lambda *_: os._exit(99))
+os.write(keys, b'7\\n')
+advance('four')
+signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+os.tcsetpgrp(terminal, run.pid)
+os._exit(run.wait())
+`;
+
+test('after Ctrl-Z and bg, typing does not stop the command, which reads again after fg', async () => {
+  const script =
+    'for f in one two three four; do until [ -e $f ]; do sleep 0.1; done; echo; done; read n; exit $n';
+  const { code, stderr } = await nbos(
+    ['run', '--', 'sh', '-c', script],
+    ['python3', '-c', STOP_BG_FG],
+  ).ended;
+  assert.is(code, 7, stderr);
+});
+
+test('a job whose kernel is shut down, as on the dashboard, is cancelled', async () => {
+  const run = nbos(['run', '--', 'sh', '-c', 'echo begun; sleep 600']);
+  await run.prints('begun');
+  const { kernel } = (await system.json<JobStatus[]>('/nbos/jobs')).at(-1)!;
+  const headers = { authorization: `token ${system.token}` };
+  await fetch(`${system.url}/api/kernels/${kernel}`, { method: 'DELETE', headers });
+  assert.match((await run.ended).stderr, 'cancelled: its kernel was shut down');
+});
+
 test("an interrupt from outside its terminal reaches a shell's command, not the shell", async () => {
   const post = (path: string, body: object) =>
     system.json<JobStatus & { taken: boolean }>(`/nbos/jobs${path}`, {

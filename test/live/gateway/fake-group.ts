@@ -109,7 +109,11 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     pinned: [],
     stateBytes: 0,
     resetAt: log.resetAt,
-    ...(group.run?.isSuspended && group.run.start.executor === member && { isSuspended: true }),
+    ...(group.run?.isSuspended &&
+      group.run.start.executor === member && {
+        isSuspended: true,
+        suspensionMs: Date.now() - group.run.suspendedAt!,
+      }),
     ...(group.run?.start.executor === member && { suspendedMs: group.run.suspendedMs ?? 0 }),
   };
 }

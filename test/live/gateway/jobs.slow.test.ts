@@ -151,6 +151,7 @@ test('a shell ends without its client, and a job with its kernel', async () => {
   await kit.brain.kernels.remove(job.record.kernel);
   await ended(job);
   assert.match(job.status().reason, 'shut down');
+  assert.is(job.state, 'cancelled');
 });
 
 test('unfinished and finished jobs are limited', async () => {
@@ -204,6 +205,7 @@ test("fair: a cell goes before its user's starved jobs, and the suspended job is
   const id = await create(kit);
   new Client('owner').attach(kit.brain, id).run('# nbos: gpus=2\nhang');
   await until(() => first.state === 'suspended', 'the job gives way', 1_000);
+  assert.ok(first.status().reason);
   await pause(5_000);
   assert.not.ok(kit.agents.groups.get(id)!.run!.isSuspended);
   kit.agents.end(id);

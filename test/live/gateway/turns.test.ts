@@ -240,4 +240,17 @@ for (const [what, code, isOld] of [
     assert.is((await quick.client.reply(cell))['status'], 'ok');
   });
 
+test('keeps its duration and gives a reason after a gateway restart', async () => {
+  const { long, quick } = await suspended();
+  await pause(40_000);
+  kit.brain.close();
+  kit.agents.end(quick.id);
+  kit.brain = brainOver(kit.agents, OPTIONS);
+  kit.agents.connect(kit.brain);
+  await kit.brain.recovery.done;
+  await pause(100);
+  const said = kit.brain.suspensionNotices.linesOf(kit.brain.table.get(long.id)!.running!);
+  assert.match(said.join(' '), /suspended for 4\d.0 s so far. It gave way to other work/);
+});
+
 test.run();
