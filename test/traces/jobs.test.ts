@@ -272,4 +272,24 @@ test('jobs that still run are told of, and times that may mean two things are re
   );
 });
 
+test("memory is read from Slurm's resource lists", async () => {
+  const memoryOf = async (name: string, from: string, to: string): Promise<number> => {
+    const text = readFileSync(dataFile(`jobs/${name}.csv`), 'utf8').replace(from, to + from);
+    const { trace } = await loadTrace(file(text));
+    return trace.shapes[trace.cells.shape[0]!]!.memoryMb;
+  };
+  assert.is(await memoryOf('sacct', 'cpu=8', 'gres/gpumem=1G,mem=1.50G,'), 1611);
+  assert.is(
+    await memoryOf('sacct-json', '{"type"', '{"type":"mem","name":"","count":1536},'),
+    1611,
+  );
+});
+
+test('a timestamp named s has no unit, and a wrong unit gets a warning', async () => {
+  const text = 's,d\n1709510400000,60\n1709514000000,60\n';
+  assert.match((await jobsOf(text, { columns: 'submit=s,duration=d:s' }))[1]!, ' 3600 60 ');
+  const { notes } = await loadTrace(file(text), { columns: 'submit=s:s,duration=d:s' });
+  assert.ok(notes.some(({ code }) => code === 'times-odd'));
+});
+
 test.run();

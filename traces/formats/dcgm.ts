@@ -65,8 +65,8 @@ export async function readUtilisation(
   const devices = new Map<number, Device>();
   const survey = new SiteSurvey();
   const onElement = (series: Json, position: number): void => {
-    const where = `${path}: data.result[${position}]`;
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
+    const where = `${path}: ${seriesName(label) || `series ${position + 1}`}`;
     if (label('__name__') === MEMORY_METRIC) {
       const name = ownerOf(label);
       readValues(context, series['values'], where, MOST_MIB, (_, mib) =>
@@ -129,6 +129,15 @@ export async function readUtilisation(
     orders,
     shares: sharesOf(context, samples, orders, devices),
   };
+}
+
+/** A selector that finds the series in Prometheus; '' if it has no identifying label. */
+function seriesName(label: Labels): string {
+  const pairs = ['Hostname', label('gpu') ? 'gpu' : 'UUID', 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
+    .filter((name) => label(name) !== '')
+    .map((name) => `${name}=${JSON.stringify(label(name).slice(0, 80))}`);
+  const metric = /^\w{0,80}/.exec(label('__name__'))![0];
+  return pairs.length === 0 ? '' : `${metric}{${pairs.join(',')}}`;
 }
 
 /** Prometheus labels a GPU that no pod has with the exporter's own pod. */

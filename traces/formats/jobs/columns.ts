@@ -1,3 +1,4 @@
+import { shellWord } from '../../../core/config/shell-word.ts';
 import { nearestWord } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { columnIn, keyOf } from '../../tables/header.ts';
@@ -29,7 +30,7 @@ export const FIELDS = {
   id: { units: {}, meaning: 'its name' },
   session: { units: {}, meaning: 'the notebook session that it belongs to' },
   cpus: { units: COUNT_UNITS, meaning: 'CPU cores it needs' },
-  memory: { units: MEMORY_UNITS, meaning: 'memory it needs' },
+  memory: { units: { ...MEMORY_UNITS, tres: 0 }, meaning: 'memory it needs' },
   gpu_type: { units: {}, meaning: 'the type of GPU it asks for' },
   model: { units: {}, meaning: 'the model that it trains' },
   priority: { units: {}, meaning: 'a number that policies may order jobs by' },
@@ -84,7 +85,7 @@ export function columnsFlag(
   sources: readonly (readonly [field: string, source: string])[],
 ): string {
   const text = sources.map((pair) => pair.join('=')).join(',');
-  return `--columns ${/^[\w=,.:/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`}`;
+  return `--columns ${shellWord(text)}`;
 }
 
 /** Finds the columns in a file's header; fields whose columns are not there are left out. */
@@ -135,6 +136,8 @@ const UNIT_WORDS: readonly (readonly [string, RegExp])[] = [
 /** The unit that a column's own name ends with, as in `runtime_s` or `Duration (min)`; '' for none. */
 function unitInName(field: Field, name: string): string {
   const text = name.toLowerCase().replace(/\W+$/, (end) => (end.startsWith('%') ? '%' : ''));
+  // As the whole name of a timestamp, "s" is short for "submit" or "start".
+  if (text === 's' && field !== 'duration') return '';
   const { units } = FIELDS[field];
   return UNIT_WORDS.find(([unit, word]) => unit in units && word.test(text))?.[0] ?? '';
 }

@@ -104,6 +104,23 @@ function tresGpus(text: string, ids: readonly string[], remarks: Map<string, Gpu
   return typedGpus + Math.max(0, (total ?? 0) - typed);
 }
 
+/** Slurm's database gives cores the id 1 and memory the id 2. */
+const AMOUNT_ENTRIES = {
+  cpus: /(?:^|,)\s*(?:cpu(?:\/\w*)?|1)=([^,]*)/,
+  memory: /(?:^|,)\s*(?:mem(?:\/\w*)?|2)=([^,]*)/,
+};
+
+/** The cores or MB in a resource list. Undefined if it has no such entry, NaN for a bad one. */
+export function tresAmount(text: string, field: 'cpus' | 'memory'): number | undefined {
+  const list = text.startsWith('[') ? entriesOfJson(text).join() : text;
+  const amount = AMOUNT_ENTRIES[field].exec(list)?.[1]?.trim();
+  if (amount === undefined) return undefined;
+  if (field === 'cpus') return Number(amount);
+  // Slurm's units are powers of 1024, and MiB by default.
+  const [, number, unit = 'M'] = /^([\d.]+)([KMGTP])?$/.exec(amount) ?? [];
+  return (Number(number) * 1024 ** ('KMGTP'.indexOf(unit) + 1)) / 1e6;
+}
+
 function entriesOfJson(text: string): string[] {
   try {
     const list = JSON.parse(text) as { type: string; name: string; count: number }[];

@@ -87,6 +87,15 @@ export async function settleUnits(
       `${inWords(figures, reading)}: are the units right?`,
       context.path,
     );
+  else if (
+    figures.count > 0 &&
+    figures.first * (isSerial ? 0 : reading.submitMs) > Date.UTC(10_000, 0)
+  )
+    context.notes.add(
+      'times-odd',
+      `${submit.name} lies after the year 9999: is its unit right?`,
+      context.path,
+    );
   return reading;
 }
 

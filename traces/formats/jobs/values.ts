@@ -2,7 +2,7 @@ import type { NameList } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { MOST_GPUS } from '../fields.ts';
 import { type Factor, FIELDS, type Field } from './columns.ts';
-import { rowTresGpus, type TresContext } from './slurm.ts';
+import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './times.ts';
 
 const MOST_AMOUNT = 1e12;
@@ -48,7 +48,8 @@ export class AmountColumns {
   read(row: TableRow): number {
     let product = 1;
     for (const { c, scale } of this.#factors) {
-      let value = scale === 0 ? rowTresGpus(row, c, this.#tres) : row.numberOrNaN(c) * scale;
+      let value = scale === 0 ? this.#fromTres(row, c) : row.numberOrNaN(c) * scale;
+      if (value === undefined) return Number.NaN;
       if (Number.isNaN(value)) value = this.#withSuffix(row.text(c));
       if (!(value >= 0 && value <= this.#most)) {
         // kubectl prints <none> for a resource that a pod does not ask for.
@@ -60,6 +61,12 @@ export class AmountColumns {
     }
     if (product > this.#most) row.fail(this.#factors[0]!.c, `a product of at most ${this.#most}`);
     return product;
+  }
+
+  #fromTres(row: TableRow, c: number): number | undefined {
+    const field = this.#field;
+    if (field === 'cpus' || field === 'memory') return tresAmount(row.text(c), field);
+    return rowTresGpus(row, c, this.#tres);
   }
 
   /** Parses Kubernetes-style quantities: `500m` of cores, and `16Gi` or `16G` of memory. */
