@@ -57,6 +57,8 @@ export function policyChecks(): string[] {
 }
 
 const MINUTE_MS = 60_000;
+/** Workloads span two hours. Without an end, cells that always wait would look like a hang. */
+const MOST_DAYS = 3;
 const GPU = vector(4_000, 16_000, 1_000, 16_000);
 
 function gpus(count: number) {
@@ -89,7 +91,8 @@ function play(
   signal: AbortSignal | undefined,
   layer: PartialConfig,
 ): Promise<RunResult> {
-  const config = configFor(policy, { hosts: 6, minHosts: 1, bufferHosts: 1 }, layer);
+  const untilMs = MOST_DAYS * 1_440 * MINUTE_MS;
+  const config = configFor(policy, { hosts: 6, minHosts: 1, bufferHosts: 1, untilMs }, layer);
   return simulate({ trace, policy, config, check: true, signal });
 }
 
@@ -99,7 +102,9 @@ function play(
 function allAnswered({ summary, warnings }: RunResult, may: readonly string[] = []): string {
   const stuck = warnings.find((warning) => warning.includes('cannot drain'));
   if (stuck !== undefined) return stuck;
-  for (const state of ['aborted', 'rejected', 'unfinished'])
+  if (Number(summary['unfinished']) > 0)
+    return `${summary['unfinished']} of ${summary['cells']} cells are unfinished after ${MOST_DAYS} simulated days: does the policy make them wait for ever?`;
+  for (const state of ['aborted', 'rejected'])
     if (Number(summary[state]) > 0 && !may.includes(state))
       return `${summary[state]} of ${summary['cells']} cells ended ${state}`;
   return '';

@@ -38,9 +38,10 @@ import {
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
-import { comparisonText, demoText } from '../text/compare.ts';
+import { comparisonText, cullingHint, demoText, withoutSales } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
+import { warnOfModelSize } from '../trace/model-size.ts';
 import { ampleHosts, siteConfig, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
@@ -60,6 +61,7 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const config = { ...siteConfig(site, chosen) };
   if (site !== undefined && !chosen.hostTypes) Object.assign(config, ampleHosts(config, trace));
   if (site !== undefined) printNote(given, `note: ${siteNote(site, chosen)}`);
+  warnOfModelSize(given, layers, site);
   const replicas = chosen.replicas ?? Math.max(...(await Promise.all(policies.map(replicasOf))));
   if (site !== undefined && chosen.hosts === undefined && config.hosts! < replicas) {
     printNote(given, `note: simulating up to ${replicas} hosts, one for each replica of a kernel`);
@@ -81,8 +83,10 @@ export async function comparePolicies(given: Arguments): Promise<void> {
     command: `nbos ${process.argv.slice(2).join(' ')}`,
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
-  const text = comparisonText(withoutDeprecatedMeasures(compared), compared.differingOptions);
-  printResult(given, text + where, plainComparison(compared));
+  const all = withoutDeprecatedMeasures(compared);
+  const isOwned = config.fixed === true || site !== undefined;
+  const text = comparisonText(isOwned ? withoutSales(all) : all, compared.differingOptions);
+  printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
 }
 
 async function replicasOf(name: string): Promise<number> {

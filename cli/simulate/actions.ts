@@ -23,6 +23,7 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
+import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
@@ -33,7 +34,8 @@ export async function simulateOne(given: Arguments): Promise<void> {
   const layers = await configLayers(given);
   configFor(policy, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { trace, notes, recordedOn } = await loadSource(given, source);
+  const { trace, notes, recordedOn, site } = await loadSource(given, source);
+  warnOfModelSize(given, layers, site);
   // Notes that affect a share of the work are printed above the table instead.
   printImportNotes(
     given,

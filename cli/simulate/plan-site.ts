@@ -34,6 +34,7 @@ import {
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
+import { modelSizeWarning } from '../trace/model-size.ts';
 import { ampleHosts, serversText, siteConfig } from '../trace/site.ts';
 import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
@@ -187,6 +188,7 @@ function doubtsOf(
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   const doubts = [
     tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
+    modelSizeWarning(chosen, site),
   ];
   if (site === undefined)
     doubts.push(

@@ -16,6 +16,7 @@ import {
   textOf,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
+import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecorded } from './recorded.ts';
 
 const HOUR_MS = 3_600_000;
@@ -38,6 +39,7 @@ export async function planCrowd(given: Arguments): Promise<void> {
   );
   for (const policy of policies) await resolvePolicy(policy);
   const layers = await configLayers(flags);
+  warnOfModelSize(given, layers);
   const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
   const plans = await planUsers({
     ...{ trace, policies, hosts, target, seeds },

@@ -15,6 +15,7 @@ import {
   textOf,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
+import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecorded } from './recorded.ts';
 
 /** `nbos plan`: estimates how many hosts each policy needs for a recorded workload. */
@@ -27,6 +28,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
   for (const policy of policies) await resolvePolicy(policy);
   const { hosts: most = 1000, ...flags } = given;
   const layers = await configLayers(flags);
+  warnOfModelSize(given, layers);
   const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
   const seeds = numberOf(given, 'seeds')!;
   const options = Object.assign({}, config, ...layers);

@@ -1,6 +1,6 @@
 import { readSync, writeSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import type { CellOutcome, Policy } from '../../core/policies/policy.ts';
+import type { CellOutcome, HostView, Place, Policy } from '../../core/policies/policy.ts';
 import { noteForesight } from '../../sim/foresight.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { isPlace } from '../../sim/policy-guard.ts';
@@ -52,7 +52,9 @@ export async function stepThrough(given: Arguments): Promise<void> {
         waitingCount: waiting.length,
         completed: completed.splice(0),
       });
-      return parseAnswer(input.next().value, step);
+      const answer = parseAnswer(input.next().value, step);
+      if (typeof answer === 'object') checkPlace(answer, offered, cell.gpuMillis, step);
+      return answer;
     },
   };
   const config = configFor(policy, recordedOn, ...layers);
@@ -73,6 +75,29 @@ function parseAnswer(
   }
   const found = line === undefined ? 'the end of the input' : `'${line.slice(0, 80)}'`;
   throw new NbosError('policy-failed', `step ${step}: found ${found}`, ANSWERS);
+}
+
+/** The scheduler would refuse these answers too, but would blame the base policy. */
+function checkPlace(
+  { host, gpus }: Place,
+  offered: readonly HostView[],
+  gpuMillis: number,
+  step: number,
+): void {
+  const free = offered.find(({ id }) => id === host)?.freeGpuMillis;
+  if (free === undefined)
+    throw new NbosError(
+      'policy-failed',
+      `step ${step}: the answer names host ${host}, which was not offered`,
+      `Answer with an offered host (${offered.map(({ id }) => id).join(', ')}), "wait" or null.`,
+    );
+  const [count, each] = [Math.ceil(gpuMillis / 1000), Math.min(1000, gpuMillis)];
+  if (gpus && !(new Set(gpus).size === count && gpus.every((gpu) => free[gpu]! >= each)))
+    throw new NbosError(
+      'policy-failed',
+      `step ${step}: the answer names the GPUs [${gpus}] of host ${host}, whose freeGpuMillis are [${free}]`,
+      `Choose ${count} with at least ${each} free, or leave "gpus" out.`,
+    );
 }
 
 /** Leaves out run times, which a real scheduler would not know in advance. */

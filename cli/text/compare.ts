@@ -24,6 +24,22 @@ export function comparisonText(comparison: Comparison, differingOptions?: Table)
   return lines(notes.filter(isAboutWork)) + [...tables.map(tableText), below].join('\n');
 }
 
+/** Leaves out revenue and margin, which mean nothing to a lab that owns its servers. */
+export function withoutSales(comparison: Comparison): Comparison {
+  const policies = comparison.policies.map((each) => ({
+    ...each,
+    measures: each.measures.filter(({ measure }) => !['revenue', 'margin'].includes(measure.name)),
+  }));
+  return { ...comparison, policies };
+}
+
+/** Savings against `reservation` alone overstate what a site that stops idle kernels would gain. */
+export function cullingHint(policies: readonly string[]): string {
+  if (policies[0] !== 'reservation' || policies.some((name) => name.startsWith('culling')))
+    return '';
+  return `To compare with stopping idle kernels: --policies ${policies.join(',')},culling,culling-saved\n`;
+}
+
 const HEADLINE = new Set([
   'paid_gpu_hours',
   'saved_share',

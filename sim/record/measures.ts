@@ -147,10 +147,14 @@ export function shownInUnit(value: string | number | undefined, unit: Unit): str
   if (value === undefined || value === '') return '-';
   if (typeof value === 'string') return value;
   if (!Number.isFinite(value)) return '-';
-  const sign = value < 0 ? '-' : '';
-  if (unit === 'share') return `${percent(value)} %`;
-  if (unit === 'ms') return `${sign}${formatDuration(Math.abs(value))}`;
-  if (unit === '$') return `${sign}$${shortNumber(Math.round(Math.abs(value)))}`;
+  if (value < 0) {
+    const size = shownInUnit(-value, unit);
+    // A value that rounds to zero has no sign.
+    return /[1-9]/.test(size) ? `-${size}` : size;
+  }
+  if (unit === 'share') return `${percent(Math.abs(value))} %`;
+  if (unit === 'ms') return formatDuration(Math.abs(value));
+  if (unit === '$') return `$${shortNumber(Math.round(Math.abs(value)))}`;
   return shortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
 }
 

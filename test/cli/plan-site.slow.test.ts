@@ -129,4 +129,16 @@ test('pods are matched by namespace and name', async () => {
   assert.equal([trace.sessions.ids, [...trace.cells.submitMs]], [['hub/jupyter-u1'], [7_200_000]]);
 });
 
+test('warnings name the series and a model that fits no GPU, and a lab sells nothing', async () => {
+  const odd = metrics('odd.json', (user) => ({ ...podOf(user), modelName: 'A100-40GB', mps: '1' }));
+  const words = [...log, '--gpu-metrics', odd, '--model-gb', '50'];
+  const { stdout, stderr } = await nbosHere(['compare', ...words]);
+  for (const said of [stderr, (await plan(...words, '--policies', 'culling')).warnings.join()]) {
+    assert.match(said, '{Hostname="n0",gpu="0",pod="jupyter-u0"}');
+    assert.match(said, '50 GB does not fit the largest GPU (40 GB)');
+  }
+  assert.not.match(stdout, /^(revenue|margin)/m);
+  assert.match(stdout, 'lcp,culling,culling-saved');
+});
+
 test.run();

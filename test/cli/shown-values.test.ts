@@ -14,6 +14,8 @@ test('values are written for people in the unit of their column', () => {
   assert.is(shownValue(59.93, 'provisioned_gpu_hours'), '59.93');
   assert.is(shownValue(0.25, 'provisioned_gpu_hours'), '0.250');
   assert.is(shownValue(-1e-9, 'provisioned_gpu_hours'), '0');
+  for (const tiny of [-0, -1e-5]) assert.is(shownValue(tiny, 'saved_share'), '0.0 %');
+  assert.is(shownValue(-0.1, 'cost'), '$0');
   assert.is(shownValue('', 'margin'), '-');
 });
 

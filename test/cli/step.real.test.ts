@@ -40,6 +40,8 @@ test('the same answers give the same lines, and the chosen GPU is taken', () => 
 
 test('an invalid or missing answer names its step', () => {
   assert.match(step('null\nhost 1\n').stderr, "step 2: found 'host 1'");
+  assert.match(step('{"host":99}\n').stderr, /step 1: the answer names host 99.*\(0, 1\)/);
+  assert.match(step('{"host":0,"gpus":[9]}\n').stderr, 'step 1: the answer names the GPUs [9]');
   assert.match(step('').stderr, 'step 1: found the end of the input');
 });
 

@@ -1,0 +1,26 @@
+import type { PartialConfig } from '../../core/config/options.ts';
+import type { Site } from '../../traces/formats/site.ts';
+import { type Arguments, printNote } from '../arguments.ts';
+
+/** The memory of an A100 or H100, used where nothing describes the GPUs. */
+const ASSUMED_GB = 80;
+
+/** A warning if the user's model size exceeds a GPU's memory, which no simulation checks; or ''. */
+export function modelSizeWarning(chosen: PartialConfig, site?: Site): string {
+  const modelGb = Math.max(0, ...Object.values(chosen.modelSizesMb ?? {})) / 1000;
+  const named = (site?.gpuModels ?? []).map((name) => Number(/(\d+) ?GB/i.exec(name)?.[1] ?? 0));
+  const given = (chosen.hostTypes ?? []).map(({ vramMb, gpus }) => gpus && vramMb / gpus / 1000);
+  const knownGb = Math.max(0, ...named) || Math.max(0, ...given);
+  if (modelGb <= (knownGb || ASSUMED_GB)) return '';
+  const card = knownGb ? `the largest GPU (${knownGb} GB)` : `a GPU of ${ASSUMED_GB} GB (assumed)`;
+  return `a model of ${modelGb} GB does not fit ${card}, but is simulated as if it did. Check --model-gb, unless models span several GPUs.`;
+}
+
+export function warnOfModelSize(
+  given: Arguments,
+  layers: readonly PartialConfig[],
+  site?: Site,
+): void {
+  const warning = modelSizeWarning(Object.assign({}, ...layers), site);
+  if (warning !== '') printNote(given, `warning: ${warning}`);
+}

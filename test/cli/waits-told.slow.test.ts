@@ -1,0 +1,55 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { reasonLines } from '../../cli/live/jobs/actions.ts';
+import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
+import { CellWatch, explanationOf } from '../../cli/simulate/explanation.ts';
+import { shellWord } from '../../core/config/shell-word.ts';
+import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import type { AdminClient } from '../../live/client/admin-client.ts';
+import type { JobStatus } from '../../live/job-types.ts';
+import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
+import { HOUR_MS, play, traceOf } from '../sim/turns-kit.ts';
+
+test('an explanation counts the time suspended', () => {
+  const trace = traceOf([
+    { user: 'ann', gpus: 8, cells: [[0, 2 * HOUR_MS]] },
+    { user: 'bob', gpus: 8, cells: [[HOUR_MS, 20_000]] },
+  ]);
+  const watch = new CellWatch(0, 0);
+  play(
+    trace,
+    { hosts: 1, replicas: 1 },
+    { onEvent: (event, effects) => watch.after(event, effects) },
+  );
+  const { text } = explanationOf({ ...watch, title: '', json: {}, source: 'repeated' });
+  assert.match(text, /of delay and [\d.]+ s of suspension/);
+});
+
+test('the list of jobs explains few failures, and waits last', () => {
+  const jobs = [...'abcdefg'].map((id, at) =>
+    at < 2 ? { id, reason: 'waits', endedAt: null } : { id, reason: 'lost', endedAt: id },
+  );
+  const lines = reasonLines(jobs as JobStatus[]);
+  assert.equal([lines.length, lines[0], lines[4]], [5, 'e: lost', 'a and 1 more: waits']);
+  assert.equal(['a/b.py', "it's", ''].map(shellWord), ['a/b.py', "'it'\\''s'", "''"]);
+});
+
+test('one request that timed out is not blamed on the gateway', async () => {
+  let requests = 0;
+  const json = async (): Promise<unknown> => {
+    if (requests++ === 0) throw new Error('timeout');
+    return { job: { reason: '', endedAt: null }, outputs: [], next: 0, end: 0 };
+  };
+  const job = new RemoteJob({ json } as unknown as AdminClient, 'id', {});
+  const notes: string[] = [];
+  job.note = (text) => void notes.push(text);
+  await job.print(false);
+  assert.equal(notes, []);
+});
+
+test('the check of a policy that always waits ends, and says so', async () => {
+  const { fault } = await runPolicyCheck({ ...batchFcfs, place: () => 'wait' }, policyChecks()[1]!);
+  assert.match(fault, 'wait for ever');
+});
+
+test.run();
