@@ -5,6 +5,7 @@ import type { Matrix } from '../matrix/matrix.ts';
 import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
+import type { Interval } from '../report/statistics.ts';
 import type { ResultRow } from '../run/result.ts';
 import type { Study } from './study.ts';
 import {
@@ -25,7 +26,7 @@ export function modelStudy(options: StudyOptions = {}): Study {
     name: 'models',
     traces: [excerpt(options)],
     policies: [
-      ...policies('reservation', 'culling', 'notebookos'),
+      ...policies('reservation', 'culling', 'culling-saved', 'notebookos'),
       { label: 'notebookos, no parking', policy: 'notebookos', config: { parking: false } },
       ...policies('ahead', 'lcp'),
     ],
@@ -50,25 +51,42 @@ const SHOWN = {
   own_card_waits: 'waited for own card',
 };
 
+/** The terminal has room for these intervals. models.csv has all. */
+const WITH_INTERVAL = ['saved_share', 'delay_p99_ms', 'waited_hours'];
+
+function textOf({ mean, low, high, count }: Interval, name: string): string {
+  const [middle, ...bounds] = [mean, low, high].map((value) => shownValue(value, name));
+  return count > 1 && WITH_INTERVAL.includes(name) ? `${middle} [${bounds.join(', ')}]` : middle!;
+}
+
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   const partner = partnerFinder(rows);
   const names = Object.keys(SHOWN);
   const means = groupsOf(rows)
     .map((group) => ({
       words: [group.options, group.policy],
-      values: names.map((name) => measureGroup(group, measureNamed(name), partner).value.mean),
+      values: names.map((name) => measureGroup(group, measureNamed(name), partner).value),
     }))
     .sort((a, b) => Number.parseFloat(a.words[0]!) - Number.parseFloat(b.words[0]!));
   const shown = means.map(({ words, values }) => [
     ...words,
-    ...values.map((value, at) => shownValue(value, names[at]!)),
+    ...values.map((value, at) => textOf(value, names[at]!)),
   ]);
   const heads = ['model', 'policy', ...Object.values(SHOWN)];
   const table = {
     name: 'models',
     title: 'Means over the workloads; GPU-hours are saved against reservation',
-    columns: ['model', 'policy', ...names],
-    rows: means.map(({ words, values }) => [...words, ...values]),
+    columns: [
+      'model',
+      'policy',
+      ...names,
+      ...names.flatMap((name) => [`low_${name}`, `high_${name}`]),
+    ],
+    rows: means.map(({ words, values }) => [
+      ...words,
+      ...values.map(({ mean }) => mean),
+      ...values.flatMap(({ low, high }) => [low, high]),
+    ]),
   };
   return {
     tables: [table],
@@ -77,6 +95,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       .trimEnd()
       .split('\n'),
     remarks: [
+      'Means over the workloads, with 95 % bootstrap intervals.',
       'The times to park, restore and restart a process are guesses; nbos doctor --gpu measures those of a host. Under culling, users lose their variables, and the time to make them again is not counted.',
       ...workRemarksOf(comparisonsOf(rows)),
     ],

@@ -4,11 +4,13 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { SETTINGS } from '../../experiments/builtin/frontier.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
+import { bootstrapBounds } from '../../experiments/report/statistics.ts';
 import { configFor } from '../../sim/policy-file.ts';
+import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-import type { BenchResult } from './bench.ts';
+import { type BenchResult, intervalText } from './bench.ts';
 
 /** `ahead` was tuned on the demo's seeds 11 to 34, and on one synthetic workload of 96 hours. */
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -21,18 +23,21 @@ const COLUMNS = {
   cells: 'cells',
   moves: 'drain_migrations',
 } as const;
-type Means = Record<keyof typeof COLUMNS, number>;
+type Measure = keyof typeof COLUMNS;
+type Means = Record<Measure, number> & { summaries: Summary[] };
 
 async function meansOf(traces: readonly Trace[], name: string, options: PartialConfig) {
   const policy = POLICIES[name]!;
   const means: Record<string, number> = {};
+  const summaries: Summary[] = [];
   for (const [at, trace] of traces.entries()) {
     const config = configFor(policy, options, { seed: SEEDS[at]! });
     const { summary } = await simulate({ trace, policy, config });
+    summaries.push(summary);
     for (const [key, column] of Object.entries(COLUMNS))
       means[key] = (means[key] ?? 0) + Number(summary[column]) / traces.length;
   }
-  return means as Means;
+  return { ...means, summaries } as Means;
 }
 
 /** A rival may also have the options that `ahead` sets, so that those are not what wins. */
@@ -47,9 +52,18 @@ function ratio(name: string, value: number, target: number, note = ''): BenchRes
   return { name, value, unit: 'times', target, less: true, note };
 }
 
+/** The interval of the ratio of two means, by resampling the seeds in pairs. */
+function spread(own: Means, other: Means, key: Measure): string {
+  if (own.summaries.length < 2) return 'one run';
+  const sum = ({ summaries }: Means, picks: Float64Array): number =>
+    picks.reduce((all, at) => all + Number(summaries[at]![COLUMNS[key]]), 0);
+  const runs = [...own.summaries.keys()];
+  return intervalText(bootstrapBounds(runs, (picks) => sum(own, picks) / sum(other, picks)));
+}
+
 function delays(workload: string, ahead: Means, usual: Means): BenchResult[] {
-  const note = (key: keyof Means) =>
-    `${Math.round(ahead[key])} ms against ${Math.round(usual[key])}`;
+  const note = (key: Measure) =>
+    `${Math.round(ahead[key])} ms against ${Math.round(usual[key])}; ${spread(ahead, usual, key)}`;
   return [
     ratio(`${workload}: p99 / that of notebookos`, ahead.p99 / usual.p99, 1, note('p99')),
     ratio(`${workload}: p99.9 / that of notebookos`, ahead.p999 / usual.p999, 1.2, note('p999')),
@@ -68,15 +82,31 @@ export async function run(): Promise<BenchResult[]> {
   const demos = await Promise.all(SEEDS.map((seed) => buildTrace({ demo: {} }, seed, true)));
   const ahead = await meansOf(demos, 'ahead', { hosts: 30 });
   const usual = await meansOf(demos, 'notebookos', { hosts: 30 });
+  const saved = await meansOf(demos, 'culling-saved', { hosts: 30 });
   let rival = { name: 'none is as quick', hours: Number.NaN };
   for (const [name, settings] of Object.entries(SETTINGS))
     for (const options of name === 'ahead' ? [] : [{}, ...settings].flatMap(alsoAsAhead)) {
-      const { hours, p95, p99 } = await meansOf(demos, name, { ...options, hosts: 30 });
+      const means = await meansOf(demos, name, { ...options, hosts: 30 });
+      const { hours, p95, p99 } = means;
       if (p95 > ahead.p95 || p99 > ahead.p99 || hours >= rival.hours) continue;
-      rival = { name: `${name} ${JSON.stringify(options)}`, hours };
+      rival = {
+        name: `${name} ${JSON.stringify(options)}; ${spread(ahead, means, 'hours')}`,
+        hours,
+      };
     }
   return [
-    ratio('demo: GPU-hours / those of notebookos', ahead.hours / usual.hours, 0.85),
+    ratio(
+      'demo: GPU-hours / those of notebookos',
+      ahead.hours / usual.hours,
+      0.85,
+      spread(ahead, usual, 'hours'),
+    ),
+    {
+      name: 'demo: … / those of culling-saved',
+      value: ahead.hours / saved.hours,
+      unit: 'times',
+      note: spread(ahead, saved, 'hours'),
+    },
     ratio('demo: … / the cheapest rival as quick', ahead.hours / rival.hours, 0.93, rival.name),
     ...delays('demo', ahead, usual),
     ...(await month()),

@@ -25,3 +25,7 @@ export function median(values: readonly number[]): number {
   const middle = sorted.length >> 1;
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
+
+export function intervalText({ low, high }: { low: number; high: number }): string {
+  return `95 % interval [${low.toPrecision(3)}, ${high.toPrecision(3)}]`;
+}

@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import seedrandom from 'seedrandom';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { mostThatFit } from '../../experiments/capacity/users.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
+import { bootstrapBounds } from '../../experiments/report/statistics.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { cellOf } from '../../traces/native/copy.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -18,13 +18,14 @@ import {
   worstShareError,
 } from '../sim/turns-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-import type { BenchResult } from './bench.ts';
+import { type BenchResult, intervalText } from './bench.ts';
 
 /** `fair` was tuned on the seeds 11 to 50. */
 const SEEDS = [7001, 7002, 7003, 7004, 7005, 7006, 7007, 7008];
 const LENGTH_MS = 12 * DAY_MS;
 const SOON_MS = 30_000;
 const LONG_MS = HOUR_MS;
+const MOST_NOTEBOOKS = 64;
 const MOST_SLOWDOWN = 1.15;
 export const CLUSTER: PartialConfig = {
   hosts: 4,
@@ -64,47 +65,73 @@ export function measured(cells: readonly Answered[]) {
     of.reduce((all, cell) => all + ms(cell), 0);
   const soon = cells.filter(({ delayMs, status }) => status === 'completed' && delayMs <= SOON_MS);
   return {
-    soon: soon.length / cells.length,
-    slowdown: 1 + sum(long, (cell) => cell.suspendedMs) / sum(long, (cell) => cell.runMs),
+    cells: cells.length,
+    soon: soon.length,
+    longSuspendedMs: sum(long, (cell) => cell.suspendedMs),
+    longRunMs: sum(long, (cell) => cell.runMs),
     waitedHours: sum(cells, (cell) => cell.delayMs + cell.suspendedMs) / HOUR_MS,
   };
 }
 
-async function crowding(trace: Trace): Promise<BenchResult[]> {
-  const known = new Map<string, ReturnType<typeof measured>>();
-  const at = (policy: string, count: number) => {
-    const cellsOf = (seed: number) =>
-      play(openNotebooks(trace, count, seed), { ...CLUSTER, seed }, { policy, check: false }).cells;
-    const key = `${policy} ${count}`;
-    if (!known.has(key)) known.set(key, measured(SEEDS.flatMap(cellsOf)));
+type Sums = ReturnType<typeof measured>;
+/** A measure of the pooled cells of some seeds. */
+type Statistic = (seeds: Float64Array) => number;
+
+function resultOf(name: string, unit: string, statistic: Statistic): BenchResult {
+  const seeds = Float64Array.from(SEEDS);
+  const note = intervalText(bootstrapBounds(seeds, statistic));
+  return { name, unit, value: statistic(seeds), note };
+}
+
+function crowding(trace: Trace): BenchResult[] {
+  const known = new Map<string, Sums>();
+  const sumsOf = (policy: string, count: number, seed: number): Sums => {
+    const key = `${policy} ${count} ${seed}`;
+    if (!known.has(key)) {
+      const workload = openNotebooks(trace, count, seed);
+      known.set(
+        key,
+        measured(play(workload, { ...CLUSTER, seed }, { policy, check: false }).cells),
+      );
+    }
     return known.get(key)!;
   };
-  const isQuick = (policy: string, count: number) => at(policy, count).soon >= 0.99;
-  const usual = await mostThatFit(6, 64, async (count) => isQuick('notebookos', count));
-  // New cells start soon even on a cluster that is far too small, so long cells must count too.
-  const fits = async (count: number): Promise<boolean> =>
-    isQuick('fair', count) && at('fair', count).slowdown <= MOST_SLOWDOWN;
-  const fair = await mostThatFit(usual, 64, fits);
-  const soon = (policy: string) => `${(100 * at(policy, fair).soon).toFixed(1)} %`;
-  const slowdown = (count: number): BenchResult => ({
-    name: `cells of an hour or more, slowed by giving way: ${count} notebooks`,
-    ...{ value: at('fair', count).slowdown, unit: 'x', target: MOST_SLOWDOWN, less: true },
-    note:
-      `hours waited in all: ${Math.round(at('fair', count).waitedHours / SEEDS.length)}, ` +
-      `under notebookos ${Math.round(at('notebookos', count).waitedHours / SEEDS.length)}`,
-  });
-  return [
-    {
-      name: 'notebooks that fit (99 % start in 30 s, long cells at most 1.15x), against notebookos',
-      ...{
-        value: fair / usual,
-        unit: 'x',
-        target: 2,
-        note: `${fair} against ${usual}; with ${fair}: ${soon('fair')} against ${soon('notebookos')}`,
-      },
-    },
-    ...[...new Set([usual, fair, 2 * usual])].map(slowdown),
-  ];
+  const pooled = (policy: string, count: number, seeds: Float64Array) => {
+    const sum = (key: keyof Sums): number =>
+      seeds.reduce((all, seed) => all + sumsOf(policy, count, seed)[key], 0);
+    return {
+      soon: (100 * sum('soon')) / sum('cells'),
+      slowdown: 1 + sum('longSuspendedMs') / sum('longRunMs'),
+      hours: sum('waitedHours') / seeds.length,
+    };
+  };
+  const most = (policy: string, seeds: Float64Array): number => {
+    for (let count = 1; count <= MOST_NOTEBOOKS; count++) {
+      const { soon, slowdown } = pooled(policy, count, seeds);
+      // New cells start soon even on a cluster that is far too small, so long cells count too.
+      if (soon < 99 || slowdown > MOST_SLOWDOWN) return count - 1;
+    }
+    return MOST_NOTEBOOKS;
+  };
+  const policies = ['notebookos', 'fair'];
+  const fitting = policies.map((policy) =>
+    resultOf(`notebooks that fit, ${policy}`, 'notebooks', (seeds) => most(policy, seeds)),
+  );
+  const ratio: Statistic = (seeds) => most('fair', seeds) / most('notebookos', seeds);
+  const results = [...fitting, { ...resultOf('fair / notebookos', 'x', ratio), target: 2 }];
+  for (const { value: count } of fitting)
+    for (const policy of policies) {
+      const row = (what: string, unit: string, key: 'soon' | 'slowdown' | 'hours'): BenchResult =>
+        resultOf(
+          `${count} notebooks, ${policy}: ${what}`,
+          unit,
+          (seeds) => pooled(policy, count, seeds)[key],
+        );
+      results.push(row('cells started in 30 s', '%', 'soon'), row('hours waited', 'h', 'hours'));
+      const slowdown = row('slowdown of cells of an hour or more', 'x', 'slowdown');
+      if (policy === 'fair') results.push({ ...slowdown, target: MOST_SLOWDOWN, less: true });
+    }
+  return results;
 }
 
 /** Users with other numbers of notebooks, sizes of cells and lengths of cells. */
@@ -133,8 +160,7 @@ function shares(): BenchResult {
 export async function run(): Promise<BenchResult[]> {
   const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
   const path = join(folder, 'tiresias.csv.gz');
-  if (existsSync(path))
-    return [...(await crowding(await buildTrace({ path }, 1, false))), shares()];
+  if (existsSync(path)) return [...crowding(await buildTrace({ path }, 1, false)), shares()];
   console.error('left out: tiresias.csv.gz; NBOS_TRACES names the folder that has it');
   return [shares()];
 }

@@ -14,7 +14,7 @@ import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/turns-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-import type { BenchResult } from './bench.ts';
+import { type BenchResult, intervalText } from './bench.ts';
 import { CLUSTER, measured, openNotebooks } from './fair.bench.ts';
 
 /** The policies were tuned on the seeds 11 to 50. Never tune on these. */
@@ -45,10 +45,6 @@ class Samples {
   }
 }
 
-function intervalText({ low, high }: { low: number; high: number }): string {
-  return `95 % interval [${low.toPrecision(3)}, ${high.toPrecision(3)}]`;
-}
-
 /** Simulates a day. As in the study `scenarios`, the p99 leaves out the cells of the warm-up. */
 async function day(trace: Trace, policy: string, options: PartialConfig) {
   const out = mkdtempSync(join(tmpdir(), 'nbos-goals-'));
@@ -60,6 +56,22 @@ async function day(trace: Trace, policy: string, options: PartialConfig) {
   } finally {
     rmSync(out, { recursive: true, force: true });
   }
+}
+
+/** The demo's comparison: whole days in the scenario `paper`, including their first hours. */
+async function demo(): Promise<BenchResult[]> {
+  const samples = new Samples();
+  const rivals = ['reservation', 'culling', BASELINE];
+  const nameOf = (rival: string): string => `demo: GPU-hours saved, notebookos against ${rival}`;
+  for (const seed of SEEDS) {
+    const trace = await buildTrace({ demo: {} }, seed, true);
+    const config = { hosts: HOSTS, seed };
+    const paid = async (policy: string): Promise<number> =>
+      Number((await simulate({ trace, policy, config })).summary['paid_gpu_hours']);
+    const own = await paid('notebookos');
+    for (const rival of rivals) samples.add(nameOf(rival), 100 * (1 - own / (await paid(rival))));
+  }
+  return rivals.map((rival) => samples.result(nameOf(rival), '%'));
 }
 
 async function cloud(): Promise<BenchResult[]> {
@@ -84,7 +96,7 @@ async function cloud(): Promise<BenchResult[]> {
 
 async function lab(): Promise<BenchResult[]> {
   const samples = new Samples();
-  const policies = ['ahead', 'fair'];
+  const policies = ['notebookos', 'ahead', 'fair'];
   const ratioOf = (name: string): string => `lab: servers, ${name} / ${BASELINE}`;
   const [needed, peak] = [`lab: servers, ${BASELINE}`, "the cells' peak demand"];
   for (const seed of SEEDS) {
@@ -96,7 +108,11 @@ async function lab(): Promise<BenchResult[]> {
     };
     const baseline = await serversOf(BASELINE);
     samples.add(needed, baseline);
-    for (const name of policies) samples.add(ratioOf(name), (await serversOf(name)) / baseline);
+    for (const name of policies) {
+      const servers = await serversOf(name);
+      samples.add(`lab: servers, ${name}`, servers);
+      samples.add(ratioOf(name), servers / baseline);
+    }
     const peakServers = Math.ceil(oraclePeakGpuMillis(oracleOf(trace)) / 1000 / GPUS_PER_HOST);
     samples.add(ratioOf(peak), peakServers / baseline);
   }
@@ -104,6 +120,7 @@ async function lab(): Promise<BenchResult[]> {
     ...policies.map((name) => samples.result(ratioOf(name), 'x', 0.7)),
     samples.result(ratioOf(peak), 'x'),
     samples.result(needed, 'servers'),
+    ...policies.map((name) => samples.result(`lab: servers, ${name}`, 'servers')),
   ];
 }
 
@@ -164,7 +181,7 @@ function crowded(month: Trace): BenchResult[] {
 
 /** The goals of `ahead` and `fair` in the scenarios `cloud` and `lab`. */
 export async function run(): Promise<BenchResult[]> {
-  const results = [...(await cloud()), ...(await lab())];
+  const results = [...(await demo()), ...(await cloud()), ...(await lab())];
   const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
   const path = join(folder, 'tiresias.csv.gz');
   if (!existsSync(path)) {
