@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { inBackground } from '../background.ts';
 import type { LogEntry } from '../log/entries.ts';
+import { Periodic } from '../periodic.ts';
 import { bracketed } from '../wire/addresses.ts';
 import type { Head } from '../wire/codec.ts';
 import { keyProof } from '../wire/key-proof.ts';
@@ -24,11 +25,12 @@ import { GatewayLink } from './links/gateway-link.ts';
 import { PeerLinks, type PeerOptions } from './links/peers.ts';
 import { withinSize } from './links/report-size.ts';
 import { Processes } from './pool.ts';
-import type { ForwardAnswer } from './ports.ts';
+import type { ForwardAnswer, Replica } from './ports.ts';
 import { LevelStore } from './raft/log-store.ts';
 import { Replicas } from './replica/replicas.ts';
 import { Restarts } from './replica/restarts.ts';
 import { Saver } from './saving/saver.ts';
+import { Ticker } from './ticker.ts';
 import { Vitals } from './vitals.ts';
 
 /**
@@ -78,7 +80,8 @@ class RunningAgent implements Agent {
   #saver: Saver | undefined;
   #link: GatewayLink | undefined;
   #dispatcher: Dispatcher | undefined;
-  #timers: NodeJS.Timeout[] = [];
+  #ticker: Ticker | undefined;
+  #beats: Periodic | undefined;
   #known: HostsKnown = { hosts: [], revoked: [] };
   readonly #silent = new Set<string>();
   readonly #remembering = pLimit(1);
@@ -120,7 +123,10 @@ class RunningAgent implements Agent {
     const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce, checkMs: storeCheckMs };
     const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
     this.#saver = saver;
-    const tell = (...said: Parameters<GatewayLink['tell']>): void => this.#link?.tell(...said);
+    const tell = (...said: Parameters<GatewayLink['tell']>): void => {
+      this.#ticker?.wake();
+      this.#link?.tell(...said);
+    };
     if (options.asksGrants) this.#grants = new AskedGrants(tell);
     const processes = new Processes(runtimes, root, orphanMs, tell, log, this.#grants);
     this.#processes = processes;
@@ -150,10 +156,13 @@ class RunningAgent implements Agent {
       standbyEndpoint: () => this.#link?.standbyEndpoint,
     });
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;
-    this.#timers = [
-      setInterval(() => this.#tick(), this.#limits.tickMs),
-      setInterval(() => this.#beat(), this.#limits.hostBeatMs),
-    ];
+    this.#ticker = new Ticker({
+      limits: this.#limits,
+      tick: (lateMs) => this.#tick(lateMs),
+      isBusy: () => replicas.isBusy || guard.isBusy || saver?.isBusy === true,
+    });
+    this.#ticker.wake();
+    this.#beats = new Periodic(this.#limits.hostBeatMs, () => this.#beat());
   }
 
   get peer(): string {
@@ -196,7 +205,8 @@ class RunningAgent implements Agent {
     this.#closed = true;
     this.#dispatcher?.close();
     this.#grants?.close();
-    for (const timer of this.#timers) clearInterval(timer);
+    this.#ticker?.stop();
+    this.#beats?.stop();
   }
 
   #cutLinks(): void {
@@ -217,9 +227,9 @@ class RunningAgent implements Agent {
       faults: this.#faults,
       beatMs: this.#limits.hostBeatMs,
       forwardMs: this.#limits.forwardMs,
-      onRaft: (kernel, messages, from) => this.#replicas?.find(kernel)?.step(messages, from),
+      onRaft: (kernel, messages, from) => this.#addressed(kernel)?.step(messages, from),
       onForward: (kernel, entries) => this.#proposeFor(kernel, entries),
-      onDescribe: (request) => this.#replicas?.find(request.kernel)?.describe(request),
+      onDescribe: (request) => this.#addressed(request.kernel)?.describe(request),
       onBlob: (from, message, frames) => this.#blobs?.take(from, message, frames),
       onDown: (down) => this.#blobs?.linkDown(down),
       gatewayHeardAt: () => this.#link?.heardAt ?? Number.NEGATIVE_INFINITY,
@@ -232,8 +242,14 @@ class RunningAgent implements Agent {
     }
   }
 
+  /** Finds the replica for a peer's message, and resumes the ticks that the message may need. */
+  #addressed(kernel: string): Replica | undefined {
+    this.#ticker?.wake();
+    return this.#replicas?.find(kernel);
+  }
+
   async #proposeFor(kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
-    const replica = this.#replicas?.find(kernel);
+    const replica = this.#addressed(kernel);
     return replica?.proposeHere(entries) ?? { ok: false, code: 'unknown-kernel', leader: '' };
   }
 
@@ -246,7 +262,10 @@ class RunningAgent implements Agent {
       ...{ replicas, processes, following, log },
       grants: this.#grants,
       faults: this.#faults,
-      answer: (answer, request) => this.#link?.answer(answer, request),
+      answer: (answer, request) => {
+        this.#ticker?.wake();
+        this.#link?.answer(answer, request);
+      },
       setHosts: (known) => this.#learnHosts(known),
       setFull: (full) => {
         this.#isFullByFault = full;
@@ -260,7 +279,10 @@ class RunningAgent implements Agent {
       faults: this.#faults,
       hello: () => this.#hello(replicas, processes),
       onRefused: this.#options.onRefused,
-      onMessage: (head: Head, frames) => dispatcher.take(head, frames),
+      onMessage: (head: Head, frames) => {
+        if (head.t !== 'gateway-beat') this.#ticker?.wake();
+        dispatcher.take(head, frames);
+      },
     });
   }
 
@@ -307,14 +329,15 @@ class RunningAgent implements Agent {
     inBackground(log, 'the other hosts could not be remembered', remembered);
   }
 
-  #tick(): void {
+  #tick(lateMs: number): void {
     turnBegins();
-    this.#vitals?.tick();
+    this.#vitals?.tick(lateMs);
     this.#replicas?.each((replica) => replica.tick());
     this.#saver?.tick();
   }
 
   #beat(): void {
+    this.#ticker?.beat();
     this.#link?.leaveSilent(this.#limits.gatewayGoneMs);
     const { timeLimitMs, withoutGatewayMs } = this.#limits;
     const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
@@ -342,6 +365,7 @@ class RunningAgent implements Agent {
       if (peers.lastContact(host) > before) this.#silent.delete(host);
       else if (!this.#silent.has(host)) {
         this.#silent.add(host);
+        this.#ticker?.wake();
         this.#replicas?.each((replica) => replica.hostGone(host));
       }
     }

@@ -3,6 +3,7 @@ import type { Logger } from 'pino';
 import { inBackground } from '../background.ts';
 import type { HostEnvironment } from '../grants/grant.ts';
 import { POOLED_HASH_SEED } from '../log/entries.ts';
+import { Periodic } from '../periodic.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
 import { EnvironmentPools } from './grants/environment-pools.ts';
@@ -39,7 +40,7 @@ export class Processes {
   #starts: Promise<unknown> = Promise.resolve();
   #folders = 0;
   #looks = 0;
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
   /** The user of the last process on this host, who is the most likely to need the next. */
   #user = OPERATOR;
 
@@ -63,7 +64,7 @@ export class Processes {
         this.#inTurn(() => this.#prewarm(environment.spec, environment, user, onDeath)),
     });
     const refresh = (): void => inBackground(log, 'the pool was not refreshed', this.#refresh());
-    this.#timer = setInterval(refresh, REFRESH_MS);
+    this.#timer = new Periodic(REFRESH_MS, refresh);
     this.#timer.unref();
   }
 
@@ -177,7 +178,7 @@ export class Processes {
   }
 
   async close(): Promise<void> {
-    clearInterval(this.#timer);
+    this.#timer.stop();
     this.#starting.clear();
     this.#closed.abort();
     await this.environments.set([]);

@@ -14,8 +14,6 @@ export interface VitalsOf {
   readonly unguarded: () => Pick<HostVitals, 'unguardedGpus'>;
   readonly standbyEndpoint: () => string | undefined;
   readonly log: Logger;
-  /** Interval of the agent's ticks. */
-  readonly tickMs: number;
   /** Event loop delays above this are logged. */
   readonly slowTurnMs: number;
 }
@@ -26,7 +24,6 @@ const LOOK_MS = 5_000;
 /** Measures the health of this agent and its machine, for monitoring. */
 export class Vitals {
   readonly #of: VitalsOf;
-  #tickedAt = performance.now();
   /** Longest tick delay since the last report, which measures event loop lag. */
   #latestMs = 0;
   #quietUntil = 0;
@@ -38,11 +35,9 @@ export class Vitals {
     this.#of = of;
   }
 
-  /** To be called every `tickMs`. */
-  tick(): void {
+  /** Records how late a tick of the agent came. */
+  tick(lateMs: number): void {
     const now = performance.now();
-    const lateMs = now - this.#tickedAt - this.#of.tickMs;
-    this.#tickedAt = now;
     this.#latestMs = Math.max(this.#latestMs, lateMs);
     // Rate-limit the warning: a busy machine has many slow turns.
     if (lateMs <= this.#of.slowTurnMs || now < this.#quietUntil) return;

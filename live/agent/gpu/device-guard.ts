@@ -249,6 +249,11 @@ export class DeviceGuard {
     };
   }
 
+  /** Whether a poll is running, or its result waits for a replica's tick. */
+  get isBusy(): boolean {
+    return this.#looking || this.#claims.size > 0;
+  }
+
   get #parks(): boolean {
     return this.#limits.parking === 1 && performance.now() >= this.#parkingOffUntil;
   }

@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { Grant, GrantWish } from '../../grants/grant.ts';
+import { Periodic } from '../../periodic.ts';
 import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 
 /** Retry interval, because a link may lose the request or its answer. */
@@ -23,7 +24,7 @@ export class AskedGrants {
   #isGiven: boolean | undefined;
   /** Starts at the current time, so that answers meant for an earlier agent match no request. */
   #ids = Date.now();
-  readonly #timer = setInterval(() => this.#askAll(), AGAIN_MS).unref();
+  readonly #timer = new Periodic(AGAIN_MS, () => this.#askAll()).unref();
 
   /** `tell` must drop what it cannot send now. */
   constructor(tell: (notice: AgentNotice) => void) {
@@ -75,6 +76,6 @@ export class AskedGrants {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#timer.stop();
   }
 }

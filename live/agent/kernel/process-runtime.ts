@@ -11,6 +11,7 @@ import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
+import { Periodic } from '../../periodic.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
 import { asksToExit, requestOf } from './cell-request.ts';
@@ -100,7 +101,7 @@ export class ProcessRuntime implements KernelRuntime {
   #exits = false;
   #lastHeader: Uint8Array | undefined;
   #saves: Promise<void> = Promise.resolve();
-  #pings: NodeJS.Timeout | undefined;
+  #pings: Periodic | undefined;
   #setUpError = '';
   /** The last recording error that was shown to the user. */
   #toldError = '';
@@ -168,7 +169,7 @@ export class ProcessRuntime implements KernelRuntime {
       { kernel: meta.kernel, kernelPid: kernel.pid, ...kernel.process?.anchor },
       'the process of a kernel is ready',
     );
-    this.#pings = setInterval(() => this.#ping(), Math.max(100, this.#options.orphanMs / 3));
+    this.#pings = new Periodic(Math.max(100, this.#options.orphanMs / 3), () => this.#ping());
     this.#pings.unref();
   }
 
@@ -509,14 +510,14 @@ export class ProcessRuntime implements KernelRuntime {
     const wasReady = this.#state === 'ready';
     this.#state = 'dead';
     this.diedRecording = this.#exchange?.isRecording ?? false;
-    clearInterval(this.#pings);
+    this.#pings?.stop();
     this.#running?.fail(died(exit));
     // During startup, `start` reports the death by rejecting.
     if (wasReady && !this.#stopping) this.#options.events.died(exit);
   }
 
   #ping(): void {
-    if (this.#helper && !this.#isPaused) this.#kernel?.tell('control', 'nbos_ping_request');
+    if (this.#helper && !this.#isPaused) this.#kernel?.tell('control', 'nbos_keepalive_request');
     void this.#kernel?.process?.attend().catch(() => undefined);
   }
 
@@ -558,7 +559,7 @@ export class ProcessRuntime implements KernelRuntime {
   async stop(now = false): Promise<void> {
     this.#stopped.abort();
     this.#hurry.abort();
-    clearInterval(this.#pings);
+    this.#pings?.stop();
     const kernel = this.#kernel ?? this.#taken;
     // A job has had its grace period, and its GPUs go to the next cell now.
     const isJob = this.#options.meta.sessionType === JOB_SESSION;

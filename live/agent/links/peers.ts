@@ -4,6 +4,7 @@ import type { LogEntry } from '../../log/entries.ts';
 import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
 import { isLarge } from '../../log/json-in-turns.ts';
 import { OpenQuestions } from '../../open-questions.ts';
+import { Periodic } from '../../periodic.ts';
 import type { Head } from '../../wire/codec.ts';
 import { type Claim, keyProof, refusalOf } from '../../wire/key-proof.ts';
 import type { KeyPair } from '../../wire/keys.ts';
@@ -82,7 +83,7 @@ export class PeerLinks implements Peers {
   readonly #peers = new Map<string, Peer>();
   readonly #forwarding = new OpenQuestions<string, ForwardAnswer>();
   readonly #describing = new OpenQuestions<string, string | undefined>();
-  readonly #beats: NodeJS.Timeout;
+  readonly #beats: Periodic;
   #lastQuestion = 0;
   #flushing = false;
 
@@ -91,7 +92,7 @@ export class PeerLinks implements Peers {
     this.#options = options;
     this.#server = server;
     this.#speakers = speakers;
-    this.#beats = setInterval(() => this.#beat(), options.beatMs);
+    this.#beats = new Periodic(options.beatMs, () => this.#beat());
   }
 
   /** Throws `port-taken`. */
@@ -249,7 +250,7 @@ export class PeerLinks implements Peers {
   }
 
   close(): void {
-    clearInterval(this.#beats);
+    this.#beats.stop();
     for (const peer of this.#peers.values()) {
       peer.talk.close();
       peer.bulk.close();

@@ -141,6 +141,10 @@ export class Group {
     });
   }
 
+  get isBusy(): boolean {
+    return !this.node.resting || this.#freshTicks + this.#commitTicks > 0 || this.#proposals.isBusy;
+  }
+
   tick(): void {
     if (this.#stopped) return;
     if (!this.node.resting || this.#freshTicks > 0) {

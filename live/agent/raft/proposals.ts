@@ -187,6 +187,10 @@ export class Proposals {
     this.#resume();
   }
 
+  get isBusy(): boolean {
+    return this.#calls + this.#waiters.length + this.#paused.length > 0;
+  }
+
   tick(): void {
     const { now, node } = this.#of;
     if (this.#waiters.length > 0)

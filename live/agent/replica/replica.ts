@@ -351,6 +351,14 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#group.step(messages, from);
   }
 
+  get isBusy(): boolean {
+    if (this.#ticks.isBusy) return true;
+    if (this.#dead) return false;
+    return (
+      this.#group.isBusy || this.#supervisor.isBusy || this.#teller.isBusy || this.#verifier.isBusy
+    );
+  }
+
   tick(): void {
     this.#ticks.tick();
     if (this.#dead) return;

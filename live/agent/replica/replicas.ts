@@ -87,6 +87,11 @@ export class Replicas {
     return this.#replicas.size;
   }
 
+  get isBusy(): boolean {
+    for (const replica of this.#replicas.values()) if (replica.isBusy) return true;
+    return false;
+  }
+
   /** Runs `work` on every replica, and logs errors instead of throwing. */
   each(work: (replica: Replica) => void): void {
     for (const replica of this.#replicas.values())

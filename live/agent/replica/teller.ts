@@ -40,6 +40,10 @@ export class Teller {
     this.tick();
   }
 
+  get isBusy(): boolean {
+    return this.#kept.length > 0;
+  }
+
   tick(): void {
     if (this.#kept.length === 0) return;
     if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#of.tell(notice);

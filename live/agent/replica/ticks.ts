@@ -16,6 +16,10 @@ export class Ticks {
     return new Promise((resume) => this.#waiting.push({ at: this.#now() + ms, resume }));
   }
 
+  get isBusy(): boolean {
+    return this.#waiting.length > 0;
+  }
+
   tick(): void {
     if (this.#waiting.length === 0) return;
     const now = this.#now();

@@ -140,6 +140,10 @@ export class Verifier {
     this.#skipped.clear();
   }
 
+  get isBusy(): boolean {
+    return this.#run !== undefined;
+  }
+
   tick(): void {
     const { now, process, cellPhase, kernel, log } = this.#of;
     const run = this.#run;

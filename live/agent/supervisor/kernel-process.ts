@@ -217,6 +217,10 @@ export class KernelProcess {
     this.settle(new ProcessEnded(this.#of.kernel, 'it was ended'));
   }
 
+  get isBusy(): boolean {
+    return this.#syncAt > 0 || this.#life?.loading !== undefined;
+  }
+
   tick(): void {
     const now = this.#of.now();
     const loading = this.#life?.loading;

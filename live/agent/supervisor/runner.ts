@@ -79,6 +79,13 @@ export class Supervisor {
     for (const effect of context.effects) this.#apply(effect);
   }
 
+  get isBusy(): boolean {
+    const { cell, task, failure, process } = this.state;
+    return (
+      (cell ?? task ?? failure) !== undefined || process?.is === 'starting' || this.process.isBusy
+    );
+  }
+
   tick(): void {
     const { devices, now } = this.#of;
     this.process.tick();

@@ -1,6 +1,7 @@
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
 import { streamNote } from '../../jupyter/headers.ts';
+import { Periodic } from '../../periodic.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -39,16 +40,16 @@ interface Limit {
 export class CellLimits {
   readonly #options: CellLimitsOptions;
   readonly #watched = new WeakMap<Cell, Watched>();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
   readonly #startedMs = Date.now();
 
   constructor(options: CellLimitsOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => this.#look(), LOOK_MS);
+    this.#timer = new Periodic(LOOK_MS, () => this.#look());
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#timer.stop();
   }
 
   /** Counts output against the running cell's limit. */

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
+import { Periodic } from '../../periodic.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
@@ -43,7 +44,7 @@ export class LifecycleRunner {
   readonly #unpurged = new Set<string>();
   /** pending requests to remove a replica */
   readonly #discards = new Set<{ host: string }>();
-  readonly #timer = setInterval(() => this.tick(), TICK_MS).unref();
+  readonly #timer = new Periodic(TICK_MS, () => this.tick()).unref();
 
   constructor(options: LifecycleRunnerOptions) {
     this.#options = options;
@@ -67,7 +68,7 @@ export class LifecycleRunner {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#timer.stop();
   }
 
   tick(): void {

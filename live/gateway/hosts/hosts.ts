@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { Periodic } from '../../periodic.ts';
 import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -82,7 +83,7 @@ export class Hosts {
   readonly #wanted: number[] = [];
   /** hosts with a report request in flight */
   readonly #asked = new Set<string>();
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Periodic | undefined;
   #closed = false;
   #checkedAt: number;
 
@@ -114,12 +115,12 @@ export class Hosts {
   }
 
   start(): void {
-    this.#timer = setInterval(() => this.#check(), this.#options.beatMs);
+    this.#timer = new Periodic(this.#options.beatMs, () => this.#check());
   }
 
   close(): void {
     this.#closed = true;
-    clearInterval(this.#timer);
+    this.#timer?.stop();
   }
 
   all(): LiveHost[] {

@@ -5,6 +5,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { JOB_SESSION } from '../../job-types.ts';
+import { Periodic } from '../../periodic.ts';
 import type { Brain } from '../brain.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
@@ -33,7 +34,7 @@ export class Jobs {
   readonly #file: JobsFile;
   readonly #logs: string;
   readonly #jobs = new Map<string, Job>();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
   #isClosed = false;
 
   /** @throws NbosError format-version */
@@ -48,14 +49,14 @@ export class Jobs {
     // The other gateway of a pair may have deleted jobs whose logs are here.
     for (const id of stored && existsSync(this.#logs) ? readdirSync(this.#logs) : [])
       if (!this.#jobs.has(id)) rmSync(join(this.#logs, id), { recursive: true, force: true });
-    this.#timer = setInterval(() => this.#advance(), CHECK_MS).unref();
+    this.#timer = new Periodic(CHECK_MS, () => this.#advance()).unref();
     void brain.recovery.done.then(() => this.#advance());
   }
 
   /** Jobs keep running, and the next gateway takes them over. */
   close(): void {
     this.#isClosed = true;
-    clearInterval(this.#timer);
+    this.#timer.stop();
   }
 
   list(user: User): Job[] {

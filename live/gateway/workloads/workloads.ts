@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
+import { Periodic } from '../../periodic.ts';
 import type {
   ChangeWorkload,
   Outcome,
@@ -51,7 +52,7 @@ export class Workloads {
   readonly #records: Records;
   readonly #entries = new Map<string, Entry>();
   readonly #waiters = new Waiters();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
   #isClosed = false;
 
   constructor(options: WorkloadsOptions) {
@@ -63,7 +64,7 @@ export class Workloads {
       if (isActive(entry.workload)) entry.rows = {};
       this.#entries.set(entry.workload.name, entry);
     }
-    this.#timer = setInterval(() => this.#look(), LOOK_MS);
+    this.#timer = new Periodic(LOOK_MS, () => this.#look());
     this.#timer.unref();
   }
 
@@ -174,7 +175,7 @@ export class Workloads {
     const active = (): Workload[] => this.list().filter(isActive);
     if (isFinal) for (const { name } of active()) this.change(name, { isStopped: true });
     if (isFinal) await this.#waiters.until(() => active().length === 0, END_MS);
-    clearInterval(this.#timer);
+    this.#timer.stop();
     this.#isClosed = true;
   }
 

@@ -60,6 +60,7 @@ export class PaperReplica implements Replica {
   readonly said: string[] = [];
   readonly runtime: KernelRuntime;
   ticks = 0;
+  isBusy = false;
 
   constructor(parts: ReplicaParts, member: number, meta: KernelMeta) {
     this.parts = parts;

@@ -7,7 +7,7 @@ import type { AgentNotice } from '../../../live/wire/messages.ts';
 import { StubFactory } from '../stub-runtime.ts';
 
 test('the gateway is reminded of a prewarmed process that nobody has taken', async () => {
-  mock.timers.enable({ apis: ['setInterval'] });
+  mock.timers.enable({ apis: ['setTimeout'] });
   const told: AgentNotice[] = [];
   const log = pino({ level: 'silent' });
   const pool = new Processes(new StubFactory(), '', 15_000, (notice) => told.push(notice), log);

@@ -267,7 +267,7 @@ def orphan(kernel):
     kernel.ask('nbos_setup_request', content)
     for _ in range(8):
         time.sleep(0.5)
-        kernel.ask('nbos_ping_request', {}, 'control')
+        kernel.client.control_channel.send(kernel.client.session.msg('nbos_keepalive_request'))
     lived = kernel.manager.is_alive()
     deadline = time.monotonic() + 60
     while kernel.manager.is_alive() and time.monotonic() < deadline:

@@ -28,7 +28,7 @@ from .records import (
 from ..process.libraries import Changes
 from ..process.set_up import look_before, note_set_up
 from ..process.untested import expect_imports, take_untested_notes
-from .shortcuts import can_skip_announcement, take_shortcuts
+from .shortcuts import KEEPALIVE, can_skip_announcement, take_shortcuts
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
 )
@@ -130,6 +130,11 @@ def handle_loaded(content):
 
 def handle_ping(content):
     return {}
+
+
+def handle_keepalive(stream: object, ident: object, parent: dict) -> None:
+    """Sends no reply, which would only wake an idle agent."""
+    HELPER.silent_ticks = 0
 
 
 def handle_path(content):
@@ -257,6 +262,7 @@ def install():
     for handlers in (shell, control):
         handlers['nbos_status_request'] = answering(handle_status)
         handlers['nbos_ping_request'] = answering(handle_ping)
+    control[KEEPALIVE] = handle_keepalive
     control['nbos_loaded_request'] = answering(handle_loaded)
     control['nbos_progress_request'] = answering(lambda content: load_progress())
     add_gpu_requests(answering)

@@ -1,0 +1,57 @@
+import type { AgentLimits } from './limits.ts';
+
+export interface TickerDependencies {
+  readonly limits: Pick<AgentLimits, 'tickMs' | 'hostBeatMs'>;
+  /** `lateMs`: how much later than planned the tick comes. */
+  tick(lateMs: number): void;
+  /** Whether any work on the host needs the next tick within `tickMs`. */
+  isBusy(): boolean;
+}
+
+/**
+ * Ticks every `tickMs` while the host has work, and otherwise once per heartbeat, for which the
+ * process wakes anyway. Distant deadlines therefore need no timer of their own, and work that
+ * begins without a call of `wake` waits for at most one heartbeat.
+ */
+export class Ticker {
+  readonly #of: TickerDependencies;
+  #timer: NodeJS.Timeout | undefined;
+  #waitsSince = performance.now();
+  #isStopped = false;
+
+  constructor(of: TickerDependencies) {
+    this.#of = of;
+  }
+
+  /** Call on each event that may have given the host work. */
+  wake(): void {
+    if (this.#timer !== undefined || this.#isStopped) return;
+    const { tickMs } = this.#of.limits;
+    this.#waitsSince = performance.now();
+    this.#timer = setInterval(() => this.#tick(tickMs), tickMs);
+  }
+
+  /** Call on each heartbeat. Raft counts ticks, so a busy host gets no additional one. */
+  beat(): void {
+    if (this.#timer === undefined) this.#tick(this.#of.limits.hostBeatMs);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearInterval(this.#timer);
+  }
+
+  #tick(plannedMs: number): void {
+    const now = performance.now();
+    const lateMs = now - this.#waitsSince - plannedMs;
+    this.#waitsSince = now;
+    // A tick resolves promises whose work begins after it, so one more tick follows a busy one.
+    const wasBusy = this.#timer !== undefined && this.#of.isBusy();
+    this.#of.tick(lateMs);
+    if (wasBusy || this.#of.isBusy()) this.wake();
+    else {
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+}

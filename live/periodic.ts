@@ -1,0 +1,47 @@
+/** The default heartbeat interval. Most other intervals are multiples of it. */
+const GRID_MS = 250;
+
+/**
+ * Like `setInterval`, but calls fall on a grid that the whole process shares. An idle process then
+ * wakes once for all its periodic work, and waking costs more CPU time than most of that work.
+ * The first call comes up to `GRID_MS` early. Calls that a stalled process has missed are skipped.
+ */
+export class Periodic {
+  readonly #everyMs: number;
+  readonly #work: () => void;
+  #dueAt = 0;
+  #timer: NodeJS.Timeout;
+  #keepsAlive = true;
+
+  constructor(everyMs: number, work: () => void) {
+    this.#everyMs = everyMs;
+    this.#work = work;
+    this.#timer = this.#schedule();
+  }
+
+  /** Lets the process exit while this timer runs. */
+  unref(): this {
+    this.#keepsAlive = false;
+    this.#timer.unref();
+    return this;
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(): NodeJS.Timeout {
+    const everyMs = this.#everyMs;
+    const now = performance.now();
+    // Node's timers can fire a millisecond early.
+    const from = Math.max(now, this.#dueAt);
+    this.#dueAt = from - (everyMs % GRID_MS === 0 ? from % GRID_MS : 0) + everyMs;
+    const timer = setTimeout(this.#fire, Math.min(everyMs, Math.ceil(this.#dueAt - now)));
+    return this.#keepsAlive ? timer : timer.unref();
+  }
+
+  readonly #fire = (): void => {
+    this.#timer = this.#schedule();
+    this.#work();
+  };
+}
