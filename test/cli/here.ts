@@ -9,7 +9,7 @@ import { complaint, type Ended } from './nbos.ts';
  */
 
 const PROGRAM = import.meta.resolve(
-  `../../cli/main.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
+  `../../cli/program.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
 );
 const LISTENED = ['SIGINT', 'SIGTERM', 'uncaughtException'] as const;
 let runs = 0;

@@ -52,6 +52,8 @@ test('the package, installed globally from Git, serves a script, its types and t
   );
   for (const needed of [
     'dist/cli/main.js',
+    'dist/bundle/program.js',
+    'dist/bundle/program.js.map',
     'dist/experiments/index.d.ts',
     'dist/experiments/run/worker.js',
     'dist/chart/Chart.yaml',

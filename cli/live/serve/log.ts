@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import { unwritable } from '../../../traces/files/output.ts';
+import { sourceStack } from '../../source-stack.ts';
 import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';
 
 /**
@@ -23,7 +24,10 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
       : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
   const base = { part: name, pid: process.pid };
   const formatters = { level: (label: string) => ({ level: label }) };
-  const log = pino({ level, base, formatters }, pino.multistream(streams));
+  const log = pino(
+    { level, base, formatters, serializers: { err: loggedError } },
+    pino.multistream(streams),
+  );
   if (process.listenerCount('unhandledRejection') === 0) {
     // Stderr may be a file on a full disk, or a pipe whose reader has left.
     process.stderr.on('error', () => undefined);
@@ -32,6 +36,13 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
     );
   }
   return log;
+}
+
+/** An error without a code may be a bug, so only its trace is worth loading a source map. */
+function loggedError(error: Error): unknown {
+  const logged = pino.stdSerializers.err(error);
+  if (error instanceof Error && !('code' in error)) logged.stack = sourceStack(logged.stack);
+  return logged;
 }
 
 const ALOUD = { level: 'error' as const, stream: { write: writeLine } };

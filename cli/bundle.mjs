@@ -1,0 +1,93 @@
+// The last step of `npm run build`: bundles the command into dist/bundle, for main.ts to load.
+// The package's exports, workers and forked helpers remain the compiler's separate modules.
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join, posix, relative, resolve, sep } from 'node:path';
+import { build } from 'esbuild';
+
+const OUT = resolve('dist', 'bundle');
+/** Packages that most starts load. The others are native, read own files, or are seldom used. */
+const BUNDLED = [
+  '@hono/node-server',
+  'hono',
+  'p-limit',
+  'p-map',
+  'pino',
+  'prom-client',
+  'ws',
+  'yargs',
+  'zod',
+];
+/** Native add-ons that `ws` uses if they are installed. */
+const OPTIONAL = ['bufferutil', 'utf-8-validate'];
+
+/**
+ * Modules find workers, the page and the Python helper relative to their own location, and yargs
+ * finds its translations in that way.
+ * @param {string} file
+ * @returns {string} an expression for the URL that the module has outside the bundle
+ */
+function originalUrl(file) {
+  const path = relative('.', file).split(sep).join('/');
+  const [, inYargs] = path.split('node_modules/yargs/');
+  if (inYargs !== undefined) return `new URL('${inYargs}', import.meta.resolve('yargs')).href`;
+  if (path.includes('node_modules/')) return 'import.meta.url';
+  return `new URL('${posix.join('..', path.replace(/\.ts$/, '.js'))}', import.meta.url).href`;
+}
+
+/**
+ * @param {string[]} inputs the bundled files
+ * @returns {string} the licences of their packages
+ */
+function licences(inputs) {
+  const packages = inputs.flatMap(
+    (path) => /.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? [],
+  );
+  const texts = [...new Set(packages)].flatMap((folder) =>
+    readdirSync(folder)
+      .filter((name) => /^(licen[cs]e|notice)/i.test(name))
+      .map((name) => `${folder}\n\n${readFileSync(join(folder, name), 'utf8')}`),
+  );
+  return texts.join('\n\n');
+}
+
+const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
+const { outputFiles, metafile } = await build({
+  entryPoints: ['cli/program.ts'],
+  outdir: OUT,
+  bundle: true,
+  splitting: true,
+  format: 'esm',
+  platform: 'node',
+  target: 'node20.19',
+  sourcemap: true,
+  sourcesContent: false,
+  metafile: true,
+  write: false,
+  external: [...Object.keys(dependencies).filter((name) => !BUNDLED.includes(name)), ...OPTIONAL],
+  // Bundled CommonJS packages require Node's own modules.
+  banner: {
+    js: "import { createRequire as requireFrom } from 'node:module'; const require = requireFrom(import.meta.url);",
+  },
+  plugins: [
+    {
+      name: 'original URLs',
+      setup(bundler) {
+        bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path }) => ({
+          contents: readFileSync(path, 'utf8').replaceAll('import.meta.url', originalUrl(path)),
+          loader: path.endsWith('.ts') ? 'ts' : 'js',
+        }));
+      },
+    },
+  ],
+});
+
+const files = new Map(outputFiles.map(({ path, text }) => [basename(path), text]));
+files.set('LICENSES.txt', licences(Object.keys(metafile.inputs)));
+mkdirSync(OUT, { recursive: true });
+// Renaming keeps each file whole for a command that starts during a rebuild of the same code.
+for (const [name, text] of files) {
+  const part = `${OUT}.${process.pid}.part`;
+  writeFileSync(part, text);
+  renameSync(part, join(OUT, name));
+}
+for (const name of readdirSync(OUT)) if (!files.has(name)) rmSync(join(OUT, name), { force: true });
