@@ -88,7 +88,12 @@ export class Sum {
   /** Throws `store-corrupt` on a mismatch. An empty `sha256` is not compared. */
   check(store: string, key: string, bytes: number, sha256: string): void {
     if (this.bytes !== bytes) throw corrupt(store, key, `${this.bytes} bytes instead of ${bytes}`);
-    if (sha256 !== '' && this.digest() !== sha256)
-      throw corrupt(store, key, 'its SHA-256 is not the one it was stored under');
+    checkHash(store, key, this.digest(), sha256);
   }
+}
+
+/** Throws `store-corrupt` on a mismatch. An empty `expected` is not compared. */
+export function checkHash(store: string, key: string, found: string, expected: string): void {
+  if (expected !== '' && found !== expected)
+    throw corrupt(store, key, 'its SHA-256 is not the one it was stored under');
 }

@@ -1,7 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
-import { guarded, Sum } from './checked-content.ts';
+import { checkHash, guarded, Sum } from './checked-content.ts';
 import { type Content, isKey, type ObjectInfo, type ObjectStore, type PutMode } from './store.ts';
 import { corrupt, reasonIn, unreachable } from './store-errors.ts';
+import { ThreadedHash } from './threaded-hash.ts';
 
 export interface StoreLimits {
   /** Attempts per operation, including the first. */
@@ -13,6 +14,9 @@ export interface StoreLimits {
 }
 
 export const STORE_LIMITS: StoreLimits = { tries: 3, retryMs: 200, stallMs: 30_000 };
+
+/** From this size on, hashing in another thread saves more time than starting the thread takes. */
+export const THREADED_BYTES = 128 * 2 ** 20;
 
 /** Error codes that are worth a retry. */
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-corrupt']);
@@ -55,27 +59,46 @@ export class CheckedStore {
     expected: { bytes?: number; sha256: string },
     take: (piece: Uint8Array) => Promise<void> | void,
   ): Promise<boolean> {
-    const sum = new Sum();
-    let whole: number | undefined;
+    const isLarge = (expected.bytes ?? 0) >= THREADED_BYTES;
+    const hash = isLarge && ThreadedHash.isAvailable ? new ThreadedHash() : new Sum();
+    try {
+      const found = await this.#stream(key, expected.bytes, async (piece) => {
+        hash.add(piece);
+        await take(piece);
+        if (hash instanceof ThreadedHash) await hash.room();
+      });
+      if (found) checkHash(this.name, key, await hash.digest(), expected.sha256);
+      return found;
+    } finally {
+      if (hash instanceof ThreadedHash) await hash.close();
+    }
+  }
+
+  async #stream(
+    key: string,
+    bytes: number | undefined,
+    take: (piece: Uint8Array) => Promise<void>,
+  ): Promise<boolean> {
+    let received = 0;
+    let whole = bytes;
     const found = await this.#tried(key, async (signal, moved) => {
-      const reading = await this.#store.get(key, sum.bytes, signal);
+      const reading = await this.#store.get(key, received, signal);
       if (reading === undefined) return false;
-      whole ??= expected.bytes ?? reading.bytes;
+      whole ??= reading.bytes;
       if (reading.bytes !== whole) throw wrongLength(this.name, key, reading.bytes, whole);
       for await (const piece of reading.stream) {
         moved();
-        if (sum.bytes + piece.byteLength > whole)
-          throw wrongLength(this.name, key, sum.bytes + piece.byteLength, whole);
-        sum.add(piece);
+        if (received + piece.byteLength > whole)
+          throw wrongLength(this.name, key, received + piece.byteLength, whole);
+        received += piece.byteLength;
         await taken(take, piece);
         moved();
       }
-      if (sum.bytes < whole)
-        throw unreachable(this.name, `${key} broke off after ${sum.bytes} of ${whole} bytes`);
+      if (received < whole)
+        throw unreachable(this.name, `${key} broke off after ${received} of ${whole} bytes`);
       return true;
     });
-    if (!found && sum.bytes > 0) throw corrupt(this.name, key, 'it went away while it was read');
-    if (found) sum.check(this.name, key, whole!, expected.sha256);
+    if (!found && received > 0) throw corrupt(this.name, key, 'it went away while it was read');
     return found;
   }
 

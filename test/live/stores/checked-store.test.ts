@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { CheckedStore, THREADED_BYTES } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { rejects, storeContract } from './contract.ts';
 import { ShakyStore } from './shaky-store.ts';
@@ -27,6 +27,21 @@ test('a passing outage is not seen, a lasting one is told', async () => {
   raw.times = 3;
   await rejects(store.list(''), 'store-unreachable');
   assert.is(raw.times, 0);
+});
+
+test('a large object is verified in another thread, also when its read is resumed', async () => {
+  const { raw, store } = pair();
+  const data = Buffer.alloc(THREADED_BYTES + 5, randomBytes(1_001));
+  const content = contentOf(data);
+  raw.objects.set('k', { data, modifiedAt: 0 });
+  Object.assign(raw, { pieceBytes: 3_000_001, trouble: 'short', times: 1 });
+  assert.ok(await store.read('k', content, () => undefined));
+  Object.assign(raw, { trouble: 'wrong', times: 1 });
+  await rejects(
+    store.read('k', content, () => undefined),
+    'store-corrupt',
+  );
+  assert.not.ok(await store.read('missing', content, () => undefined));
 });
 
 test('what another try does not mend is told at once', async () => {
