@@ -2,7 +2,7 @@ const GROUPS = [
   {
     title: 'For users of notebooks and GPUs',
     commands:
-      'kernelspec extension status kernels explain logs output sleep forward shell run jobs cancel secret',
+      'kernelspec extension status kernels explain logs output sleep fork forward shell run jobs cancel secret',
     example: 'nbos logs train.ipynb --follow',
   },
   {

@@ -1,4 +1,5 @@
 import type { SavingStatus } from './saving-status.ts';
+import type { ForkAnswer, ForkRequest } from './wire/fork.ts';
 
 /** What the gateway tells a notebook about its own kernel. docs/notebooks.md has the messages. */
 
@@ -26,6 +27,8 @@ export interface NotebookRequest {
   outputs?: string;
   /** `finished` from before a save of the notebook: `cells` need not list those cells again */
   saved?: number;
+  /** as `nbos fork`; the reply has `fork` */
+  fork?: ForkRequest;
 }
 
 /** An execute_request that is open, or has finished since its notebook was saved. */
@@ -46,7 +49,7 @@ export interface CellOutputs {
 }
 
 export type NotebookReply =
-  | ({ status: 'ok'; cells?: RecentCell[] } & NotebookStatus)
+  | ({ status: 'ok'; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 
 export interface NotebookStatus {

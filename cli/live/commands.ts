@@ -207,6 +207,18 @@ function addChanging(program: Program): void {
   );
   addCommand(
     program,
+    'fork <kernel>',
+    'copy a notebook, and give the copy a kernel with the same variables',
+    {
+      to: word('name of the new notebook, in the same directory', { demandOption: true }),
+      at: word("an earlier state: a cell's number, or a name from %keep"),
+      force: flag('also if values would be missing, or both kernels would write to one file'),
+    },
+    async (given) => (await import('./inspect/fork-actions.ts')).forkNotebook(given),
+    KERNEL,
+  );
+  addCommand(
+    program,
     'forward <kernel> <port>',
     "serve a port of your kernel, such as TensorBoard's, on this machine",
     {},

@@ -54,6 +54,7 @@ export class Dispatcher {
     'rest-replica': ({ kernel, member, force }) => this.#of.replicas.rest(kernel, member, force),
     'save-replica': ({ kernel, member }) => this.#of.replicas.get(kernel, member).save(),
     'flush-replica': ({ kernel, member }) => this.#of.replicas.get(kernel, member).flush(),
+    'fork-replica': (request) => this.#of.replicas.fork(request),
     propose: ({ kernel, entries }) => this.#of.replicas.get(kernel).propose(entries),
     'change-members': ({ kernel, add, remove }) =>
       this.#of.replicas.get(kernel).changeMembers(add, remove),

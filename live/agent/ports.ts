@@ -5,6 +5,8 @@ import type {
   AgentFault,
   AgentNotice,
   DescribeRequest,
+  ForkedState,
+  ForkSource,
   KernelPosition,
   KernelReport,
   MemberAddress,
@@ -142,6 +144,8 @@ export interface Replica {
   rest(force?: boolean): Promise<void>;
   /** Commits and verifies all state of the executor's process, including GPU state. */
   flush(): Promise<StateReport>;
+  /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
+  fork(source: ForkSource): Promise<ForkedState>;
   /** Fingerprints of a standby's copies; undefined when it has no process that could load them. */
   describe(request: DescribeRequest): Promise<string | undefined>;
   /** Resolves once the log's current state is in the store and has been checked there. */

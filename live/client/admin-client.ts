@@ -20,6 +20,7 @@ import type {
   UserUsage,
 } from '../admin-types.ts';
 import { MOST_MOVE_MS } from '../limits.ts';
+import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
 import type { Address } from './running.ts';
@@ -97,6 +98,11 @@ export class AdminClient {
   async sleep(kernel: string, body: SleepRequest): Promise<void> {
     const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
     await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
+  }
+
+  fork(kernel: string, body: ForkRequest): Promise<ForkAnswer> {
+    const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
+    return this.json(`/nbos/kernels/${kernel}/fork`, wanted);
   }
 
   recover(kernel: string, body: RecoverRequest): Promise<RecoverAnswer> {

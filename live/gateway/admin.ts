@@ -21,6 +21,7 @@ import type {
 import { JOB_SESSION } from '../job-types.ts';
 import { usualNeed } from '../log/entries.ts';
 import { pinsOf } from '../log/pins.ts';
+import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
@@ -218,6 +219,10 @@ export class Admin {
 
   async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
     await this.#options.brain.lifecycle.hibernate(this.#known(id), force);
+  }
+
+  fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {
+    return this.#options.brain.fork(this.#known(id), user, request);
   }
 
   /** Passes a step of `nbos forward` to the kernel's host. Not even admins reach others' ports. */

@@ -18,9 +18,10 @@ import { SuspensionNotices } from './cells/suspension-notices.ts';
 import { Suspensions } from './cells/suspensions.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { Forgotten, type ForgottenFile } from './control/forgotten.ts';
+import { forkKernel } from './control/forks.ts';
 import { Kernels } from './control/kernels.ts';
 import { LifecycleRunner } from './control/lifecycle-runner.ts';
-import { NotebookRequests } from './control/notebook-requests.ts';
+import { NotebookRequests, type NotebookRequestsOptions } from './control/notebook-requests.ts';
 import { Router } from './control/router.ts';
 import { WithoutProcess } from './control/without-process.ts';
 import { CoreLoop } from './core-loop.ts';
@@ -107,6 +108,7 @@ export class Brain {
   readonly drains: Drains;
   readonly provisioning: Provisioning;
   readonly kernels: Kernels;
+  readonly fork: NotebookRequestsOptions['fork'];
   readonly recovery: Recovery;
   readonly recover: RecoverKernel;
   readonly delivery: Delivery;
@@ -207,6 +209,7 @@ export class Brain {
       notices: this.waiting,
       suspensionNotices,
       hibernate: (kernel, force) => this.lifecycle.hibernate(kernel, force),
+      fork: (...asked) => this.fork(...asked),
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
@@ -265,6 +268,7 @@ export class Brain {
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',
     });
+    this.fork = (...asked) => forkKernel({ ...parts, kernels: this.kernels }, ...asked);
     this.#witness = options.witness?.(this) ?? {};
   }
 

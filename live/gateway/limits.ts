@@ -91,7 +91,10 @@ const GATEWAY = {
     { type: 'number' },
   ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
-  userStateMb: [0, "size of a user's variables above which new kernels are refused; 0: unlimited"],
+  userStateMb: [
+    0,
+    "size of a user's variables and undo history above which new kernels are refused; 0: unlimited",
+  ],
   journalDays: [30, "retention time of the scheduler's journal"],
   journalMb: [256, "largest size of the scheduler's journal"],
   followMs: [4_000, 'how long a voter promises to follow one of two gateways'],

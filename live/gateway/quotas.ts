@@ -166,7 +166,10 @@ export class Quotas {
     const gpuMs = days.reduce((sum, [, users]) => sum + (users.get(name) ?? 0), 0);
     const ofCells = kernels.reduce((sum, { session }) => sum + this.#cellGpuMillis(session), 0);
     const gpuMillis = Math.max(this.#startedGpuMillis(name), ofCells);
-    const bytes = kernels.reduce((sum, { stateBytes }) => sum + stateBytes, 0);
+    const bytes = kernels.reduce(
+      (sum, { stateBytes, history }) => sum + stateBytes + (history.historyBytes ?? 0),
+      0,
+    );
     return {
       name,
       kernels: { used: kernels.length, most: own.kernels ?? limits.kernelsPerUser },

@@ -107,3 +107,13 @@ export function unreplicatedWith(
     for (const name of lost) all.set(name, { name, reason: message, isGone: true });
   return [...all.values()];
 }
+
+/** Whether IPython assigned the name itself: `_`, `__`, `___` or `Out[3]`. */
+export function isUnnamed(name: string): boolean {
+  return /^(_{1,3}|Out\[.*)$/.test(name);
+}
+
+/** Whether a unit's name is a variable of the user's, as opposed to `Out[3]` or "log handlers". */
+export function isVariable(name: string): boolean {
+  return !isUnnamed(name) && !name.includes(' ');
+}

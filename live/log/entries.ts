@@ -153,7 +153,25 @@ export interface StateEntry {
   /** Increases within an epoch, so that duplicates are ignored. */
   n?: number;
   delta: Delta;
+  /** Present if the running cell made the change. Other changes belong to the previous cell. */
+  history?: HistoryLimits;
+  /** In the entry that gives a fork its variables: the execution count to continue from. */
+  count?: number;
 }
+
+/** Bounds of the undo history. Entries carry them, so that all replicas evict the same states. */
+export interface HistoryLimits {
+  /** Most unnamed states; 0 switches the history off. */
+  readonly states: number;
+  /** Most bytes of the blob files that only past states use. */
+  readonly bytes: number;
+}
+
+/** The effect of `%undo`, `%keep` or `%states`. `drop` without a name drops all states. */
+export type HistoryChange =
+  | { readonly is: 'none' }
+  | { readonly is: 'undo'; readonly replacesProcesses: boolean }
+  | { readonly is: 'keep' | 'drop'; readonly name?: string };
 
 /** A cell has finished: its reply, and the state that it changed. */
 export interface EndEntry {
@@ -170,6 +188,9 @@ export interface EndEntry {
   n?: number;
   delta: Delta;
   timings: CellTimings;
+  history?: HistoryLimits;
+  /** Present if the cell was a history command. An undo is an ordinary `delta` to older agents. */
+  command?: HistoryChange;
 }
 
 /** ms, measured on the executor's host. */
@@ -217,6 +238,8 @@ export interface SavedEntry {
   index: number;
   /** A store generation that this group has claimed (see Claims). Earlier saves no longer count. */
   generation?: number;
+  /** Blobs of past states that neither a host nor the store has. Those states are dropped. */
+  lost?: readonly string[];
 }
 
 /**
@@ -304,6 +327,8 @@ export interface Unit {
   names: readonly string[];
   skeleton: Blob;
   buffers: readonly Blob[];
+  /** Files that the unit's objects have open for writing, and open again when they are loaded. */
+  writes?: readonly string[];
 }
 
 /** Content-addressed bytes. Inline up to 64 KiB, else a file on each member's host. */

@@ -46,6 +46,7 @@ const UNIT: Shape = {
   names: (names) => areAll(names, isText),
   skeleton: isBlob,
   buffers: (buffers) => areAll(buffers, isBlob),
+  writes: optional((paths) => areAll(paths, isText)),
 };
 
 const UNREPLICATED: Shape = { name: isText, reason: isText };
@@ -129,7 +130,14 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     patience: optional((patience) => hasShape(patience, PATIENCE)),
   },
   yield: { ...CELL, gpus: optional(isCount) },
-  state: { epoch: isCount, executor: optional(isCount), n: optional(isCount), delta: isDelta },
+  state: {
+    epoch: isCount,
+    executor: optional(isCount),
+    n: optional(isCount),
+    delta: isDelta,
+    history: optional(isHistoryLimits),
+    count: optional(isCount),
+  },
   end: {
     ...CELL,
     reply: (reply) => hasShape(reply, { content: isText, metadata: isText }),
@@ -137,13 +145,19 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     n: optional(isCount),
     delta: isDelta,
     timings: (timings) => hasShape(timings, TIMINGS),
+    history: optional(isHistoryLimits),
+    command: optional((change) => hasShape(change, { is: isText, name: optional(isText) })),
   },
   abort: {
     ...CELL,
     reason: (reason) => isText(reason) && Object.hasOwn(REASONS, reason),
     message: isText,
   },
-  saved: { index: isCount, generation: optional(isCount) },
+  saved: {
+    index: isCount,
+    generation: optional(isCount),
+    lost: optional((hashes) => areAll(hashes, isText)),
+  },
   reset: { epoch: isCount },
   annotate: {
     path: optional(isText),
@@ -160,6 +174,10 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
 
 function isFromOne(value: unknown): boolean {
   return isCount(value) && value > 0;
+}
+
+export function isHistoryLimits(value: unknown): boolean {
+  return hasShape(value, { states: isCount, bytes: isCount });
 }
 
 export function isMeta(value: unknown): value is KernelMeta {

@@ -2,6 +2,7 @@ import type {
   AbortEntry,
   Delta,
   EndEntry,
+  HistoryLimits,
   KernelMeta,
   LogEntry,
   ResetEntry,
@@ -12,6 +13,8 @@ import type {
   Unreplicated,
   YieldEntry,
 } from './entries.ts';
+import { History } from './history.ts';
+import type { Condition } from './history-format.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
 import { pinFields } from './pins.ts';
 import { RecentRequests } from './recent-requests.ts';
@@ -23,6 +26,7 @@ export const REQUESTS_KEPT = 4096;
 
 /** Matches a request's JSON text. The cell's code cannot match, because its quotes are escaped. */
 const GOES_ON = /"stop_on_error"\s*:\s*false/;
+const UNCOUNTED = /"silent"\s*:\s*true|"store_history"\s*:\s*false/;
 
 /** An accepted cell without an END or ABORT yet. */
 export interface LoggedCell {
@@ -66,7 +70,8 @@ export class KernelLog {
   readonly open = new Map<number, LoggedCell>();
   /** oldest first */
   decided: DecidedCell[] = [];
-  readonly units = new Map<string, Unit>();
+  readonly history = new History();
+  readonly units: ReadonlyMap<string, Unit> = this.history.units;
   unreplicated: readonly Unreplicated[] = [];
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
@@ -85,8 +90,14 @@ export class KernelLog {
   activeAt = 0;
   /** Number of RESETs so far. A process from before the last one is obsolete. */
   resets = 0;
+  /** Index of the last undo that made all earlier processes obsolete, or 0. */
+  replacedAt = 0;
   #stateSeq = -1;
   readonly #requests = new RecentRequests(REQUESTS_KEPT);
+
+  get condition(): Condition {
+    return { unreplicated: this.unreplicated, ...pinFields(this), stateBytes: this.stateBytes };
+  }
 
   /** Applies the next committed entry. Never throws: an inapplicable entry is ignored. */
   apply(index: number, entry: LogEntry): Applied {
@@ -130,6 +141,7 @@ export class KernelLog {
       case 'state':
         return done(this.#changeState(entry), { type: 'other' });
       case 'saved': {
+        if (entry.lost !== undefined) this.history.dropLost(entry.lost);
         const claimed = (entry.generation ?? 0) > this.generation;
         const changed = claimed || entry.index > this.saved;
         this.saved = Math.max(this.saved, entry.index);
@@ -209,14 +221,41 @@ export class KernelLog {
     const { submit, start } = this.open.get(cell)!;
     const notice = noticeOf(entry, start?.executor ?? this.executor, true);
     if (entry.type === 'end') {
-      this.#take(entry.delta);
+      this.#end(entry);
       this.#stateSeq = Math.max(this.#stateSeq, entry.n ?? -1);
       this.lastOutput = Math.max(this.lastOutput, entry.lastOutput);
-    } else this.#enterEpoch(entry.epoch);
+    } else {
+      // A cell that has crashed is still "the last cell" to `%undo`.
+      if (start !== undefined) this.#beginCell(undefined);
+      this.#enterEpoch(entry.epoch);
+    }
     this.#close(cell, submit, start, notice);
     // A visiting kernel resumes from the store, which must record that this cell has run.
     if (start !== undefined && this.meta?.visits === true) this.changedAt = index;
     return { index, entry, changed: true, notice };
+  }
+
+  #end({ delta, history: limits, command }: EndEntry): void {
+    const { history } = this;
+    if (command === undefined || command.is === 'undo') {
+      this.#beginCell(limits);
+      this.#take(delta);
+      if (command?.replacesProcesses) this.replacedAt = this.applied;
+    } else if (command.is !== 'none') {
+      const { is, name } = command;
+      if (limits !== undefined) history.setLimits(limits, this.count - 1);
+      if (is === 'keep') history.keep(name ?? '', this.count, this.condition);
+      else history.drop(({ label }) => name === undefined || label.name === name);
+      this.changedAt = this.applied;
+    }
+  }
+
+  /** Keeps the state from before the running cell, unless an earlier entry of the cell has. */
+  #beginCell(limits: HistoryLimits | undefined): void {
+    const { history, running, count } = this;
+    if (running === undefined || UNCOUNTED.test(running.submit.content)) return;
+    if (limits !== undefined) history.setLimits(limits, Math.max(0, count - 1));
+    history.beginCell(count, running.submit, this.condition);
   }
 
   #close(
@@ -234,10 +273,12 @@ export class KernelLog {
     if (this.decided.length > DECIDED_KEPT) this.decided.shift();
   }
 
-  #changeState({ epoch, executor, n, delta }: StateEntry): boolean {
+  #changeState({ epoch, executor, n, delta, history, count }: StateEntry): boolean {
     if (epoch !== this.epoch || (executor ?? this.executor) !== this.executor) return false;
     if (n !== undefined && n <= this.#stateSeq) return false;
     if (n !== undefined) this.#stateSeq = n;
+    if (history !== undefined) this.#beginCell(history);
+    this.count = count ?? this.count;
     this.#take(delta);
     return true;
   }
@@ -247,8 +288,7 @@ export class KernelLog {
       this.revision++;
       this.changedAt = this.applied;
     }
-    for (const id of dropped) this.units.delete(id);
-    for (const unit of units) this.units.set(unit.id, unit);
+    this.history.change({ units, dropped });
     this.unreplicated = unreplicated;
     this.pinned = pinned;
     this.pinKinds = pinKinds;
@@ -270,7 +310,7 @@ export class KernelLog {
       };
       this.#close(cell, submit, start, { type: 'abort', won: true, entry: abort });
     }
-    this.units.clear();
+    this.history.reset();
     this.revision++;
     this.changedAt = this.applied;
     this.resetAt = this.applied;
@@ -302,6 +342,7 @@ export class KernelLog {
 
   /** The whole state as plain data, identical on all members that applied the same entries. */
   state(): KernelLogState {
+    const history = this.history.stored();
     return {
       v: STATE_FORMAT,
       applied: this.applied,
@@ -326,9 +367,9 @@ export class KernelLog {
       decided: this.decided,
       requests: this.#requests.entries(),
       units: [...this.units.values()],
-      unreplicated: this.unreplicated,
-      ...pinFields(this),
-      stateBytes: this.stateBytes,
+      ...this.condition,
+      ...(history && { history }),
+      ...(this.replacedAt > 0 ? { replacedAt: this.replacedAt } : {}),
     };
   }
 
@@ -336,7 +377,7 @@ export class KernelLog {
   static from(value: unknown): KernelLog {
     const state = readState(value);
     const log = new KernelLog();
-    const { meta, v: _v, open, requests, units, stateSeq, decided, ...plain } = state;
+    const { meta, v: _v, open, requests, units, stateSeq, decided, history, ...plain } = state;
     Object.assign(log, plain);
     log.meta = meta ?? undefined;
     log.decided = [...decided];
@@ -347,7 +388,7 @@ export class KernelLog {
       if (start !== null) log.running = cell;
     }
     for (const [key, cell] of requests) log.#requests.add(key, cell);
-    for (const unit of units) log.units.set(unit.id, unit);
+    log.history.load(units, history);
     return log;
   }
 }

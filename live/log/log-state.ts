@@ -2,8 +2,9 @@ import { NbosError } from '../../core/errors.ts';
 import { refuseNewer } from '../format-version.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
+import { isHistory, type StoredHistory } from './history-format.ts';
 import type { DecidedCell } from './summaries.ts';
-import { areAll, isCount, isObject, isText } from './value-checks.ts';
+import { areAll, isCount, isObject, isText, optional } from './value-checks.ts';
 
 /** The format of a kernel's state in snapshots that this build writes, and the newest it reads. */
 export const STATE_FORMAT = 1;
@@ -36,6 +37,8 @@ export interface KernelLogState {
   pinned: readonly string[];
   pinKinds?: readonly string[] | undefined;
   stateBytes: number;
+  history?: StoredHistory | undefined;
+  replacedAt?: number;
 }
 
 const COUNTS = [
@@ -57,7 +60,7 @@ export function readState(value: unknown): KernelLogState {
   for (const name of COUNTS) if (!isCount(value[name])) throw corrupt(`${name} is no count`);
   for (const name of ['resets', 'stateBytes'])
     if (!isCount(value[name])) throw corrupt(`${name} is no count`);
-  for (const name of ['resetAt', 'activeAt', 'generation'])
+  for (const name of ['resetAt', 'activeAt', 'generation', 'replacedAt'])
     if (!isCount(value[name] ?? 0)) throw corrupt(`${name} is no count`);
   for (const name of ['lastOutput', 'stateSeq'])
     if (!Number.isSafeInteger(value[name])) throw corrupt(`${name} is no integer`);
@@ -69,6 +72,7 @@ export function readState(value: unknown): KernelLogState {
   if (!areAll(requests, isRequest)) throw corrupt('a remembered request is damaged');
   if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, stateBytes }))
     throw corrupt('the table of units is damaged');
+  if (!optional(isHistory)(value['history'])) throw corrupt('the undo history is damaged');
   return value as unknown as KernelLogState;
 }
 

@@ -54,3 +54,15 @@ export interface DecidedCell {
   at?: number;
   entry: Extract<AppliedEntry, { type: 'end' | 'abort' }>;
 }
+
+/** What the gateway knows of a kernel's undo history. */
+export interface HistoryReport {
+  /** Size of the blob files that only past states use. */
+  historyBytes?: number | undefined;
+  hasNamedStates?: boolean | undefined;
+}
+
+/** Picks the history's fields out of a larger report. */
+export function historyOf({ historyBytes, hasNamedStates }: HistoryReport): HistoryReport {
+  return { ...(historyBytes && { historyBytes }), ...(hasNamedStates && { hasNamedStates }) };
+}

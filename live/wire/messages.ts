@@ -1,9 +1,10 @@
 import type { CardWork, KeptCards } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
-import type { KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
+import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
-import type { AppliedEntry, DecidedCell, OpenCell } from '../log/summaries.ts';
+import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
+import type { ForkAnswer, ForkRequest } from './fork.ts';
 import type { PortStep } from './forward.ts';
 import type { LeadershipRequest } from './leadership.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
@@ -53,6 +54,14 @@ export type GatewayRequest =
   | { t: 'save-replica'; kernel: string; member: number }
   /** Answered by StateReport (by nothing in 0.2) once all changes are logged and verified. */
   | { t: 'flush-replica'; kernel: string; member: number }
+  /** Gives the new kernel `to` this kernel's blobs on `hosts`. Answered by ForkedState. */
+  | ({
+      t: 'fork-replica';
+      kernel: string;
+      member: number;
+      to: string;
+      hosts: readonly string[];
+    } & ForkSource)
   /** Ends the process and Raft member and deletes their files. `closed`: the kernel has ended. */
   | { t: 'stop-replica'; kernel: string; member: number; closed?: true }
   /** Answered when committed or refused. The agent forwards the entries to the Raft leader. */
@@ -95,6 +104,14 @@ export type GatewayRequest =
   | { t: 'list-pooled' }
   | { t: 'fault'; fault: AgentFault };
 
+export type ForkSource = Pick<ForkRequest, 'at' | 'force'>;
+
+/** A fork's variables, and the execution count that it continues from. */
+export interface ForkedState extends Pick<ForkAnswer, 'when' | 'notes'> {
+  delta: Delta;
+  count: number;
+}
+
 /** `usedMb`: GPU memory without contexts; left out where CUDA has not started. */
 export type SuspendAnswer = { usedMb?: number | undefined } & (
   | { devices: readonly number[] }
@@ -117,6 +134,8 @@ export interface Beginning {
   after: number;
   /** Start with empty state, whatever the store has. */
   empty: boolean;
+  /** The store has states named by `%keep`, which even an empty kernel keeps. */
+  hasNamedStates?: boolean | undefined;
   /** The kernel was archived, so finding nothing in the store is an error. */
   isStored?: boolean;
   /** Cells that have not started and that the gateway will start later. */
@@ -143,7 +162,15 @@ export type StoredKernel = Pick<
   Partial<
     Pick<
       KernelReport,
-      'members' | 'unreplicated' | 'pinned' | 'pinKinds' | 'stateBytes' | 'resetAt' | 'activeAt'
+      | 'members'
+      | 'unreplicated'
+      | 'pinned'
+      | 'pinKinds'
+      | 'stateBytes'
+      | 'historyBytes'
+      | 'hasNamedStates'
+      | 'resetAt'
+      | 'activeAt'
     >
   > & {
     /** The kernel was restarted while archived, so its saved state must not be restored. */
@@ -285,7 +312,7 @@ export type AgentNotice =
 export type Verification = 'pending' | 'passed' | 'skipped' | 'failed';
 
 /** How much of a kernel's state is saved. Only the executor knows the last three fields. */
-export interface StateReport extends PinFields {
+export interface StateReport extends PinFields, HistoryReport {
   unreplicated: readonly Unreplicated[];
   stateBytes: number;
   /** a saved variable that the process could not load, with the error */
@@ -427,9 +454,17 @@ export type PeerMessage =
   | { t: 'described'; id: number }
   /**
    * Asks which of these blobs the receiver lacks; it keeps the others for a while. A receiver on
-   * the same disk hard-links the missing ones from `folder` instead of having them sent.
+   * the same disk hard-links the missing ones from `folder` instead of having them sent. For a
+   * fork, it first hard-links those that it has of the kernel `origin`.
    */
-  | { t: 'offer-blobs'; id: number; kernel: string; hashes: readonly string[]; folder?: string }
+  | {
+      t: 'offer-blobs';
+      id: number;
+      kernel: string;
+      hashes: readonly string[];
+      folder?: string;
+      origin?: string;
+    }
   /** `far`: the sender could not reach any of the files in `folder`. */
   | { t: 'wanted-blobs'; id: number; missing: readonly string[]; far?: boolean }
   /** One frame: the chunk at `offset`. */

@@ -15,6 +15,7 @@ const FROM_GATEWAY = {
   'rest-replica': 'kernel:s member:n',
   'save-replica': 'kernel:s member:n',
   'flush-replica': 'kernel:s member:n',
+  'fork-replica': 'kernel:s member:n to:s hosts:a',
   propose: 'kernel:s entries:a',
   'change-members': 'kernel:s',
   'recover-replica': 'kernel:s member:n as:n',

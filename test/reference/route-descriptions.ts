@@ -6,6 +6,7 @@ import * as sessions from '../../live/gateway/api/sessions.ts';
 import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
+import { FORK } from '../../live/gateway/control/notebook-requests.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
 import { JOB_REQUEST } from '../../live/gateway/jobs/record.ts';
 import { JOB_INPUT } from '../../live/gateway/jobs/routes.ts';
@@ -149,6 +150,11 @@ const KERNELS: Descriptions = {
     summary: 'Move a replica; 409 if refused',
     returns: 'MigrateAnswer',
     body: admin.MIGRATE,
+  },
+  'POST /nbos/kernels/{id}/fork': {
+    summary: 'Give a copy of the notebook a kernel with the same variables',
+    status: 201,
+    body: FORK,
   },
   'POST /nbos/kernels/{id}/sleep': {
     summary: 'Hibernate; 409 if refused',

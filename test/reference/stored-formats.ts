@@ -59,6 +59,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'core/raft/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
     'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
     'live/log/entries.ts': ['kernel log entry', 'cells and state changes'],
+    'live/log/history-format.ts': ['undo history', 'earlier states, inside the kernel state'],
     'live/log/log-state.ts': ['kernel state', 'the table of variables, in snapshots and the store'],
     'live/agent/kernel/records.ts': [
       'helper record',

@@ -5,6 +5,9 @@ import {
 } from '../../live/notebook-status.ts';
 import type { Kernel } from './jupyterlab.ts';
 
+/** Timeout of a change request. It is long because hibernation saves the variables first. */
+export const CHANGE_MS = 600_000;
+
 /**
  * Sends a status request on the control channel, which a running cell does not block. Resolves with
  * undefined on timeout.

@@ -1,6 +1,7 @@
-import { addIndicator } from './indicator.ts';
+import { addIndicator, kernelOf } from './indicator.ts';
 import type { Application, Lab } from './jupyterlab.ts';
 import { STYLE } from './style.ts';
+import { addRestoreCommand } from './variables.ts';
 
 /**
  * The entry of the prebuilt extension. JupyterLab loads it as a container of webpack's module
@@ -26,8 +27,9 @@ function pluginOf(lab: Lab) {
     activate: (app: Application): void => {
       document.head.appendChild(document.createElement('style')).textContent = STYLE;
       app.docRegistry.addWidgetExtension('Notebook', {
-        createNew: (panel) => addIndicator(lab, panel),
+        createNew: (panel) => addIndicator(lab, app, panel),
       });
+      addRestoreCommand(lab, app, kernelOf);
     },
   };
 }

@@ -1,18 +1,26 @@
 import { FEATURE, type NotebookRequest, type NotebookStatus } from '../../live/notebook-status.ts';
-import { ask } from './ask.ts';
-import type { Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
+import { ask, CHANGE_MS } from './ask.ts';
+import type { Application, Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
 import { Reattachment } from './reattachment.ts';
+import { duplicate } from './variables.ts';
 import { detailsOf, summaryOf, toneOf } from './wording.ts';
 
 const POLL_MS = 1_000;
 const ANSWER_MS = 5_000;
-/** Timeout of a change request. It is long because hibernation saves the variables first. */
-const CHANGE_MS = 600_000;
+
+const indicators = new WeakMap<NotebookPanel, Indicator>();
+
+/** A notebook's kernel, if it is one of ours. */
+export function kernelOf(panel: NotebookPanel | null): Kernel | undefined {
+  return panel === null ? undefined : indicators.get(panel)?.kernel;
+}
 
 /** Puts the button into a notebook's toolbar. It is hidden while the kernel is not one of ours. */
-export function addIndicator(lab: Lab, panel: NotebookPanel): Widget {
-  const { widget } = new Indicator(lab, panel);
+export function addIndicator(lab: Lab, app: Application, panel: NotebookPanel): Widget {
+  const indicator = new Indicator(lab, app, panel);
+  indicators.set(panel, indicator);
+  const { widget } = indicator;
   const { toolbar } = panel;
   if (!toolbar.insertAfter('spacer', 'notebookos', widget)) toolbar.addItem('notebookos', widget);
   return widget;
@@ -22,6 +30,7 @@ export function addIndicator(lab: Lab, panel: NotebookPanel): Widget {
 class Indicator {
   readonly widget: Widget;
   readonly #lab: Lab;
+  readonly #app: Application;
   readonly #panel: NotebookPanel;
   readonly #button = document.createElement('button');
   /** the notebook's kernel, once it is known to be one of ours */
@@ -30,8 +39,9 @@ class Indicator {
   #reattachment: Reattachment | undefined;
   #isAsking = false;
 
-  constructor(lab: Lab, panel: NotebookPanel) {
+  constructor(lab: Lab, app: Application, panel: NotebookPanel) {
     this.#lab = lab;
+    this.#app = app;
     this.#panel = panel;
     this.widget = new lab.Widget();
     this.widget.addClass('nbos-Indicator');
@@ -54,6 +64,10 @@ class Indicator {
       statusChanged.disconnect(poll);
     });
     follow();
+  }
+
+  get kernel(): Kernel | undefined {
+    return this.#kernel;
   }
 
   async #follow(): Promise<void> {
@@ -100,7 +114,11 @@ class Indicator {
   #open(): void {
     if (this.#status === undefined) return;
     const { left, bottom } = this.#button.getBoundingClientRect();
-    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request));
+    const fork = () =>
+      duplicate(this.#lab, this.#app, this.#panel, this.#kernel!).catch(({ message }: Error) =>
+        this.#lab.showErrorMessage('The notebook was not duplicated', message),
+      );
+    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), fork);
   }
 
   async #change(request: NotebookRequest): Promise<void> {

@@ -27,6 +27,10 @@ export interface Kernel {
   readonly info: Promise<{ supported_features?: string[] }>;
   readonly iopubMessage: Signal<Message>;
   readonly statusChanged: Signal<string>;
+  requestExecute(content: object): {
+    onIOPub: (message: Message) => void;
+    readonly done: Promise<{ content: { status: string; evalue?: string } }>;
+  };
   sendInputReply(content: object, parent: object): void;
   sendControlMessage(message: object, expectReply: boolean): KernelFuture;
 }
@@ -51,8 +55,14 @@ export interface CodeCell extends Widget {
 }
 
 export interface NotebookPanel extends Widget {
-  readonly context: { readonly ready: Promise<void>; readonly saveState: Signal<string> };
+  readonly context: {
+    readonly ready: Promise<void>;
+    readonly saveState: Signal<string>;
+    readonly path: string;
+    save(): Promise<void>;
+  };
   readonly content: {
+    readonly activeCell: CodeCell;
     readonly widgets: readonly CodeCell[];
     readonly model: { readonly sharedModel: { insertCell(at: number, cell: object): void } };
   };
@@ -68,6 +78,17 @@ export interface NotebookPanel extends Widget {
 }
 
 export interface Application {
+  readonly commands: Commands;
+  readonly shell: { readonly currentWidget: NotebookPanel | null };
+  readonly contextMenu: {
+    addItem(item: { command: string; selector: string; rank: number }): void;
+  };
+  readonly serviceManager: {
+    readonly contents: {
+      copy(path: string, directory: string): Promise<{ name: string; path: string }>;
+      delete(path: string): Promise<void>;
+    };
+  };
   readonly docRegistry: {
     addWidgetExtension(name: string, added: { createNew(panel: NotebookPanel): Widget }): void;
   };
@@ -79,11 +100,13 @@ export interface Command {
   className?: string;
   execute: () => unknown;
   isEnabled?: () => boolean;
+  isVisible?: () => boolean;
   isToggled?: () => boolean;
 }
 
 export interface Commands {
   addCommand(id: string, command: Command): void;
+  execute(id: string, args: object): Promise<unknown>;
 }
 
 export interface Menu extends Widget {
@@ -104,7 +127,7 @@ export interface Lab {
   };
   showDialog(options: {
     title: string;
-    body: string;
+    body: string | Widget;
     buttons: object[];
   }): Promise<{ button: { accept: boolean } }>;
   showErrorMessage(title: string, message: string): Promise<void>;

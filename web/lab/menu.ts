@@ -12,6 +12,7 @@ export function openMenu(
   status: NotebookStatus,
   [x, y]: [number, number],
   change: Change,
+  duplicate: () => Promise<void>,
 ): void {
   const commands = new lab.CommandRegistry();
   const menu = new lab.MenuSvg({ commands });
@@ -20,7 +21,14 @@ export function openMenu(
   const groups = [
     detailsOf(status).map(text),
     choices(status, change),
-    actions(lab, status, change),
+    [
+      {
+        label: 'Duplicate with variables',
+        execute: duplicate,
+        isEnabled: () => status.variables.replicated,
+      },
+      ...actions(lab, status, change),
+    ],
   ];
   for (const [group, items] of groups.entries()) {
     menu.addItem({ type: 'separator' });

@@ -127,6 +127,32 @@ export class PeerBlobs implements Blobs {
     });
   }
 
+  /**
+   * Gives the kernel `to` blobs of `origin`, on a majority of `hosts`. A host that has a blob makes
+   * a hard link, so both kernels share its disk space and either can delete its own name.
+   */
+  async share(
+    origin: string,
+    to: string,
+    blobs: readonly Blob[],
+    hosts: readonly string[],
+  ): Promise<void> {
+    const hashes = blobs.map(({ hash }) => hash);
+    await this.prepare(to);
+    await this.#files.linkFrom(origin, to, hashes);
+    const others = hosts.filter((host) => host !== this.#host);
+    for (let at = 0; at < hashes.length; at += MOST_OFFERED_AT_ONCE) {
+      const offer = { kernel: to, origin, hashes: hashes.slice(at, at + MOST_OFFERED_AT_ONCE) };
+      await Promise.allSettled(
+        others.map((host) => this.#offers.ask(host, offer, this.#limits.blobStallMs)),
+      );
+    }
+    const quorum = Math.floor(hosts.length / 2) + (hosts.includes(this.#host) ? 1 : 2);
+    await this.replicate(to, blobs, hosts, quorum);
+    // Hosts keep unreferenced blobs only for `blobKeepMs`, so renew them after a slow copy.
+    await this.replicate(to, blobs, hosts, quorum);
+  }
+
   async ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void> {
     const missing: { hash: string; bytes: number }[] = [];
     for (const blob of filesOf(blobs))
@@ -291,10 +317,14 @@ export class PeerBlobs implements Blobs {
 
   async #answerOffer(
     from: string,
-    { id, kernel, hashes, folder }: Extract<PeerMessage, { t: 'offer-blobs' }>,
+    { id, kernel, hashes, folder, origin }: Extract<PeerMessage, { t: 'offer-blobs' }>,
   ): Promise<void> {
     let missing: string[] = [];
     let far = false;
+    if (typeof origin === 'string')
+      await this.#files
+        .linkFrom(origin, kernel, hashes.slice(0, MOST_OFFERED_AT_ONCE))
+        .catch((err) => this.#log.warn({ err, kernel }, 'blobs could not be shared with a fork'));
     for (const hash of hashes.slice(0, MOST_OFFERED_AT_ONCE))
       if (BlobFiles.fits(kernel, hash) && !(await this.#files.has(kernel, hash)))
         missing.push(hash);

@@ -194,6 +194,17 @@ export class BlobFiles {
       this.#of(kernel).set(hash, { bytes, durable: true, kept: false, until });
   }
 
+  /** Hard-links those of the blobs that the kernel `origin` has on this host. */
+  async linkFrom(origin: string, kernel: string, hashes: readonly string[]): Promise<void> {
+    const parts: { hash: string; path: string; bytes: number }[] = [];
+    for (const hash of hashes) {
+      if (!BlobFiles.fits(origin, hash) || !KERNEL.test(kernel)) continue;
+      const path = await this.linkPart(kernel, hash, this.path(origin, hash));
+      if (path !== undefined) parts.push({ hash, path, bytes: (await stat(path)).size });
+    }
+    if (parts.length > 0) await this.keepLinked(kernel, parts);
+  }
+
   async discard(part: Part): Promise<void> {
     await part.file.close().catch(() => undefined);
     await rm(part.path, { force: true });

@@ -21,7 +21,7 @@ export class BlobOffers {
   /** Resolves with the offered blobs that the host lacks. Rejects `peer-unreachable`. */
   ask(
     host: string,
-    offer: { kernel: string; hashes: readonly string[]; folder?: string },
+    offer: { kernel: string; hashes: readonly string[]; folder?: string; origin?: string },
     waitMs: number,
   ): Promise<Lacks> {
     const id = ++this.#made;

@@ -41,11 +41,34 @@ export function requestOf(
   };
   return {
     message,
-    announcement: (session) =>
-      Object.entries(announced ? said : {}).map(([type, content]) =>
-        messageOf({ header: newHeader(type, session), parent: header, content }),
-      ),
+    announcement: (session) => messagesOf(announced ? said : {}, session, header),
   };
+}
+
+/** The iopub messages and the reply of a cell that only prints `text`, or fails with it. */
+export function answerWithText(
+  request: CellRun['request'],
+  execution_count: number,
+  session: string,
+  { text, isRefused }: { text: string; isRefused?: true },
+): { messages: JupyterMessage[]; reply: object } {
+  const error = { ename: 'UsageError', evalue: text, traceback: text.split('\n') };
+  const said = {
+    status: { execution_state: 'busy' },
+    execute_input: { code: parseObject(bytesOf(request.content))?.['code'], execution_count },
+    ...(isRefused ? { error } : { stream: { name: 'stdout', text: `${text}\n` } }),
+  };
+  const outcome = isRefused ? { status: 'error', ...error } : { status: 'ok' };
+  return {
+    messages: messagesOf(said, session, bytesOf(request.header)),
+    reply: { ...outcome, execution_count, payload: [], user_expressions: {} },
+  };
+}
+
+function messagesOf(byType: object, session: string, parent: Uint8Array): JupyterMessage[] {
+  return Object.entries(byType).map(([type, content]) =>
+    messageOf({ header: newHeader(type, session), parent, content }),
+  );
 }
 
 const ASK_EXIT = Buffer.from('"ask_exit"');

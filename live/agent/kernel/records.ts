@@ -139,8 +139,16 @@ function knownFields(delta: Delta): Delta {
   const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
     inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
   return {
-    units: units.map(({ id, version, kind, names, skeleton, buffers }) => {
-      return { id, version, kind, names, skeleton: blobOf(skeleton), buffers: buffers.map(blobOf) };
+    units: units.map(({ id, version, kind, names, skeleton, buffers, writes }) => {
+      return {
+        id,
+        version,
+        kind,
+        names,
+        skeleton: blobOf(skeleton),
+        buffers: buffers.map(blobOf),
+        ...(writes && { writes }),
+      };
     }),
     dropped,
     unreplicated: unreplicated.map(({ name, reason, isGone }) =>

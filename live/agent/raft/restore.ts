@@ -80,6 +80,7 @@ async function beginAs(
     );
   const log = logOf(table, beginning);
   await fetch(filesOf([...log.units.values()]));
+  if (empty && beginning.hasNamedStates) await keepNamedStates(log, source, fetch);
   if (generation > 0 && !(await source?.claims?.begin(meta.kernel, generation, table?.key ?? '')))
     throw new NbosError(
       'change-refused',
@@ -95,6 +96,27 @@ async function beginAs(
   };
   await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);
   return { index: table?.index ?? -1, store: source?.name ?? '' };
+}
+
+/**
+ * Named states outlast a restart, also of an archived kernel. A restart is the way out of a damaged
+ * or missing copy in the store, so those do not stop it.
+ */
+async function keepNamedStates(
+  log: KernelLog,
+  source: TableSource | undefined,
+  fetch: Ground['fetch'],
+): Promise<void> {
+  try {
+    const saved = await source?.latestTable(log.meta!.kernel);
+    if (saved === undefined) return;
+    const { history } = KernelLog.from(saved.state);
+    history.reset();
+    await fetch(filesOf(history.pastUnits()));
+    log.history.load([], history.stored());
+  } catch (error) {
+    if (!(error instanceof NbosError && error.code.endsWith('-corrupt'))) throw error;
+  }
 }
 
 function logOf(table: SavedTable | undefined, { meta, waiting }: Beginning): KernelLog {

@@ -23,6 +23,7 @@ interface Change {
   readonly delta: Delta;
   /** Generation of the process that made the change. The change is lost with that process. */
   readonly generation: number;
+  readonly isOfRunningCell: boolean;
 }
 
 /** Most doublings of the backoff after failures. */
@@ -110,19 +111,23 @@ export class Changes {
     const { generation, isCurrent } = process;
     if (!isCurrent) return;
     const delta = await process.use((runtime) => runtime.collect(flush));
-    if (generation === process.generation) await (delta ? this.#propose(delta) : this.#send());
+    if (generation === process.generation)
+      await (delta ? this.#propose(delta, false) : this.#send());
   }
 
   /** A save that the user asked for inside a cell. */
   found(delta: Delta): void {
     const { log, kernel } = this.#of;
-    inBackground(log, 'a save was not kept', this.#propose(delta), { kernel });
+    inBackground(log, 'a save was not kept', this.#propose(delta, true), { kernel });
   }
 
-  #propose(delta: Delta): Promise<void> {
+  #propose(delta: Delta, isOfRunningCell: boolean): Promise<void> {
     const { process, table } = this.#of;
     this.#n = Math.max(this.#n + 1, table.log.applied);
-    this.#unconfirmed = [...this.#pending(), { n: this.#n, delta, generation: process.generation }];
+    this.#unconfirmed = [
+      ...this.#pending(),
+      { n: this.#n, delta, generation: process.generation, isOfRunningCell },
+    ];
     return this.#send();
   }
 
@@ -143,6 +148,7 @@ export class Changes {
     if (!table.log.running && now() - from > SLOW_COPY_MS)
       await table.keep(whole, group.voterHosts);
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };
+    if (pending.some((each) => each.isOfRunningCell)) entry.history = table.historyLimits;
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
   }
 

@@ -2,11 +2,19 @@ import { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { AbortEntry, AbortReason, EndEntry, LogEntry, StartEntry } from '../../log/entries.ts';
+import type {
+  AbortEntry,
+  AbortReason,
+  Delta,
+  EndEntry,
+  LogEntry,
+  StartEntry,
+} from '../../log/entries.ts';
+import { answerWithText } from '../kernel/cell-request.ts';
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { Outcome } from '../supervisor/events.ts';
+import type { CommandResult, Outcome } from '../supervisor/events.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { OutputGate } from './output-gate.ts';
@@ -53,6 +61,7 @@ export class Decider {
     if (outcome.type === 'abort') return this.#abort(start, outcome.reason, outcome.message);
     try {
       if (outcome.type === 'end') await this.#end(start, outcome);
+      else if (outcome.type === 'command') await this.#endCommand(start, outcome.result);
       else await this.#propose(start, { v: 1, ...outcome, cell, attempt, epoch });
     } catch (error) {
       await this.#abort(start, 'executor-died', `The cell's result was refused: ${String(error)}.`);
@@ -86,11 +95,38 @@ export class Decider {
       reply: replyOf(reply, limits.replyBytes, start.count),
       lastOutput: outputs.lastOfCell,
       ...whole,
+      history: table.historyLimits,
       timings: { prepareMs, runMs, captureMs, saveMs: now() - from, ...(cards && { cards }) },
     };
     // The log ignores this RESET once a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
     await this.#propose(start, entry, ...reset);
+  }
+
+  /** A history command has not reached the process, so its outputs and reply are made here. */
+  async #endCommand(start: StartEntry, result: CommandResult): Promise<void> {
+    const { kernel, group, table, changes, outputs } = this.#of;
+    const { cell, attempt, epoch, count } = start;
+    let delta: Delta = { units: [], dropped: [], ...table.log.condition };
+    if (result.delta !== undefined) delta = await table.keep(result.delta, group.voterHosts);
+    if (!table.isInForce(start)) return;
+    const { messages, reply } = answerWithText(table.log.running!.submit, count, kernel, result);
+    for (const message of messages) outputs.add(message);
+    await this.#propose(start, {
+      v: 1,
+      type: 'end',
+      cell,
+      attempt,
+      epoch,
+      reply: { content: JSON.stringify(reply), metadata: '{}' },
+      lastOutput: outputs.lastOfCell,
+      // A STATE that commits late must not bring back what was undone.
+      ...(result.delta && { n: changes.n }),
+      delta,
+      history: table.historyLimits,
+      command: result.change,
+      timings: { prepareMs: 0, runMs: 0, captureMs: 0, saveMs: 0 },
+    });
   }
 
   async #abort(start: StartEntry, reason: AbortReason, message: string): Promise<void> {

@@ -1,4 +1,5 @@
 import { inBackground } from '../../background.ts';
+import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import { heldBy, lagOf, pinFields } from '../../log/pins.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
@@ -7,7 +8,7 @@ import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
 export interface GpuSavingDependencies {

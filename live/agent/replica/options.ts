@@ -31,6 +31,12 @@ const KERNEL = {
     'largest cell reply; a larger one is cut to its status',
     { min: 1, max: 2 ** 22 },
   ],
+  undoStates: [
+    30,
+    'earlier states that a kernel keeps for %undo; 0: no undo',
+    { min: 0, max: 1_000 },
+  ],
+  undoMb: [2_048, "most disk space for a kernel's earlier states, on each of its hosts", OR_ZERO],
   gpuSyncMb: [
     64,
     'most GPU state that is saved before its cell replies; more is saved after the lease',

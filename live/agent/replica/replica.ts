@@ -5,13 +5,15 @@ import { inBackground } from '../../background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { filesOf } from '../../log/delta.ts';
-import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry } from '../../log/entries.ts';
+import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { heldBy, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type {
   AgentFault,
   DescribeRequest,
+  ForkedState,
+  ForkSource,
   KernelPosition,
   KernelReport,
   MemberAddress,
@@ -30,6 +32,8 @@ import { silenceOf } from '../supervisor/fence.ts';
 import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/kernel-process.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
 import { type Cell, isCellInProcess } from '../supervisor/state.ts';
+import { runCommand } from '../undo/commands.ts';
+import { forkedState } from '../undo/fork.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
 import { GpuSaving } from './gpu-saving.ts';
@@ -112,13 +116,17 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#verifier = verifier;
     this.#gpuSaving = new GpuSaving({ ...of, devices, verifier, changes: this.#changes });
     this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
-    const saving = new ReplicaSaving({ ...of, saver, changes: this.#changes });
+    const saving = new ReplicaSaving({ ...of, saver, blobs, changes: this.#changes });
     this.#saving = saving;
     this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, verifier, outputs, tell });
   }
 
   #supervisorDependencies(table: KernelTable): SupervisorDependencies {
-    const { blobs, peers, now, niced, makeRuntime } = this.#options;
+    const { blobs, peers, now, niced, makeRuntime, devices } = this.#options;
+    const ensure = (units: readonly Unit[]) =>
+      blobs.ensure(this.kernel, filesOf(units), this.#group.hosts);
+    const usesGpus = (): boolean =>
+      devices.kept() !== undefined || this.#process.cuda.state === 'on';
     return {
       ...this.#options,
       table,
@@ -131,7 +139,15 @@ export class KernelReplica implements Replica, GroupMachine {
         gatewaySilentMs: () => peers.gatewaySilentMs(),
       },
       saving: () => this.#gpuSaving,
-      ensure: (units) => blobs.ensure(this.kernel, filesOf(units), this.#group.hosts),
+      ensure: async (units) => {
+        await ensure(units);
+        await this.#saving.fetchHistory();
+      },
+      runCommand: (command) =>
+        runCommand(
+          { table, saving: this.#gpuSaving, whyOff: table.whyNoHistory, usesGpus, ensure },
+          command,
+        ),
       make: (first, events) =>
         makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, events),
       tell: (event) => this.#hear(event),
@@ -291,6 +307,10 @@ export class KernelReplica implements Replica, GroupMachine {
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0);
     if (isCommitted && hasRun) this.#gpuSaving.afterCell(entry.timings);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
+    if (isCommitted && entry.command?.is === 'undo') {
+      if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });
+      else if (isOwn) this.#process.changed(0);
+    }
     if (isCommitted) this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
   }
 
@@ -313,13 +333,13 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /** After a snapshot from the leader, discards what the process did that is not in the log. */
-  #leaveBehind({ executor, pinned, resets }: KernelLog): void {
+  #leaveBehind({ executor, pinned, resets, replacedAt }: KernelLog): void {
     const cell = this.#cell;
     const lost = cell !== undefined && !this.#table.isInForce(cell.start);
     const demoted = executor === this.member && !this.#isExecutor;
     if (demoted) this.#verifier.forget();
     const differs = this.#changes.isAhead || (demoted && pinned.length > 0);
-    if (this.#log.resets !== resets) this.#startOver();
+    if (this.#log.resets !== resets || this.#log.replacedAt !== replacedAt) this.#startOver();
     else if (differs && (lost || cell === undefined)) this.#supervisor.send({ kind: 'reset' });
     else if (lost) this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
   }
@@ -476,6 +496,15 @@ export class KernelReplica implements Replica, GroupMachine {
     await this.#supervisor.idle();
     if (!this.#isExecutor || this.#cell !== undefined) return;
     await (verifies ? this.#gpuSaving.flushAndVerify() : this.#gpuSaving.flush());
+  }
+
+  async fork(source: ForkSource): Promise<ForkedState> {
+    while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
+    // The original keeps its process, so nothing can be lost and there is no need to verify.
+    await this.#flush(false);
+    const state = forkedState(this.#log, source);
+    await this.#options.blobs.ensure(this.kernel, filesOf(state.delta.units), this.#group.hosts);
+    return state;
   }
 
   describe(request: DescribeRequest): Promise<string | undefined> {

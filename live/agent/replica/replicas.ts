@@ -1,9 +1,11 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { filesOf } from '../../log/delta.ts';
 import { TurnsByKey } from '../../turns-by-key.ts';
 import type {
   AgentNotice,
+  ForkedState,
   GatewayRequest,
   KernelPosition,
   KernelReport,
@@ -223,6 +225,21 @@ export class Replicas {
         throw error;
       }
     });
+  }
+
+  /** Gives a fork's hosts the blobs of a state. This host need not be one of them. */
+  async fork(request: Extract<GatewayRequest, { t: 'fork-replica' }>): Promise<ForkedState> {
+    const { blobs } = this.#of;
+    const { kernel, member, to, hosts } = request;
+    const state = await this.get(kernel, member).fork(request);
+    await this.#work.run(to, async () => {
+      try {
+        await blobs.share(kernel, to, filesOf(state.delta.units), hosts);
+      } finally {
+        if (!this.#replicas.has(to)) await blobs.remove(to);
+      }
+    });
+    return state;
   }
 
   /** Reads a kernel's metadata from the store. Undefined if the store does not have it. */

@@ -1,4 +1,4 @@
-import { unreplicatedWith } from '../../log/delta.ts';
+import { isUnnamed, unreplicatedWith } from '../../log/delta.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelPosition, KernelReport, StateReport } from '../../wire/messages.ts';
@@ -7,7 +7,7 @@ import type { Group } from '../raft/group.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { ReplicaOutputs } from './options.ts';
 import type { ReplicaSaving } from './saving.ts';
-import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
 export interface ReporterOf {
@@ -91,7 +91,7 @@ export class Reporter {
 
   state(): StateReport {
     const { table, process, verifier } = this.#of;
-    const { unreplicated, stateBytes } = table.log;
+    const { unreplicated, stateBytes, history } = table.log;
     const { status: verification, problem } = verifier;
     const pins =
       problem === ''
@@ -103,6 +103,8 @@ export class Reporter {
       unreplicated: unreplicatedWith(unreplicated, process.failed),
       ...pins,
       stateBytes,
+      ...(history.bytes > 0 && { historyBytes: history.bytes }),
+      ...(history.named.length > 0 && { hasNamedStates: true }),
       ...(lost && { unloaded: `${name}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),
       ...(process.hasUntested && { hasUntested: true }),

@@ -1,8 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { filesOf } from '../../log/delta.ts';
-import type { LogEntry } from '../../log/entries.ts';
+import type { LogEntry, Unit } from '../../log/entries.ts';
 import type { KernelPosition, SaveAnswer } from '../../wire/messages.ts';
+import type { Blobs } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Savable } from '../saving/saved-kernel.ts';
@@ -15,6 +16,7 @@ export interface SavingOf {
   readonly table: KernelTable;
   readonly group: Group;
   readonly changes: Changes;
+  readonly blobs: Blobs;
   readonly saver: Saver | undefined;
   readonly log: Logger;
 }
@@ -27,6 +29,9 @@ export class ReplicaSaving implements Savable {
   readonly #of: SavingOf;
   #hasOldFiles = false;
   #isRemoving = false;
+  #historyBytes = 0;
+  /** Past units whose files this host has, or has tried to get. */
+  readonly #fetched = new WeakSet<Unit>();
 
   constructor(of: SavingOf) {
     this.#of = of;
@@ -38,10 +43,32 @@ export class ReplicaSaving implements Savable {
     const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
     // A completed save may release old blobs that it was still using.
     if (hasFiles || type === 'saved') this.#hasOldFiles = true;
+    const { bytes } = this.#of.table.log.history;
+    if (bytes < this.#historyBytes) this.outdated();
+    this.#historyBytes = bytes;
     if (type === 'saved') return;
     this.#look();
     // Save at once, or a restore could bring back the state that the user has discarded.
     if (type === 'reset' && this.#leads) this.#of.saver?.hurry(this.#of.kernel, this);
+  }
+
+  /**
+   * Fetches the history's files, which a new replica lacks. It waits for them only if the kernel
+   * has one replica, because a move then removes the only other copy on a host. Never rejects.
+   */
+  async fetchHistory(): Promise<void> {
+    const { kernel, table, blobs, group, log } = this.#of;
+    if (table.log.history.bytes === 0) return;
+    const units = table.log.history.pastUnits().filter((unit) => !this.#fetched.has(unit));
+    for (const unit of units) this.#fetched.add(unit);
+    const fetched = blobs
+      .ensure(kernel, filesOf(units), group.hosts)
+      .catch((err: unknown) => log.warn({ kernel, err }, 'the undo history was not fetched'));
+    if (table.log.meta?.replicas === 1 && group.hosts.length > 1) await fetched;
+  }
+
+  dropHistory(lost: readonly string[]): Promise<void> {
+    return this.#of.group.propose([{ v: 1, type: 'saved', index: 0, lost }]);
   }
 
   onRole(): void {
@@ -84,9 +111,9 @@ export class ReplicaSaving implements Savable {
   }
 
   expected(): ReturnType<Savable['expected']> {
-    const { meta, saved, changedAt, generation, units } = this.#of.table.log;
+    const { meta, saved, changedAt, generation } = this.#of.table.log;
     if (!this.#leads || meta === undefined || saved < changedAt) return undefined;
-    return { changedAt, generation, files: filesOf([...units.values()]) };
+    return { changedAt, generation, files: this.#of.table.files() };
   }
 
   /**

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
-import type { Delta, StartEntry, Unit } from '../../log/entries.ts';
+import { filesOf, inlineBytes, isUnnamed, withFewerInline } from '../../log/delta.ts';
+import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { lagOf } from '../../log/pins.ts';
 import { writeWhole } from '../../write-whole.ts';
@@ -16,6 +16,8 @@ export interface TableOf {
   readonly tableBytes: number;
   /** A delta is refused if the table would still exceed this size. */
   readonly mostTableBytes: number;
+  readonly undoStates: number;
+  readonly undoMb: number;
 }
 
 const NAMES_TOLD = 8;
@@ -35,6 +37,23 @@ export class KernelTable {
 
   get log(): KernelLog {
     return this.#log;
+  }
+
+  /** Why this kernel keeps no undo history, or ''. */
+  get whyNoHistory(): string {
+    if (this.#of.undoStates === 0) return 'The operator has switched undo off (undoStates=0).';
+    return this.#log.meta?.visits ? 'This scheduling policy does not support undo.' : '';
+  }
+
+  get historyLimits(): HistoryLimits {
+    const { undoStates, undoMb } = this.#of;
+    const isOn = this.whyNoHistory === '' && this.#log.meta?.language === 'python';
+    return { states: isOn ? Math.floor(undoStates) : 0, bytes: Math.floor(undoMb * 2 ** 20) };
+  }
+
+  /** The blob files of the current state and of the history. */
+  files(): Blob[] {
+    return filesOf([...this.#log.units.values(), ...this.#log.history.pastUnits()]);
   }
 
   /** Restores a snapshot, or the initial state if undefined. Returns the previous log. */
@@ -125,9 +144,9 @@ export class KernelTable {
     return said.trim() || 'There were no variables before it.';
   }
 
-  /** Deletes the blob files that neither the table nor `also` refers to. */
+  /** Deletes the blob files that neither the table, its history nor `also` refers to. */
   removeOldFiles(also: Iterable<string>): Promise<void> {
-    const keep = new Set(filesOf([...this.#log.units.values()]).map(({ hash }) => hash));
+    const keep = new Set(this.files().map(({ hash }) => hash));
     for (const hash of also) keep.add(hash);
     const { running, activeAt } = this.#log;
     const cellMs = running === undefined ? 0 : Math.max(0, Date.now() - activeAt);
@@ -141,11 +160,6 @@ const unitBytes = new WeakMap<Unit, number>();
 function bytesOf(unit: Unit): number {
   if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
   return unitBytes.get(unit)!;
-}
-
-/** Whether IPython assigned the name itself: `_`, `__`, `___` or `Out[3]`. */
-export function isUnnamed(name: string): boolean {
-  return /^(_{1,3}|Out\[.*)$/.test(name);
 }
 
 /** A sentence that lists the first few names, with private ones last; '' if there are none. */

@@ -2,6 +2,7 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
+import { isUnnamed } from '../../log/delta.ts';
 import type { Delta } from '../../log/entries.ts';
 import { type PinKind, pinsOf } from '../../log/pins.ts';
 import type { DescribeRequest, Verification } from '../../wire/messages.ts';
@@ -13,7 +14,7 @@ import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Supervisor } from '../supervisor/runner.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import { isUnnamed, type KernelTable } from './state-table.ts';
+import type { KernelTable } from './state-table.ts';
 import type { Ticks } from './ticks.ts';
 
 export interface VerifierDependencies {

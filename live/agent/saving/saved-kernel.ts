@@ -1,7 +1,9 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { Blob } from '../../log/entries.ts';
+import { allUnits } from '../../log/history-format.ts';
 import type { KernelLogState } from '../../log/log-state.ts';
 import type { Claim } from '../../stores/claims.ts';
 import {
@@ -45,6 +47,8 @@ export interface Savable {
    * claimed `generation`.
    */
   saved(index: number, generation?: number): Promise<void>;
+  /** Drops the past states that need these blobs. */
+  dropHistory(lost: readonly string[]): Promise<void>;
 }
 
 /** How far a kernel's state in the store is behind. */
@@ -207,7 +211,7 @@ export class SavedKernel {
     this.#running = true;
     this.#writing = true;
     this.#again = false;
-    const files = filesOf(table.state.units);
+    const files = filesOf(allUnits(table.state));
     this.pinned = new Set(files.map(({ hash }) => hash));
     this.written = this.#write(table, files);
     const whole = this.written
@@ -244,7 +248,11 @@ export class SavedKernel {
     const from = this.#of.now();
     const { generation = 0 } = table.state;
     const blobs = await this.#known(generation);
-    await this.#saveBlobs(blobs, files, table.hosts, generation);
+    await this.#saveBlobs(blobs, filesOf(table.state.units), table.hosts, generation);
+    await this.#saveBlobs(blobs, files, table.hosts, generation).catch(async (error) => {
+      if (error.code === 'blob-lost') await this.#dropLostHistory(blobs, files);
+      throw error;
+    });
     this.#checkWanted();
     const { key } = await this.#of.store.saveTable(this.kernel, table, generation);
     this.#tables.push(key);
@@ -255,6 +263,17 @@ export class SavedKernel {
     this.#failures = 0;
     const now = this.#of.now();
     this.#notBefore = now + (now - from) * this.#limits.restRatio;
+  }
+
+  /** A past state whose blobs are gone must not keep the current state out of the store. */
+  async #dropLostHistory(known: Map<string, Kept>, files: readonly Blob[]): Promise<void> {
+    const { kernel } = this;
+    const folder = this.#of.blobs.directory(kernel);
+    const lost = files
+      .map(({ hash }) => hash)
+      .filter((hash) => !known.has(hash) && !existsSync(join(folder, hash)));
+    this.#of.log.warn({ kernel, blobs: lost.length }, 'past states are dropped: no host has them');
+    await this.savable.dropHistory(lost);
   }
 
   #rest(): void {
@@ -323,7 +342,7 @@ export class SavedKernel {
   async #needed(tables: readonly StoredTable[]): Promise<ReadonlySet<string>> {
     const newest = tables.at(-1);
     const state = newest && (await this.#of.store.readTable(this.kernel, newest));
-    return new Set(filesOf(state?.units ?? []).map(({ hash }) => hash));
+    return new Set(filesOf(state ? allUnits(state) : []).map(({ hash }) => hash));
   }
 
   #checkWanted(): void {

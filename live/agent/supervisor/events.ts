@@ -1,5 +1,5 @@
 import type { CardWork } from '../../../core/cards/kept.ts';
-import type { AbortReason } from '../../log/entries.ts';
+import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
 import type { ParkAnswer } from '../kernel/cuda.ts';
@@ -37,7 +37,16 @@ export interface Size {
   readonly reason: string;
 }
 
+/** The answer to `%undo`, `%keep` or `%states`, and what to commit for it. */
+export interface CommandResult {
+  readonly text: string;
+  readonly isRefused?: true;
+  readonly change: HistoryChange;
+  readonly delta?: Delta;
+}
+
 export type TaskResult =
+  | { is: 'commanded'; result: CommandResult }
   | { is: 'done' }
   | { is: 'failed'; message: string }
   | { is: 'counted'; gpus: number }
@@ -68,6 +77,7 @@ export type Outcome =
       readonly prepareMs: number;
       readonly cards?: CardWork | undefined;
     }
+  | { readonly type: 'command'; readonly result: CommandResult }
   /** The cell has not begun, so it may run elsewhere. `gpus`: its need, if it was given too few. */
   | { readonly type: 'yield'; readonly gpus?: number }
   | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };

@@ -1,5 +1,10 @@
 import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
+import {
+  type HistoryCommand,
+  historyCommandOf,
+  MAY_BE_COMMAND,
+} from '../../log/history-command.ts';
 import { conclude, enter, reject, YIELD } from './cell.ts';
 import { type Context, hasCuda, note, perform, RETRY_MS } from './context.ts';
 import type { TaskResult } from './events.ts';
@@ -30,6 +35,8 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       if (!facts.isLoaded) return { to: 'load' };
       return state.lease === undefined ? 'count' : 'open';
     case 'count': {
+      const command = commandOf(context, cell);
+      if (command !== undefined) return { to: 'command', command };
       const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
       return mayLack ? { to: 'count', code: String(contentOf(cell)['code']) } : 'book';
     }
@@ -79,6 +86,9 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
     case 'failed':
       failed(context, task, phase, result.message);
       return;
+    case 'commanded':
+      conclude(context, { type: 'command', result: result.result });
+      return;
     case 'counted':
       counted(context, cell, phase, result.gpus);
       return;
@@ -115,6 +125,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
 function failed(context: Context, { to }: Task, phase: Preparing, why: string): void {
   const { now, state } = context;
   if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + RETRY_MS;
+  else if (to === 'command') reject(context, why);
   else if (to === 'load' && state.lease === undefined) {
     const message = `No process could be started: ${why}.`;
     conclude(context, { type: 'abort', reason: 'executor-died', message });
@@ -151,6 +162,14 @@ function begin({ state, ledger, now }: Context, cell: Cell): void {
   const { generation } = state.process!;
   cell.phase = { is: 'running' };
   cell.run = { generation, at: now, notes: state.notes.splice(0), work: ledger.work() };
+}
+
+/** Requests without an execution count have no place in the history, and go to the process. */
+function commandOf({ replica }: Context, cell: Cell): HistoryCommand | undefined {
+  if (!MAY_BE_COMMAND.test(cell.submit.content) || replica.log().meta?.language !== 'python')
+    return undefined;
+  const { code, silent, store_history } = contentOf(cell);
+  return silent === true || store_history === false ? undefined : historyCommandOf(String(code));
 }
 
 function contentOf({ submit }: Cell): Record<string, unknown> {

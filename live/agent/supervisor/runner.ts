@@ -10,7 +10,7 @@ import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
 import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
 import { type Cell, newSupervised, type Supervised, type Task, type TurnRequest } from './state.ts';
 import { step } from './step.ts';
-import { performTask, type Saving } from './tasks.ts';
+import { performTask, type Saving, type TaskParts } from './tasks.ts';
 
 export interface SupervisorDependencies extends ProcessDependencies {
   readonly replica: ReplicaView;
@@ -18,6 +18,7 @@ export interface SupervisorDependencies extends ProcessDependencies {
   saving(): Saving & { forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters };
   /** Creates a runtime without starting it. */
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
+  readonly runCommand: TaskParts['runCommand'];
   conclude(start: StartEntry, outcome: Outcome): void;
   /** Tests check the invariants here. */
   readonly afterStep?: ((context: Context) => void) | undefined;
@@ -211,7 +212,7 @@ export class Supervisor {
   }
 
   #perform(task: Task): void {
-    const { kernel, log, devices, limits, saving } = this.#of;
+    const { kernel, log, devices, limits, saving, runCommand } = this.#of;
     const { process } = this;
     const failed = (err: unknown): void => {
       if (task !== this.state.task) return;
@@ -221,7 +222,7 @@ export class Supervisor {
     const work =
       task.to === 'run'
         ? process.use((runtime) => this.#run(runtime, task, task.cell!)).catch(failed)
-        : performTask({ process, devices, limits, saving: saving() }, task).then(
+        : performTask({ process, devices, limits, saving: saving(), runCommand }, task).then(
             (result) => this.send({ kind: 'task-ended', task, result }),
             failed,
           );

@@ -1,5 +1,6 @@
 import type { CardWork } from '../../../core/cards/kept.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
+import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { Fence } from './fence.ts';
@@ -109,6 +110,7 @@ export type TurnRequest =
 /** An operation that the runner performs. `cell` is undefined for work between cells. */
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
+  | { readonly to: 'command'; readonly command: HistoryCommand }
   /** Asks how many GPUs hold the variables that this code can reach. */
   | { readonly to: 'count'; readonly code: string }
   /** Asks the driver whether the tree has left its GPUs, and frees them if so. */

@@ -1,6 +1,7 @@
+import type { HistoryCommand } from '../../log/history-command.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
-import type { Size, TaskResult } from './events.ts';
+import type { CommandResult, Size, TaskResult } from './events.ts';
 import type { KernelProcess } from './kernel-process.ts';
 import type { SupervisorLimits } from './options.ts';
 import type { Task } from './state.ts';
@@ -17,6 +18,7 @@ export interface TaskParts {
   readonly devices: KernelDevices;
   readonly saving: Saving;
   readonly limits: SupervisorLimits;
+  runCommand(command: HistoryCommand): Promise<CommandResult>;
 }
 
 /** A tenth of the reported speed of parking, so that only a hang times out. */
@@ -30,6 +32,8 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
     case 'load':
       await process.loadForCell();
       break;
+    case 'command':
+      return { is: 'commanded', result: await parts.runCommand(task.command) };
     case 'count': {
       const gpus = await process.use(async ({ cards }) => cards?.needs(task.code));
       return { is: 'counted', gpus: gpus ?? 0 };

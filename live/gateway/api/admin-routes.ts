@@ -3,6 +3,7 @@ import type { EffectiveSettings } from '../../admin-types.ts';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import { within } from '../../within.ts';
 import type { AdminService } from '../admin.ts';
+import { FORK } from '../control/notebook-requests.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
@@ -174,6 +175,15 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         const kernel = own(context);
         const step = await readJson(context, FORWARD, limits.bodyBytes);
         return context.json(await admin.forward(kernel, context.get('user'), step));
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/kernels/:id/fork',
+      handle: async (context) => {
+        const kernel = own(context);
+        const wanted = await readJson(context, FORK, limits.bodyBytes);
+        return context.json(await admin.fork(kernel, context.get('user'), wanted), 201);
       },
     },
     {

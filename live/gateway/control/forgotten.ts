@@ -62,7 +62,7 @@ export class Forgotten {
     const { beginsEmpty } = kernel.life;
     const flags = { ...(wasAwake && { wasAwake }), ...(beginsEmpty && { beginsEmpty }) };
     const stored = { meta, applied, ...numbers, stateBytes, activeAt: kernel.lastActivityMs };
-    this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags }));
+    this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags, ...kernel.history }));
   }
 
   /** Lists an awake kernel too, where hosts may end with the gateway and never report it again. */
@@ -81,9 +81,9 @@ export class Forgotten {
   }
 
   /** The kernel was renamed, restarted, shut down or reopened. @throws NbosError file-unwritable */
-  update({ id, meta, count, stateBytes, life: { beginsEmpty } }: LiveKernel): void {
+  update({ id, meta, count, stateBytes, history, life: { beginsEmpty } }: LiveKernel): void {
     const changed = { ...this.#kernels.get(id)!, meta, count, stateBytes, beginsEmpty };
-    this.#write(new Map(this.#kernels).set(id, changed));
+    this.#write(new Map(this.#kernels).set(id, { ...changed, historyBytes: history.historyBytes }));
   }
 
   /** Like `strike`, but logs a failure. For a kernel that is deleted or back on hosts anyway. */

@@ -1,4 +1,5 @@
 import { randomBytes, randomUUID } from 'node:crypto';
+import { basename } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
@@ -94,10 +95,9 @@ export class Kernels implements KernelService {
 
   async create(request: CreateKernel): Promise<KernelModel> {
     await this.#options.recovered;
-    const { table, loop, log } = this.#options;
-    if (this.#options.isDraining())
-      throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
-    const { locate, quotas } = this.#options;
+    const { table } = this.#options;
+    this.#refuseIfDraining();
+    const { locate } = this.#options;
     const { folder, notebook } = await locate(request.isJob ? { ...request, path: '' } : request);
     const { notice, ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
@@ -112,11 +112,65 @@ export class Kernels implements KernelService {
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
     if (known !== undefined) return this.#reopen(known, meta);
+    return this.#model(await this.#start(meta, notice, request));
+  }
+
+  #refuseIfDraining(): void {
+    if (this.#options.isDraining())
+      throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
+  }
+
+  /**
+   * Starts an empty kernel for a fork, which no notebook can claim yet. It shares the original's
+   * key and hash seed, because it must accept the same blobs.
+   */
+  startCopy({ meta: original }: LiveKernel, path: string): Promise<LiveKernel> {
+    this.#refuseIfDraining();
+    const { file: _file, loss: _loss, detachedAt: _detachedAt, ...shared } = original;
+    const { KERNEL_ID: _id, ...env } = original.env;
+    const meta: KernelMeta = {
+      ...shared,
+      kernel: randomUUID(),
+      env,
+      path,
+      name: basename(path),
+      jupyterSession: '',
+      createdAt: Date.now(),
+      session: this.#options.table.newSession(),
+    };
+    return this.#start(meta, '', { isFork: true });
+  }
+
+  /** Makes a fork the kernel that its notebook gets when it is opened. */
+  async giveToNotebook(kernel: LiveKernel, user: User, path: string): Promise<void> {
+    const { spec, env, name } = kernel.meta;
+    const { notebook } = await this.#options.locate({
+      spec,
+      env,
+      user,
+      path,
+      name,
+      type: 'notebook',
+      id: '',
+    });
+    kernel.claimedUntil = 0;
+    await this.#note(kernel, { kind: 'annotated', fields: { file: notebook?.file ?? '' } });
+  }
+
+  async #start(
+    meta: KernelMeta,
+    notice: string,
+    request: Pick<CreateKernel, 'isJob' | 'signal'> & { isFork?: true },
+  ): Promise<LiveKernel> {
+    const { table, loop, log, quotas } = this.#options;
     quotas.admit(meta);
     this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
     const { state } = loop.core;
     const isDeferred =
-      scalesToZero(state) && !meta.visits && couldEverFit(state, meta.need, meta.gpuType);
+      scalesToZero(state) &&
+      !request.isFork &&
+      !meta.visits &&
+      couldEverFit(state, meta.need, meta.gpuType);
     const kernel = new LiveKernel(
       meta,
       meta.session,
@@ -137,7 +191,7 @@ export class Kernels implements KernelService {
       kernel.claimedUntil = performance.now() + CLAIM_MS;
       loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
       this.#options.forgotten.add(kernel);
-      return this.#model(kernel);
+      return kernel;
     }
     loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
     try {
@@ -151,7 +205,7 @@ export class Kernels implements KernelService {
       throw error;
     }
     kernel.claimedUntil = performance.now() + CLAIM_MS;
-    return this.#model(kernel);
+    return kernel;
   }
 
   /** Claims the kernel before the first await, so that only one of two clients gets it. */
@@ -163,6 +217,8 @@ export class Kernels implements KernelService {
     kernel.notice = loss
       ? `${REOPENED}. ${loss} ${DETACH_ADVICE}\n`
       : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
+    if (kernel.history.hasNamedStates && (kernel.restarting || kernel.count === 0))
+      kernel.notice = '';
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
@@ -272,9 +328,23 @@ export class Kernels implements KernelService {
   async remove(id: string, isFinal = false, successor = ''): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
+    if (successor !== '' && kernel.history.hasNamedStates && kernel.meta.file !== undefined)
+      return this.#restartForRelay(kernel);
     if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
     await this.#note(kernel, { kind: 'shut-down', isFinal, loss: lossAtShutdown(kernel) });
+  }
+
+  /**
+   * A relay restarts a kernel by replacing it, which would delete its named states. Such a kernel
+   * is restarted in place instead, and released so that the next relay reopens it.
+   */
+  async #restartForRelay(kernel: LiveKernel): Promise<void> {
+    const { table, lifecycle, delivery } = this.#options;
+    this.#delete(formerKernels(table, kernel));
+    for (const link of [...kernel.links]) delivery.detach(kernel, link);
+    lifecycle.step(kernel, { kind: 'restart-asked' });
+    await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
   }
 
   #bequeath({ userId, cellNeed, keepsRunning }: KernelMeta, successor: string): void {

@@ -13,6 +13,7 @@ import {
   type NotebookStatus,
 } from '../../notebook-status.ts';
 import { framesOf } from '../../wire/codec.ts';
+import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { Allowance } from '../cells/allowance.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { SuspensionNotices } from '../cells/suspension-notices.ts';
@@ -21,7 +22,7 @@ import { answerOf } from '../delivery/answers.ts';
 import { cellOutputs, recentCells } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { needOfGpus } from '../kernels/request.ts';
-import type { ClientLink } from '../kernels/service.ts';
+import type { ClientLink, User } from '../kernels/service.ts';
 import { whyAwake } from '../lifecycle/status.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
@@ -32,7 +33,14 @@ export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' |
   notices: WaitNotices;
   suspensionNotices: SuspensionNotices;
   hibernate: (kernel: LiveKernel, force: boolean) => Promise<void>;
+  fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
 }
+
+export const FORK = z.strictObject({
+  name: z.string().regex(/^[^/\0]{1,249}\.ipynb$/, 'expected a file name that ends in .ipynb'),
+  at: z.string().min(1).max(64).exactOptional(),
+  force: z.boolean().exactOptional(),
+});
 
 const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
@@ -41,6 +49,7 @@ const REQUEST = z.object({
   cells: z.literal(true).optional(),
   outputs: z.string().optional(),
   saved: z.number().optional(),
+  fork: FORK.optional(),
 });
 type Request = z.infer<typeof REQUEST>;
 /** Least interval between answers to a process, which may be asking in a loop. */
@@ -71,8 +80,11 @@ export class NotebookRequests {
     const { client } = link;
     const answered = this.#perform(kernel, content)
       .then(
-        (request): NotebookReply => ({
+        async (request): Promise<NotebookReply> => ({
           status: 'ok',
+          ...(request.fork && {
+            fork: await this.#options.fork(kernel, client.user, request.fork),
+          }),
           ...this.#status(kernel, client.page ?? ''),
           ...reattach(kernel, link, header, request),
         }),

@@ -1,3 +1,5 @@
+import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
+
 /**
  * Parses scheduling hints in a cell's code: `# nbos: gpus=2 background`, `%%gpus 2` and `%gpus 2`.
  * The gateway needs them before the cell is placed, so no kernel can evaluate them. The helper's
@@ -12,7 +14,7 @@ export interface Hints {
   detach?: true;
   /** of `%gpus`: for this cell and the later ones; `default` is what the kernel was started with */
   notebookGpus?: number | 'default';
-  /** the cell has no code but `%gpus` */
+  /** the cell has no code but `%gpus`, or is a history command such as `%undo` */
   isOnlyMagic?: true;
   /** why the cell is refused: a magic is malformed */
   refusal?: string;
@@ -20,7 +22,7 @@ export interface Hints {
   notes: string[];
 }
 
-const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%gpu/i;
+const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%(gpu|undo|states|keep)/i;
 /** Longer lines are not hints, which bounds the work of the patterns below. */
 const LONGEST_LINE = 300;
 const MOST_NOTES = 3;
@@ -46,6 +48,7 @@ const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2';
 export function readHints(code: string): Hints {
   const hints: Hints = { notes: [] };
   if (!MAY_HAVE_HINTS.test(code)) return hints;
+  if (historyCommandOf(code) !== undefined) return { ...hints, isOnlyMagic: true };
   let [isHead, isPython, hasMagic, hasCode] = [true, true, false, false];
   let quotes = '';
   let isOnlyQueries = true;
@@ -153,6 +156,7 @@ function otherLine(hints: Hints, line: string, isHead: boolean): void {
       note(hints, `"${unknown}" in "${line}" is ignored. Did you mean "${meant(line)}"?`);
     return;
   }
+  if (HISTORY_MAGIC.test(line)) note(hints, `"${line}" works only alone in its cell.`);
   const magic = NEARLY_MAGIC.exec(line);
   if (magic !== null)
     note(hints, `"${line}" is ignored. Did you mean "${magic[1]}gpus ${magic[2]}"?`);

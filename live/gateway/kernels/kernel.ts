@@ -1,6 +1,7 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
 import { heldBy } from '../../log/pins.ts';
+import type { HistoryReport } from '../../log/summaries.ts';
 import { type SavingStatus, savingStatus } from '../../saving-status.ts';
 import type { KernelReport, Verification } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from './cell.ts';
@@ -102,6 +103,10 @@ export class LiveKernel implements Line {
   hasUntested: boolean | undefined;
   unloaded: string | undefined;
   stateBytes = 0;
+  /** size of the undo history, and whether `%keep` has named a state in it */
+  history: HistoryReport = {};
+  /** forks that wait for this kernel to come back from the store */
+  waitingForks = 0;
   savedMs = 0;
   /** A replica said that nothing commits after `index`. `hasLeader`: a leader was heard since. */
   stall: { readonly index: number; hasLeader: boolean } | undefined;
@@ -223,7 +228,7 @@ export class LiveKernel implements Line {
 
   /** Whether a cell, a message or a restart is waiting for a process. */
   get isNeeded(): boolean {
-    return this.cells.size > 0 || this.held.length > 0 || this.restarting;
+    return this.cells.size > 0 || this.held.length > 0 || this.restarting || this.waitingForks > 0;
   }
 
   /** Whether the kernel is hibernated or archived, and nothing needs it. */

@@ -27,6 +27,7 @@ export function beginEmpty(turn: Turn): void {
   kernel.life.beginsEmpty = kernel.created;
   kernel.count = 0;
   kernel.stateBytes = 0;
+  if (!kernel.history.hasNamedStates) kernel.history = {};
   kernel.lastFailure = '';
   restarted(turn);
   if (isListed(kernel)) turn.effects.push({ kind: 'update-list' });

@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { historyOf } from '../../log/summaries.ts';
 import type { RestoreAnswer } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member, Restore, Start } from '../kernels/life.ts';
@@ -63,6 +64,7 @@ export function askStore(turn: Turn): void {
     after: kernel.resetAt,
     waiting: kernel.waiting().map(({ cell }) => cell),
     empty,
+    hasNamedStates: kernel.history.hasNamedStates,
     pooled,
     isStored,
   };
@@ -118,7 +120,7 @@ function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void
       newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
   const { unreplicated, stateBytes } = kernel;
-  takeStateReport(turn, { unreplicated, stateBytes, pinned: [] });
+  takeStateReport(turn, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
   kernel.count = Math.max(kernel.count, report.count);
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });

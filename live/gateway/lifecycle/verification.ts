@@ -1,3 +1,4 @@
+import { historyOf } from '../../log/summaries.ts';
 import type { StateReport } from '../../wire/messages.ts';
 import type { Occurrence } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -14,6 +15,7 @@ export function takeStateReport(turn: Turn, report: StateReport): void {
   const before = JSON.stringify(pinEventOf(kernel));
   const { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested } = report;
   Object.assign(kernel, { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested });
+  kernel.history = historyOf(report);
   kernel.unloaded = report.unloaded;
   if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(turn, pinEventOf(kernel));
 }

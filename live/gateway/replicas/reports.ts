@@ -1,3 +1,4 @@
+import { historyOf } from '../../log/summaries.ts';
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import type { Life } from '../kernels/life.ts';
@@ -70,6 +71,7 @@ export function kernelOf(best: StoredKernel, session: number, life?: Life): Live
   kernel.pinned = best.pinned ?? [];
   kernel.pinKinds = best.pinKinds;
   kernel.stateBytes = best.stateBytes ?? 0;
+  kernel.history = historyOf(best);
   kernel.lastActivityMs = best.activeAt ?? Date.now();
   return kernel;
 }

@@ -132,6 +132,10 @@ export class PaperReplica implements Replica {
   async rest(): Promise<void> {
     this.said.push('rest');
   }
+  fork(): never {
+    throw new Error('a paper replica has no variables');
+  }
+
   async flush(): ReturnType<Replica['flush']> {
     this.said.push('flush');
     return { unreplicated: [], pinned: [], stateBytes: 0 };

@@ -65,6 +65,8 @@ class Host implements Savable {
     return this.log.saved >= changedAt;
   }
 
+  async dropHistory() {}
+
   async saved(index: number, generation?: number): Promise<void> {
     const claimed = generation === undefined ? {} : { generation };
     this.log.apply(this.log.applied + 1, { v: 1, type: 'saved', index, ...claimed });

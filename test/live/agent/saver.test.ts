@@ -70,6 +70,10 @@ class Kernel implements Savable {
     return this.log.saved >= changedAt;
   }
 
+  async dropHistory(lost: readonly string[]) {
+    this.log.history.dropLost(lost);
+  }
+
   async saved(index: number, generation = 0): Promise<void> {
     if (this.refuses) throw new NbosError('replica-stopped', 'it was stopped');
     this.log.apply(this.log.applied + 1, { v: 1, type: 'saved', index, generation });

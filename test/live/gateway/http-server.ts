@@ -162,6 +162,10 @@ export class FakeAdmin implements AdminService {
     return {};
   }
 
+  async fork(kernel: string) {
+    return { kernel, path: 'copy.ipynb', when: 'after [1]', notes: [] };
+  }
+
   async sleep(kernel: string): Promise<void> {
     this.sent.push(kernel);
   }

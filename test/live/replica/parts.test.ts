@@ -82,6 +82,8 @@ test('variables of a kernel that are small one by one do not make its log large'
     },
   } as unknown as Blobs;
   const table = new KernelTable({
+    undoStates: 0,
+    undoMb: 0,
     kernel: 'k',
     blobs,
     entryBytes: 50_000,
@@ -106,6 +108,8 @@ test('variables of a kernel that are small one by one do not make its log large'
 
 test('a lost cell names what is lost first, and own data before modules and outputs', () => {
   const table = new KernelTable({
+    undoStates: 0,
+    undoMb: 0,
     kernel: 'k',
     blobs: {} as Blobs,
     entryBytes: 1,
@@ -214,7 +218,7 @@ test('what a host keeps beside a log is read back, and damage is refused', async
 test('small changes do not add up to a table without limit', async () => {
   const blobs = { directory: () => '' } as unknown as Blobs;
   const limits = { entryBytes: 1e6, tableBytes: 1e6, mostTableBytes: 15_000 };
-  const table = new KernelTable({ kernel: 'k', blobs, ...limits });
+  const table = new KernelTable({ undoStates: 0, undoMb: 0, kernel: 'k', blobs, ...limits });
   const change = (id: string) =>
     deltaOf({ units: [{ ...unitOf(id, 1, '1'), names: ['x'.repeat(10_000)] }] });
   table.log.apply(1, { v: 1, type: 'state', epoch: 0, delta: await table.keep(change('a'), []) });

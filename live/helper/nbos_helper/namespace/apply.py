@@ -138,6 +138,11 @@ def apply_state(user_ns, update, registry, read_blob):
     if update['reset']:
         remove_names(user_ns, registry, list(registry.bound))
         registry.clear()
+    # Large outputs exist only in this process, and an undo may bring their names in other units.
+    arriving = {('n', name) for unit in update['units'] for name in unit['names']}
+    for record in list(registry.units.values()):
+        if not record.travels and not arriving.isdisjoint(record.roots):
+            remove_unit(registry, record.id)
     failed, loaded, recovered = [], [], []
     units = [unit for unit in update['units'] if unit['kind'] != 'ambient']
     for unit_id in [unit['id'] for unit in units] + list(update['dropped']):

@@ -324,7 +324,9 @@ def unit_of(run, record):
     skeleton = run.tracker.write_blob(dump.skeleton, dump.digest)
     if 'inline' not in skeleton and type(dump) is not PatchedDump:
         record.pickled = skeleton
+    writes = [] if type(dump) is PatchedDump else sorted(dump.findings.writes)
     return {
+        **({'writes': writes} if writes else {}),
         'id': record.id,
         'version': record.version,
         'kind': kind_of(run, names),

@@ -31,6 +31,8 @@ def reduce_array(pickler, array):
         return reduce_array_view(numpy, array, owner, cls)
     if cls is not numpy.ndarray:
         if cls is numpy.memmap and array.filename is not None and owner is array:
+            if array.mode in ('r+', 'w+'):
+                pickler.findings.writes.add(str(array.filename))
             return reduce_memmap(array)
         if '__reduce__' in own_methods(numpy, cls) or '__setstate__' in own_methods(numpy, cls):
             # One that only says that it does not support pickling is taken as any other.

@@ -236,3 +236,10 @@ def made_again(obj):
             except Exception:
                 return None
     return None
+
+
+def written_paths(reduction: tuple) -> list:
+    """The file that a result of `made_again` opens for writing, if any."""
+    make, arguments = reduction[:2]
+    writes = make is connect_again or make is open_again and arguments[1].strip('bt') != 'r'
+    return [os.fsdecode(arguments[0])] if writes and arguments[0] else []

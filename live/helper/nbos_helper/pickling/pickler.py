@@ -51,6 +51,8 @@ class Findings:
         self.has_refused = False
         # what the user should know of values that do travel
         self.remarks = []
+        # paths that a process opens for writing when it loads what was met
+        self.writes = set()
         # ids of classes referred to, names that functions use, file name -> source of a cell
         self.classes = set()
         self.globals = set()

@@ -4,7 +4,7 @@ import enum
 import sys
 from typing import Any
 
-from .idle_parts import made_again
+from .idle_parts import made_again, written_paths
 from ..naming import full_name, type_name
 from ..wire import STREAMS, closed_file, standard_stream
 
@@ -113,6 +113,7 @@ def reduce_refused(pickler, obj):
         return closed_file, (type(obj).__name__, str(getattr(obj, 'name', '')))
     reduced = made_again(obj)
     if reduced is not None:
+        pickler.findings.writes.update(written_paths(reduced))
         return reduced
     what = refusal_of(type(obj))
     what = what(obj) if callable(what) else f'{what} of type {type_name(type(obj))}'

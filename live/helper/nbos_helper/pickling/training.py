@@ -84,6 +84,7 @@ def reduce_summary_writer(pickler: Any, writer: Any) -> tuple:
         return with_attributes(writer)
     # The process may end without another chance to write what is queued.
     writer.flush()
+    pickler.findings.writes.update(map(str, writer.all_writers))
     return with_attributes(writer, file_writer=None, all_writers=None, purge_step=None)
 
 

@@ -1,0 +1,71 @@
+import { constants, existsSync } from 'node:fs';
+import { copyFile, rm } from 'node:fs/promises';
+import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { type Arguments, demandedText, isSet, printResult, textOf } from '../../arguments.ts';
+import { connectToKernel } from './inspect-actions.ts';
+
+/** Deletes the copy of a notebook again. */
+type Discard = () => Promise<unknown>;
+
+/** `nbos fork`: copies a notebook, and gives the copy a kernel with the same variables. */
+export async function forkNotebook(given: Arguments): Promise<void> {
+  const { client, kernel } = await connectToKernel(given);
+  const [word, to] = [demandedText(given, 'kernel'), demandedText(given, 'to')];
+  const local = [isAbsolute(kernel.path) ? kernel.path : '', word].find(
+    (path) => path.endsWith('.ipynb') && existsSync(path),
+  );
+  const from = local ?? kernel.path;
+  const name = basename(to);
+  if (from === '') throw new NbosError('request-refused', `kernel ${kernel.id} has no notebook`);
+  if (!name.endsWith('.ipynb') || (to !== name && resolve(dirname(to)) !== resolve(dirname(from))))
+    throw new NbosError(
+      'request-invalid',
+      `--to ${to}: expected an .ipynb file in the directory of ${from}`,
+      'A fork keeps the working directory, because its variables may hold relative paths.',
+    );
+  const copy = join(dirname(from), name);
+  const discard = await (local ? copyHere(from, copy) : copyInWorkspace(client, from, copy));
+  const at = textOf(given, 'at');
+  const request = { name, force: isSet(given, 'force'), ...(at !== undefined && { at }) };
+  const answer = await client.fork(kernel.id, request).catch(async (error: unknown) => {
+    await discard().catch(() => undefined);
+    throw error;
+  });
+  const done = `${copy}: open it to get a kernel with the variables as they were ${answer.when}`;
+  printResult(given, [done, ...answer.notes].join('\n'), answer);
+}
+
+async function copyHere(from: string, to: string): Promise<Discard> {
+  await copyFile(from, to, constants.COPYFILE_EXCL).catch(({ code, message }) => {
+    throw code === 'EEXIST' ? exists(to) : new NbosError('file-unwritable', `${to}: ${message}`);
+  });
+  return () => rm(to);
+}
+
+/** The contents API chooses the name of a copy, and its rename never overwrites a file. */
+async function copyInWorkspace(client: AdminClient, from: string, to: string): Promise<Discard> {
+  const url = (path: string): string =>
+    `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}`;
+  const discard = (path: string) => client.send(url(path), { method: 'DELETE' });
+  const { path } = await client
+    .json<{ path: string }>(url(dirname(from)), { method: 'POST', body: { copy_from: from } })
+    .catch(({ message }: Error) => {
+      throw new NbosError(
+        'file-not-found',
+        `${from} is not here, and the gateway cannot copy it: ${message}`,
+        "Run the command in the notebook's directory.",
+      );
+    });
+  if (path !== to)
+    await client.send(url(path), { method: 'PATCH', body: { path: to } }).catch(async (error) => {
+      await discard(path);
+      throw error;
+    });
+  return () => discard(to);
+}
+
+function exists(path: string): NbosError {
+  return new NbosError('file-unwritable', `${path} already exists`, 'Give --to another name.');
+}

@@ -1,0 +1,141 @@
+import { NbosError } from '../../../core/errors.ts';
+import { filesOf, inlineBytes } from '../../log/delta.ts';
+import type { Unit } from '../../log/entries.ts';
+import { HISTORY_TABLE_BYTES } from '../../log/history.ts';
+import type { HistoryCommand } from '../../log/history-command.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { CommandResult } from '../supervisor/events.ts';
+import type { Saving } from '../supervisor/tasks.ts';
+import { planUndo } from './plan.ts';
+import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } from './target.ts';
+import { statesText, USAGE, undoneText } from './texts.ts';
+
+export interface CommandDependencies {
+  readonly table: { readonly log: KernelLog };
+  readonly saving: Saving;
+  /** Why this kernel has no history, or ''. */
+  readonly whyOff: string;
+  /** Whether the process has state on a GPU, also if it is parked. */
+  usesGpus(): boolean;
+  /** Resolves once the files of these units are on this host. */
+  ensure(units: readonly Unit[]): Promise<void>;
+}
+
+const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
+
+/** Works out what a history command changes. Nothing happens until the result is committed. */
+export async function runCommand(
+  parts: CommandDependencies,
+  { name, words }: HistoryCommand,
+): Promise<CommandResult> {
+  try {
+    if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(USAGE);
+    if (parts.whyOff !== '') throw refusal(parts.whyOff);
+    if (name === 'states') return states(parts.table.log, words);
+    return await (name === 'keep' ? keep(parts, words) : undo(parts, words));
+  } catch (error) {
+    if (!(error instanceof NbosError)) throw error;
+    return { ...answer(`${error.message}\n${error.hint ?? ''}`.trim()), isRefused: true };
+  }
+}
+
+function answer(text: string): CommandResult {
+  return { text, change: { is: 'none' } };
+}
+
+function refusal(message: string, hint?: string): NbosError {
+  return new NbosError('request-refused', message, hint);
+}
+
+function states(log: KernelLog, words: readonly string[]): CommandResult {
+  const [verb, name = ''] = words;
+  if (verb === undefined) return answer(statesText(log));
+  if (verb === 'clear' && words.length === 1)
+    return { text: 'All earlier states are dropped.', change: { is: 'drop' } };
+  if (verb !== 'drop' || words.length !== 2 || !NAME.test(name))
+    throw refusal('Expected one of these:', USAGE);
+  findTarget(log, name);
+  return { text: `"${name}" is dropped.`, change: { is: 'drop', name } };
+}
+
+async function keep(parts: CommandDependencies, words: readonly string[]): Promise<CommandResult> {
+  const [name = ''] = words;
+  if (words.length !== 1 || !NAME.test(name))
+    throw refusal('Expected one name that begins with a letter, as in "%keep baseline".');
+  await parts.saving.flushAndVerify();
+  const { log } = parts.table;
+  const { named, limits } = log.history;
+  const others = named.filter(({ label }) => label.name !== name);
+  const tables = others.map((state) => log.history.tableOf(state));
+  if (others.length > 0 && (others.length >= limits.states || !fits(log, tables, log.units)))
+    throw refusal(
+      `Named states fill the history, which has room for ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`,
+      `Drop one first, as with "%states drop ${others[0]!.label.name}".`,
+    );
+  const gaps = gapsOf(log);
+  const instead = others.length < named.length ? ', in place of the state that had this name' : '';
+  const lacks = gaps.length === 0 ? '' : `\nIt is not saved whole: ${listText(gaps, '; ')}.`;
+  const text = `Kept${instead}. "%undo ${name}" returns to this state.${lacks}`;
+  return { text, change: { is: 'keep', name } };
+}
+
+async function undo(parts: CommandDependencies, all: readonly string[]): Promise<CommandResult> {
+  const { table, saving } = parts;
+  const words = all.filter((word) => word !== '--force');
+  const isForced = words.length < all.length;
+  // Refuse a wrong target before the variables are saved, which can take long.
+  targetOf(table.log, words);
+  const unsaved: string[] = [];
+  const noteFailure = ({ message }: Error): void =>
+    void unsaved.push(`the latest changes, which could not be saved (${message})`);
+  const planNow = () =>
+    planUndo(table.log, targetOf(table.log, words), unsaved.length === 0 && !parts.usesGpus());
+  await saving.flush().catch(noteFailure);
+  if (!isForced && unsaved.length === 0 && planNow().replacesProcesses)
+    await saving.flushAndVerify().catch(noteFailure);
+  await parts.ensure(planNow().delta.units);
+  const { log } = table;
+  const target = targetOf(log, words);
+  const planned = planNow();
+  const plan = { ...planned, losses: [...unsaved, ...planned.losses] };
+  const named = log.history.named.map((state) => log.history.tableOf(state));
+  const isNamed = log.history.named.some(({ label }) => label.last >= log.history.head.count);
+  const isFinal = !isNamed && !fits(log, [log.units, ...named], target.units);
+  const reasons = [
+    plan.losses.length > 0 && `This would be lost: ${listText(plan.losses, '; ')}.`,
+    plan.gaps.length > 0 &&
+      `The state ${target.when} was not saved whole: ${listText(plan.gaps, '; ')}.`,
+    isFinal &&
+      `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(log.history.limits.bytes)}).`,
+  ].filter((reason) => reason !== false);
+  if (reasons.length > 0 && !isForced)
+    throw refusal(
+      ['Nothing was undone.', ...reasons].join('\n'),
+      `To undo all the same: ${['%undo', ...words, '--force'].join(' ')}`,
+    );
+  const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
+  return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };
+}
+
+/** JupyterLab's cell menu sends `--before CELL_ID`. */
+function targetOf(log: KernelLog, words: readonly string[]): Target {
+  const [word, cellId] = words;
+  if (word === '--before' && words.length === 2) return targetBefore(log, cellId!);
+  if (words.length > 1 || word?.startsWith('-')) throw refusal('Expected one of these:', USAGE);
+  const { count } = log.history.head;
+  if (word === undefined && count === 0) throw refusal('There is no cell to undo.');
+  return findTarget(log, word ?? `${count - 1}`);
+}
+
+type Table = ReadonlyMap<string, Unit>;
+
+/** Whether the history has room for the tables `past` while `current` is the kernel's state. */
+function fits({ history }: KernelLog, past: readonly Table[], current: Table): boolean {
+  const units = [...new Set(past.flatMap((table) => [...table.values()]))].filter(
+    (unit) => current.get(unit.id) !== unit,
+  );
+  const shared = new Set(filesOf([...current.values()]).map(({ hash }) => hash));
+  const own = filesOf(units).filter(({ hash }) => !shared.has(hash));
+  const bytes = own.reduce((sum, file) => sum + file.bytes, 0);
+  return bytes <= history.limits.bytes && inlineBytes({ units }) <= HISTORY_TABLE_BYTES;
+}

@@ -1,0 +1,40 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { pinsOf } from '../../log/pins.ts';
+import type { ForkedState, ForkSource } from '../../wire/messages.ts';
+import {
+  currentTarget,
+  findTarget,
+  gapsOf,
+  listText,
+  loadedCondition,
+  writtenFiles,
+} from './target.ts';
+
+/** The state with which a fork begins. @throws NbosError request-refused, change-refused */
+export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedState {
+  const target = at === undefined ? currentTarget(log) : findTarget(log, at);
+  const units = [...target.units.values()];
+  const gaps = gapsOf(target.condition);
+  const files = writtenFiles(units);
+  const problems = [
+    gaps.length > 0 && `Not saved, and so not in the fork: ${listText(gaps, '; ')}.`,
+    files.length > 0 && `Open for writing in both kernels: ${listText(files)}.`,
+  ].filter((problem) => problem !== false);
+  if (problems.length > 0 && !force)
+    throw new NbosError(
+      'change-refused',
+      problems.join(' '),
+      'No fork was made. Close or delete these first, or fork with --force.',
+    );
+  const active = pinsOf(target.condition).filter(({ kind }) => kind === 'activity');
+  const notes = [
+    ...problems,
+    ...active.map(({ reason }) => `Only in the original: ${reason}.`),
+    ...(at === undefined && log.running !== undefined
+      ? [`Of the running cell [${log.count}], the fork has only what nbos.save() has saved.`]
+      : []),
+  ];
+  const delta = { units, dropped: [], ...loadedCondition(target.condition) };
+  return { delta, count: Math.max(log.count, target.count), when: target.when, notes };
+}

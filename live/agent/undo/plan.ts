@@ -1,0 +1,101 @@
+import { isUnnamed, isVariable } from '../../log/delta.ts';
+import type { Delta, Unit } from '../../log/entries.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { IMPORTS } from '../supervisor/spare.ts';
+import { gapsOf, loadedCondition, type Target, unsavedValues } from './target.ts';
+
+/** How to take a kernel back to an earlier state, and what that would cost. */
+export interface UndoPlan {
+  readonly delta: Delta;
+  /** Whether new processes must load the state. Otherwise the present ones load the difference. */
+  readonly replacesProcesses: boolean;
+  readonly restored: readonly string[];
+  readonly removed: readonly string[];
+  /** Variables that cannot be saved, and that stay in the process as they are now. */
+  readonly untouched: readonly string[];
+  /** What exists only in the process, and would end. */
+  readonly losses: readonly string[];
+  /** Why the target is incomplete. */
+  readonly gaps: readonly string[];
+}
+
+/** Inputs keep their numbers, and notes that the user has read are not shown again. */
+const NEVER_UNDONE = /^ambient:(history-\d+|told|untested)$/;
+/** Loading one of these overwrites all that a later version has set. Other settings only add. */
+const OVERWRITTEN =
+  /^ambient:((numpy-|torch-)?random|imports|cwd|folders|path|environment|user-module)$/;
+
+/** `isReusable`: the process has nothing on a GPU, and the log has all of its changes. */
+export function planUndo(log: KernelLog, target: Target, isReusable: boolean): UndoPlan {
+  const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id);
+  const current = [...log.units.values()].filter(isUndone);
+  const wanted = [...target.units.values()].filter(isUndone);
+  const changed = wanted.filter((unit) => !isSame(unit, log.units.get(unit.id)));
+  const absent = current.filter(({ id }) => !target.units.has(id));
+  const replaced = current.filter((unit) => !isSame(unit, target.units.get(unit.id)));
+  const unsaved = unsavedValues(log);
+  const inTable = namesOf(current);
+  const replacesProcesses =
+    !isReusable ||
+    pinsOf(log).some(({ kind }) => kind !== 'value' && kind !== 'graph') ||
+    unsaved.some(({ name }) => !inTable.has(name)) ||
+    absent.some(({ id, kind }) => kind === 'ambient' && id !== IMPORTS) ||
+    ![...changed, ...replaced].every(loadsInPlace);
+  const reloaded = namesOf(replaced);
+  const stays = (name: string): boolean => !replacesProcesses && !reloaded.has(name);
+  const untouched = unsaved.map(({ name }) => name).filter(stays);
+  const loaded = loadedCondition(target.condition);
+  const staying = log.unreplicated.filter(({ name }) => inTable.has(name) && stays(name));
+  const version = unusedVersion(log);
+  const inTarget = namesOf(wanted);
+  return {
+    delta: {
+      units: changed.map((unit) => ({ ...unit, version })),
+      dropped: absent.map(({ id }) => id).filter((id) => replacesProcesses || id !== IMPORTS),
+      unreplicated: [
+        ...new Map([...loaded.unreplicated, ...staying].map((each) => [each.name, each])).values(),
+      ],
+      ...pinFieldsOf(pinsOf(log).filter(({ reason }) => stays(reason.split(':')[0]!))),
+      stateBytes: loaded.stateBytes,
+    },
+    replacesProcesses,
+    restored: [...namesOf(changed)].filter(isVariable),
+    removed: [...reloaded].filter((name) => isVariable(name) && !inTarget.has(name)),
+    untouched,
+    losses: [
+      ...pinsOf(log).flatMap(({ kind, reason }) =>
+        kind === 'activity' || kind === 'widget' ? [reason] : [],
+      ),
+      ...gapsOf(log, untouched),
+    ],
+    gaps: gapsOf(target.condition, untouched),
+  };
+}
+
+/** Names that are no identifiers stand for hooks, handlers and patches inside libraries. */
+function loadsInPlace({ id, kind, names }: Unit): boolean {
+  if (kind === 'ambient') return OVERWRITTEN.test(id);
+  return names.every((name) => isVariable(name) || isUnnamed(name) || name === 'last error');
+}
+
+function isSame(a: Unit, b: Unit | undefined): boolean {
+  return (
+    a.skeleton.hash === b?.skeleton.hash &&
+    a.buffers.length === b.buffers.length &&
+    a.buffers.every(({ hash }, at) => hash === b.buffers[at]!.hash)
+  );
+}
+
+function namesOf(units: readonly Unit[]): Set<string> {
+  return new Set(units.flatMap(({ names }) => names));
+}
+
+/**
+ * Processes tell units apart by version, so restored units need one that no process has loaded.
+ * Adding the log's index steps over those of evicted states, which a slow standby may still have.
+ */
+function unusedVersion({ units, history, applied }: KernelLog): number {
+  const all = [...units.values(), ...history.pastUnits()];
+  return all.reduce((most, { version }) => Math.max(most, version), 0) + applied;
+}

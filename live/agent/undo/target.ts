@@ -1,0 +1,114 @@
+import { NbosError } from '../../../core/errors.ts';
+import { isUnnamed } from '../../log/delta.ts';
+import type { Unit, Unreplicated } from '../../log/entries.ts';
+import type { PastState } from '../../log/history.ts';
+import type { Condition } from '../../log/history-format.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { lagOf, pinsOf } from '../../log/pins.ts';
+
+/** A state that an undo or a fork goes to. */
+export interface Target {
+  /** Completes "the variables as they were …", for example with "after [12]". */
+  readonly when: string;
+  readonly count: number;
+  readonly units: ReadonlyMap<string, Unit>;
+  readonly condition: Condition;
+}
+
+const LISTS = '%states lists the states that are kept.';
+
+export function currentTarget(log: KernelLog): Target {
+  const { count } = log.history.limits.states > 0 ? log.history.head : log;
+  return { when: after(count), count, units: new Map(log.units), condition: log.condition };
+}
+
+function after(count: number): string {
+  return count === 0 ? 'before the first cell' : `after [${count}]`;
+}
+
+function pastTarget({ history }: KernelLog, state: PastState): Target {
+  const { name, count } = state.label;
+  const when = name === undefined ? after(count) : `at "%keep ${name}"`;
+  return { when, count, units: history.tableOf(state), condition: state.condition };
+}
+
+/** Finds a state by a cell's number or by its name. @throws NbosError request-refused */
+export function findTarget(log: KernelLog, word: string): Target {
+  const { states, head, limits } = log.history;
+  const digits = /^\[?(\d+)\]?$/.exec(word)?.[1];
+  if (digits === undefined) {
+    const named = states.find(({ label }) => label.name === word);
+    if (named !== undefined) return pastTarget(log, named);
+    throw new NbosError('request-refused', `No state is named "${word}".`, LISTS);
+  }
+  const count = Number(digits);
+  if (count > log.count)
+    throw new NbosError('request-refused', `Cell [${count}] has not run in this kernel.`, LISTS);
+  if (count >= (limits.states > 0 ? head : log).count) return currentTarget(log);
+  const state = states.findLast(({ label }) => label.count <= count && count <= label.last);
+  if (state !== undefined) return pastTarget(log, state);
+  throw notKept(log, `The state ${after(count)}`);
+}
+
+/** The state before the latest run of the notebook's cell with this id. */
+export function targetBefore(log: KernelLog, cellId: string): Target {
+  const state = log.history.states.findLast(({ label }) => label.nextCellId === cellId);
+  if (state !== undefined) return pastTarget(log, state);
+  throw notKept(log, 'That cell has not run in this kernel, or the state before it');
+}
+
+function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
+  const most = `The history has room for ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`;
+  return new NbosError('request-refused', `${what} is no longer kept.`, `${most} ${LISTS}`);
+}
+
+/** The values that exist only in the process, apart from the autograd graphs of saved tensors. */
+export function unsavedValues(condition: Condition): Unreplicated[] {
+  const graphs = graphHolders(condition);
+  return condition.unreplicated.filter(
+    ({ name, isGone }) => !isGone && name !== '*' && !isUnnamed(name) && !graphs.includes(name),
+  );
+}
+
+/** The variables with a tensor that is saved without its autograd graph, such as the last loss. */
+export function graphHolders(condition: Condition): string[] {
+  const pins = pinsOf(condition).filter(({ kind }) => kind === 'graph');
+  return pins.map(({ reason }) => reason.split(':')[0]!);
+}
+
+/** Why a state was not saved whole. `spared` names values that need not come from the state. */
+export function gapsOf(condition: Condition, spared: readonly string[] = []): string[] {
+  const lag = lagOf(condition);
+  return [
+    ...(lag === '' ? [] : [`the changes of ${lag} were not saved yet`]),
+    ...pinsOf(condition).flatMap(({ kind, reason }) => (kind === 'unrecorded' ? [reason] : [])),
+    ...unsavedValues(condition)
+      .filter(({ name }) => !spared.includes(name))
+      .map(({ name, reason }) => `${name}: ${reason}`),
+  ];
+}
+
+/** The condition of a process that has loaded the state: it has placeholders for what is missing. */
+export function loadedCondition({ unreplicated, stateBytes }: Condition): Condition {
+  const missing = unreplicated.filter(({ name }) => name !== '*');
+  return {
+    unreplicated: missing.map((each) => ({ ...each, isGone: true })),
+    pinned: [],
+    stateBytes,
+  };
+}
+
+export function writtenFiles(units: Iterable<Unit>): string[] {
+  return [...new Set([...units].flatMap(({ writes }) => writes ?? []))];
+}
+
+const SHOWN = 8;
+
+export function listText(all: readonly string[], separator = ', '): string {
+  const more = all.length > SHOWN ? ` and ${all.length - SHOWN} more` : '';
+  return `${all.slice(0, SHOWN).join(separator)}${more}`;
+}
+
+export function sizeText(bytes: number): string {
+  return bytes < 2 ** 20 ? `${Math.ceil(bytes / 1024)} kB` : `${Math.round(bytes / 2 ** 20)} MB`;
+}

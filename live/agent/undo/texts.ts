@@ -1,0 +1,82 @@
+import { textTable } from '../../../traces/files/text-table.ts';
+import { CHANGED_NAMES } from '../../log/history.ts';
+import type { Condition, Origin } from '../../log/history-format.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { UndoPlan } from './plan.ts';
+import { gapsOf, graphHolders, listText, sizeText, type Target, writtenFiles } from './target.ts';
+
+/** What the history commands print under their cell. */
+
+export const USAGE = `%undo               restore the variables as they were before the last cell
+%undo 12            as they were after cell [12]
+%undo NAME          as they were at "%keep NAME"
+%undo ... --force   also if something would be lost
+%keep NAME          keep the current state until it is dropped
+%states             list the states that are kept
+%states drop NAME   drop a named state
+%states clear       drop all states, also the named ones`;
+
+export function statesText({ history, condition }: KernelLog): string {
+  const { states, head, limits, bytes } = history;
+  if (limits.states === 0) return 'No earlier state is kept yet.';
+  const notes: string[] = [];
+  const row = (state: string, { code, changed }: Origin, of: Condition): string[] => {
+    const gaps = gapsOf(of);
+    if (gaps.length > 0) notes.push(...gaps);
+    const names = changed.length < CHANGED_NAMES ? changed : [...changed.slice(0, -1), '…'];
+    return [
+      `${state}${gaps.length > 0 ? ' *' : ''}`,
+      sizeText(of.stateBytes),
+      code,
+      names.join(', '),
+    ];
+  };
+  const rows = [
+    ...states.map(({ label, condition }) => row(label.name ?? `${label.count}`, label, condition)),
+    row(`${head.count} (now)`, head, condition),
+  ];
+  return [
+    textTable(['state', 'size', 'after the cell', 'which changed'], rows, { right: [1], width: 0 }),
+    ...(notes.length > 0 ? [`* Not saved whole: ${listText([...new Set(notes)], '; ')}.`] : []),
+    `Earlier states take ${sizeText(bytes)} on disk beyond the current one. ` +
+      `The limits are ${limits.states} states and ${sizeText(limits.bytes)}.`,
+  ].join('\n');
+}
+
+export function undoneText(
+  log: KernelLog,
+  target: Target,
+  plan: UndoPlan,
+  isFinal: boolean,
+): string {
+  const { restored, removed, untouched, losses, gaps, replacesProcesses, delta } = plan;
+  const graphs = graphHolders(target.condition).filter(
+    (name) => !graphHolders(delta).includes(name),
+  );
+  const line = (what: string, all: readonly string[], separator?: string): string[] =>
+    all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
+  return [
+    `The variables are as they were ${target.when}.`,
+    ...line('Restored', restored),
+    ...line('Removed', removed),
+    ...(restored.length + removed.length === 0 ? [unchangedText(log, target)] : []),
+    ...line('Left as they are, because they cannot be saved', untouched),
+    ...line('Lost', losses, '; '),
+    ...line('Missing from that state', gaps, '; '),
+    ...line('Without their autograd graph', graphs),
+    ...line('Open for writing again, with their present content', writtenFiles(delta.units)),
+    ...(replacesProcesses ? ['A new process loads them, so the next cell waits for imports.'] : []),
+    'Files, installed packages and network effects are not taken back.' +
+      (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),
+  ].join('\n');
+}
+
+/** People usually look at the damage before they undo, so the last cell is often the wrong one. */
+function unchangedText({ history }: KernelLog, { count }: Target): string {
+  const earlier = history.states.findLast(
+    ({ label }) => label.last >= 0 && label.count <= count && label.changed.length > 0,
+  )?.label;
+  if (earlier === undefined || earlier.count === 0) return 'No variable was different.';
+  const { count: at, changed } = earlier;
+  return `No variable was different. [${at}] changed ${listText(changed)}; "%undo ${at - 1}" takes that back.`;
+}

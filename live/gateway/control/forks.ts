@@ -1,0 +1,101 @@
+import { dirname, join } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
+import type { ForkedState } from '../../wire/messages.ts';
+import type { Proposals } from '../cells/proposals.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import type { User } from '../kernels/service.ts';
+import type { Uses } from '../shared.ts';
+import type { Kernels } from './kernels.ts';
+import type { LifecycleRunner } from './lifecycle-runner.ts';
+
+export interface ForkDependencies extends Uses<'links' | 'limits' | 'isUp'> {
+  kernels: Kernels;
+  lifecycle: LifecycleRunner;
+  proposals: Proposals;
+}
+
+/**
+ * Forks a kernel: starts an empty one, has the original's agent give its hosts the blobs, and then
+ * commits the variables as one entry. The notebook gets the kernel only after that, so a failure
+ * never leaves it with a part of the variables. The caller copies the notebook's file.
+ */
+export async function forkKernel(
+  parts: ForkDependencies,
+  source: LiveKernel,
+  user: User,
+  { name, ...which }: ForkRequest,
+): Promise<ForkAnswer> {
+  const { kernels, lifecycle, links, limits, isUp } = parts;
+  const refusal = whyNot(source, user);
+  if (refusal !== '') throw new NbosError('request-refused', refusal);
+  const path = join(dirname(source.meta.path), name);
+  const holder = await holderOf(parts, source);
+  const fork = await kernels.startCopy(source, path);
+  try {
+    const hasLogs = (): boolean => fork.reachable(isUp).every(({ founders }) => !founders);
+    await lifecycle.until(fork, hasLogs, limits.startMs);
+    const hosts = [...fork.members.values()].filter((each) => each.joined).map(({ host }) => host);
+    const { host, member } = holder;
+    const request = { t: 'fork-replica' as const, kernel: source.id, member, to: fork.id, hosts };
+    const state = (await links.request(
+      host,
+      { ...request, ...which },
+      limits.restoreMs,
+    )) as ForkedState;
+    await commit(parts, fork, state);
+    await kernels.giveToNotebook(fork, user, path);
+    return { kernel: fork.id, path, when: state.when, notes: state.notes };
+  } catch (error) {
+    await kernels.remove(fork.id, true);
+    throw error;
+  }
+}
+
+function whyNot({ meta, visits }: LiveKernel, user: User): string {
+  if (meta.userId !== user.id) return "only a kernel's owner can fork it";
+  if (meta.language !== 'python') return 'only the variables of Python kernels can be forked';
+  if (visits) return 'this policy ends the process after each cell, and does not support forks';
+  if (meta.path === '') return "the client has not reported this kernel's notebook";
+  return '';
+}
+
+/** The replica with the latest variables. An archived kernel is first restored from the store. */
+async function holderOf(parts: ForkDependencies, source: LiveKernel): Promise<Member> {
+  const { lifecycle, limits, isUp } = parts;
+  if (source.life.log.is !== 'on-hosts') {
+    source.waitingForks++;
+    source.lastActivityMs = Date.now();
+    lifecycle.step(source, { kind: 'needed' });
+    await lifecycle.until(source, () => source.front() !== undefined, limits.restoreMs);
+    source.waitingForks--;
+  }
+  const replicas = source.restoring || source.restarting ? [] : source.reachable(isUp);
+  const holder =
+    replicas.find(({ member }) => member === source.executor) ??
+    replicas.find(({ position }) => position?.role === 'leader') ??
+    (replicas.length === 1 && !source.lostQuorum ? replicas[0] : undefined);
+  if (holder !== undefined) return holder;
+  throw new NbosError(
+    'request-refused',
+    "no host can provide this kernel's variables at the moment",
+    'Try again when `nbos status` shows the kernel as idle.',
+  );
+}
+
+async function commit(
+  parts: ForkDependencies,
+  fork: LiveKernel,
+  state: ForkedState,
+): Promise<void> {
+  const { delta, count } = state;
+  // The log would ignore the entry after a cell or a restart, which both raise the epoch.
+  if (fork.epoch > 0) throw new NbosError('request-refused', 'the fork was used too early');
+  const timeout = setTimeout(() => parts.kernels.remove(fork.id, true), parts.limits.restoreMs);
+  await parts.proposals
+    .commit(fork, { v: 1, type: 'state', epoch: 0, n: 0, delta, count })
+    .finally(() => clearTimeout(timeout));
+  const { stateBytes, unreplicated } = delta;
+  Object.assign(fork, { count, executed: count, stateBytes, unreplicated });
+}

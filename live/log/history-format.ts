@@ -1,0 +1,67 @@
+import { refuseNewer } from '../format-version.ts';
+import type { Delta, HistoryLimits, Unit } from './entries.ts';
+import { isDelta, isHistoryLimits } from './entry-shapes.ts';
+import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';
+
+/**
+ * Format version of the undo history inside a kernel's state. It is versioned separately, so that
+ * agents without undo can still read the snapshots of their peers during a rolling upgrade.
+ */
+export const HISTORY_FORMAT = 1;
+
+/** The cell that led to a state. */
+export interface Origin {
+  /** Execution count, or 0 for the empty state before the first cell. */
+  readonly count: number;
+  /** The beginning of the cell's first line of code. */
+  readonly code: string;
+  /** The first few variables that the cell created, changed or deleted. */
+  readonly changed: readonly string[];
+}
+
+/** What a state says about its variables, apart from their units. */
+export type Condition = Omit<Delta, 'units' | 'dropped'>;
+
+export interface StateLabel extends Origin {
+  /** Execution count of the last cell after which this state held; -1 after a restart. */
+  readonly last: number;
+  /** The notebook's id of the cell that ran next, or ''. */
+  readonly nextCellId: string;
+  /** Set by `%keep`. A named state is never evicted. */
+  readonly name?: string;
+}
+
+export interface StoredHistory {
+  readonly v: number;
+  readonly limits: HistoryLimits;
+  readonly head: Origin;
+  /** Oldest first. `back` turns the following state into this one. */
+  readonly states: readonly (StateLabel & { readonly back: Delta })[];
+}
+
+const ORIGIN = { count: isCount, code: isText, changed: (all: unknown) => areAll(all, isText) };
+const STATE = {
+  ...ORIGIN,
+  last: Number.isSafeInteger,
+  nextCellId: isText,
+  name: optional(isText),
+  back: isDelta,
+};
+
+/** @throws NbosError format-version */
+export function isHistory(value: unknown): value is StoredHistory {
+  refuseNewer("a kernel's undo history", value, HISTORY_FORMAT);
+  return hasShape(value, {
+    limits: isHistoryLimits,
+    head: (head) => hasShape(head, ORIGIN),
+    states: (states) => areAll(states, (state) => hasShape(state, STATE)),
+  });
+}
+
+/** The current units of a stored state, followed by those of its history. */
+export function allUnits(state: {
+  readonly units: readonly Unit[];
+  readonly history?: StoredHistory | undefined;
+}): Unit[] {
+  return [...state.units, ...(state.history?.states.flatMap(({ back }) => back.units) ?? [])];
+}

@@ -1,0 +1,203 @@
+import { BlobCounts } from './blob-counts.ts';
+import { filesOf, isVariable } from './delta.ts';
+import type { Delta, HistoryLimits, SubmitEntry, Unit } from './entries.ts';
+import {
+  type Condition,
+  HISTORY_FORMAT,
+  type Origin,
+  type StateLabel,
+  type StoredHistory,
+} from './history-format.ts';
+import { pinFields } from './pins.ts';
+
+/** An earlier state of a kernel's variables. */
+export interface PastState {
+  label: StateLabel;
+  readonly condition: Condition;
+  /** The units in which this state differs from the next one; undefined for those that it lacks. */
+  readonly back: Map<string, Unit | undefined>;
+}
+
+/** Snapshots hold the history's inline blobs and lists of files, and are written in one piece. */
+export const HISTORY_TABLE_BYTES = 8 * 2 ** 20;
+export const CHANGED_NAMES = 6;
+const CODE_CHARS = 40;
+const CELL_ID_CHARS = 64;
+const EMPTY: Origin = { count: 0, code: '', changed: [] };
+
+/**
+ * A kernel's table of units, with the earlier states that `%undo` can return to. Each past state is
+ * a difference from the next one, so recording a cell costs as much as the cell has changed. It is
+ * part of the log's state machine, and therefore gets its limits from entries.
+ */
+export class History {
+  /** The current table. Only `change` may write it. */
+  readonly units = new Map<string, Unit>();
+  /** Oldest first. */
+  readonly states: PastState[] = [];
+  /** The cell that led to the current state. */
+  head = EMPTY;
+  limits: HistoryLimits = { states: 0, bytes: 0 };
+  readonly #counts = new BlobCounts();
+
+  /** Size of the blob files that only past states use. */
+  get bytes(): number {
+    return this.#counts.pastFileBytes;
+  }
+
+  get named(): PastState[] {
+    return this.states.filter(({ label }) => label.name !== undefined);
+  }
+
+  pastUnits(): Unit[] {
+    return this.states.flatMap(({ back }) => present(back));
+  }
+
+  /** The whole table of a past state. */
+  tableOf(state: PastState): Map<string, Unit> {
+    const table = new Map(this.units);
+    for (const { back } of this.states.slice(this.states.indexOf(state)).reverse())
+      for (const [id, unit] of back) unit === undefined ? table.delete(id) : table.set(id, unit);
+    return table;
+  }
+
+  /** `count`: the last cell whose changes are in the table. Zero states delete named ones too. */
+  setLimits(limits: HistoryLimits, count: number): void {
+    if (this.limits.states === 0) this.head = { ...EMPTY, count };
+    this.limits = limits;
+    if (limits.states === 0) this.drop(() => true);
+  }
+
+  /** Keeps the current state, before the first change by the cell with execution count `count`. */
+  beginCell(count: number, submit: SubmitEntry, condition: Condition): void {
+    if (this.limits.states === 0 || count <= this.head.count) return;
+    const nextCellId = textField(submit.metadata, 'cellId').slice(0, CELL_ID_CHARS);
+    this.#push({ ...this.head, last: count - 1, nextCellId }, condition);
+    this.head = { count, code: firstLine(textField(submit.content, 'code')), changed: [] };
+  }
+
+  /** Keeps the current state under a name, in place of any state that had this name. */
+  keep(name: string, count: number, condition: Condition): void {
+    this.drop(({ label }) => label.name === name);
+    this.#push({ ...this.head, last: count, nextCellId: '', name }, condition);
+  }
+
+  #push(label: StateLabel, { unreplicated, stateBytes, ...pins }: Condition): void {
+    const condition = { unreplicated, stateBytes, ...pinFields(pins) };
+    this.states.push({ label, condition, back: new Map() });
+  }
+
+  /** Updates the table, and evicts the oldest unnamed states until the history fits its limits. */
+  change({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
+    const names = [...units, ...dropped.map((id) => this.units.get(id))]
+      .flatMap((unit) => unit?.names ?? [])
+      .filter(isVariable);
+    const changed = [...new Set([...this.head.changed, ...names])].slice(0, CHANGED_NAMES);
+    this.head = { ...this.head, changed };
+    for (const id of dropped) this.#set(id, undefined);
+    for (const unit of units) this.#set(unit.id, unit);
+    const unnamed = this.states.filter(({ label }) => label.name === undefined);
+    while (unnamed.length > this.limits.states || (unnamed.length > 0 && this.#isTooLarge))
+      this.#remove(unnamed.shift()!);
+  }
+
+  get #isTooLarge(): boolean {
+    return this.bytes > this.limits.bytes || this.#counts.pastTableBytes > HISTORY_TABLE_BYTES;
+  }
+
+  #set(id: string, unit: Unit | undefined): void {
+    const before = this.units.get(id);
+    this.#remember(this.states.at(-1), id, before);
+    this.#counts.add(before, 'current', -1);
+    this.#counts.add(unit, 'current', 1);
+    if (unit === undefined) this.units.delete(id);
+    else this.units.set(id, unit);
+  }
+
+  #remember(state: PastState | undefined, id: string, unit: Unit | undefined): void {
+    if (state === undefined || state.back.has(id)) return;
+    state.back.set(id, unit);
+    this.#counts.add(unit, 'past', 1);
+  }
+
+  drop(isDropped: (state: PastState) => boolean): void {
+    for (const state of this.states.filter(isDropped)) this.#remove(state);
+  }
+
+  /** Drops the states that need any of these blobs. */
+  dropLost(hashes: readonly string[]): void {
+    const lost = new Set(hashes);
+    this.drop((state) => filesOf(present(this.tableOf(state))).some(({ hash }) => lost.has(hash)));
+  }
+
+  /** The previous state is stored relative to this one, and so inherits its differences. */
+  #remove(state: PastState): void {
+    const at = this.states.indexOf(state);
+    this.states.splice(at, 1);
+    const previous = this.states[at - 1];
+    for (const [id, unit] of state.back) {
+      this.#remember(previous, id, unit);
+      this.#counts.add(unit, 'past', -1);
+      // Otherwise a named state would list every unit that has come and gone since.
+      if (previous && previous.back.get(id) === undefined && !this.#has(at, id))
+        previous.back.delete(id);
+    }
+  }
+
+  /** Whether the state at this position, or the current one beyond the last, has the unit. */
+  #has(at: number, id: string): boolean {
+    const source = this.states.slice(at).find(({ back }) => back.has(id))?.back ?? this.units;
+    return source.get(id) !== undefined;
+  }
+
+  /** A restart empties the table and leaves only named states, whose cell numbers are now stale. */
+  reset(): void {
+    this.drop(({ label }) => label.name === undefined);
+    for (const id of [...this.units.keys()]) this.#set(id, undefined);
+    for (const state of this.states) state.label = { ...state.label, last: -1 };
+    this.head = EMPTY;
+  }
+
+  /** Undefined while undo is switched off. */
+  stored(): StoredHistory | undefined {
+    if (this.limits.states === 0) return undefined;
+    const states = this.states.map(({ label, condition, back }) => {
+      const dropped = [...back.keys()].filter((id) => back.get(id) === undefined);
+      return { ...label, back: { units: present(back), dropped, ...condition } };
+    });
+    return { v: HISTORY_FORMAT, limits: this.limits, head: this.head, states };
+  }
+
+  /** Fills an empty history from a snapshot. */
+  load(units: readonly Unit[], stored: StoredHistory | undefined): void {
+    for (const unit of units) this.#set(unit.id, unit);
+    if (stored === undefined) return;
+    this.limits = stored.limits;
+    this.head = stored.head;
+    for (const { back, ...label } of stored.states) {
+      this.#push(label, back);
+      for (const unit of back.units) this.#remember(this.states.at(-1), unit.id, unit);
+      for (const id of back.dropped) this.#remember(this.states.at(-1), id, undefined);
+    }
+  }
+}
+
+function present(units: ReadonlyMap<string, Unit | undefined>): Unit[] {
+  return [...units.values()].filter((unit) => unit !== undefined);
+}
+
+function textField(json: string, name: string): string {
+  try {
+    const value: unknown = JSON.parse(json)[name];
+    return typeof value === 'string' ? value : '';
+  } catch {
+    return '';
+  }
+}
+
+function firstLine(code: string): string {
+  const [line = '', ...others] = code.match(/^[^#\s].*/gm) ?? [];
+  // Splitting into characters also keeps V8 from holding on to the whole of a large cell.
+  const start = [...line.slice(0, 2 * CODE_CHARS)].slice(0, CODE_CHARS).join('');
+  return others.length > 0 || start !== line ? `${start} …` : start;
+}

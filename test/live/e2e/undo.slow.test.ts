@@ -1,0 +1,168 @@
+import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { testWithPart } from '../../skip.ts';
+import { ownCache } from '../own-cache.ts';
+import type { NotebookClient } from './notebook-client.ts';
+import { missingKernel } from './parts.ts';
+import { PATIENT, System } from './system.ts';
+
+ownCache();
+const test = suite('undo and fork');
+const NOTEBOOK = JSON.stringify({
+  nbformat: 4,
+  nbformat_minor: 5,
+  metadata: {},
+  cells: [{ cell_type: 'raw', source: 'x', metadata: {} }],
+});
+let system: System;
+let workspace = '';
+
+test.before(async () => {
+  if (missingKernel) return;
+  workspace = mkdtempSync(join(tmpdir(), 'nbos-undo-'));
+  const options = ['undoMb=3', 'forgetAfterDays=0.00005'].flatMap((each) => ['--set', each]);
+  system = await System.up(['--hosts', '3', '--workspace', workspace, ...PATIENT, ...options]);
+});
+
+test.after(async () => {
+  if (missingKernel) return;
+  const left = await system.stop();
+  rmSync(workspace, { recursive: true });
+  assert.equal(left, [], 'left behind');
+});
+
+/** `run` returns what a cell prints, or its error. */
+function cellsOf(client: NotebookClient) {
+  return async (code: string): Promise<string> => {
+    const { text, reply } = await client.run(code);
+    return reply['status'] === 'ok' ? text.trim() : `${reply['ename']}: ${reply['evalue']}`;
+  };
+}
+
+async function open(name: string) {
+  const path = join(workspace, name);
+  if (!existsSync(path)) writeFileSync(path, NOTEBOOK);
+  const { id, client } = await system.notebook({ KERNEL_GPUS: '0', JPY_SESSION_NAME: name });
+  return { id, client, run: cellsOf(client) };
+}
+
+async function archive(id: string, client: NotebookClient): Promise<void> {
+  client.close();
+  await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+  await system.until('it is archived', async () => (await system.kernel(id)).replicas.length === 0);
+}
+
+/** The inodes of a kernel's large blob files on all hosts. */
+function inodesOf(kernel: string): Set<number> {
+  const folders = readdirSync(join(system.data, 'hosts')).map((host) =>
+    join(system.data, 'hosts', host, 'blobs', kernel),
+  );
+  const files = folders
+    .filter(existsSync)
+    .flatMap((folder) =>
+      readdirSync(folder).map((name) => statSync(join(folder, name), { throwIfNoEntry: false })),
+    );
+  return new Set(files.flatMap((file) => (file && file.size >= 2 ** 20 ? [file.ino] : [])));
+}
+
+const check = (name: string, body: () => Promise<void>) =>
+  testWithPart(test, missingKernel, name, body);
+
+check('an undo takes back variables, seeds and settings, and can be undone', async () => {
+  const { run } = await open('basic.ipynb');
+  assert.match(await run('%undo'), /no cell to undo/);
+  await run(
+    'import os, random, sys\nrandom.seed(1); a = [1]; both = dict(a=a); rows = (n for n in a)',
+  );
+  const pid = await run('print(os.getpid())');
+  await run('del rows');
+  await run('stream = (n for n in range(9))');
+  const drawn = await run('a.append(2); late = 1; print(random.random())');
+  assert.match(await run('%states'), /6 \(now\).*a\.append.* late/);
+  assert.match(
+    await run('%undo'),
+    /after \[5\]\.\nRestored: a, both\.\nRemoved: late\.\nLeft .*: stream/,
+  );
+  assert.is(
+    await run(
+      'print(a, both["a"] is a, "late" in dir(), next(stream), random.random(), os.getpid())',
+    ),
+    `[1] True False 0 ${drawn} ${pid}`,
+  );
+  await run('%undo 6');
+  assert.is(await run('print(a, late)'), '[1, 2] 1');
+
+  await run('import decimal; decimal.getcontext().prec = 3; sys.setrecursionlimit(4321)');
+  assert.match(await run('%undo'), /Nothing was undone.\nThis would be lost: stream: .*--force/s);
+  assert.match(await run('%undo 2'), /\[2\] was not saved whole: rows/);
+  assert.match(await run('%undo --force'), /after \[11\].*Lost: stream/s);
+  assert.is(
+    await run(
+      'import decimal; print(decimal.getcontext().prec, sys.getrecursionlimit() == 4321, a)',
+    ),
+    '28 False [1, 2]',
+  );
+  assert.match(await run('x = 1\n%undo'), /UsageError/);
+});
+
+check('the history is bounded, and survives archiving; named states outlast restarts', async () => {
+  let { id, client, run } = await open('long.ipynb');
+  await run('data = bytes([0]) * 2**20');
+  await run('%keep first');
+  for (let n = 3; n <= 7; n++) await run(`data = bytes([${n}]) * 2**20`);
+  assert.match(await run('%undo 3'), /no longer kept.*3 MB/s);
+  await system.until('evicted blobs are gone', async () => inodesOf(id).size === 3);
+  const [usage] = await system.json<{ stateMb: { used: number } }[]>('/nbos/users');
+  assert.ok(usage!.stateMb.used >= 3, 'the history counts against the quota');
+  await archive(id, client);
+  client = await system.client(id);
+  run = cellsOf(client);
+  await run('%undo');
+  assert.is(await run('print(data[0])'), '6');
+
+  await archive(id, client);
+  await system.json(`/api/kernels/${id}/restart`, { method: 'POST' });
+  client = await system.client(id);
+  run = cellsOf(client);
+  assert.match(await run('data'), /NameError/);
+  await run('%undo first');
+  assert.is(await run('print(data[0])'), '0');
+
+  // This is how the kernelspec restarts a kernel.
+  await system.json(`/api/kernels/${id}?final&successor=relay`, { method: 'DELETE' });
+  ({ run } = await open('long.ipynb'));
+  assert.match(await run('data'), /NameError/);
+  assert.match(await run('%states'), /first/);
+  await run('%states clear');
+  assert.match(await run('%undo first'), /No state is named/);
+});
+
+check('a fork has the variables, shares their blobs, and outlives its original', async () => {
+  const { id, client, run } = await open('train.ipynb');
+  await run('data = bytes(2**20); rate = [1]');
+  await run('rate.append(2); log = open("log.txt", "w")');
+  const fork = (...words: string[]) => system.nbos(['fork', 'train.ipynb', '--to', ...words]);
+  assert.match((await fork('b.ipynb')).stderr, /Open for writing in both kernels: log.txt/);
+  assert.not.ok(existsSync(join(workspace, 'b.ipynb')));
+  const made = await fork('b.ipynb', '--at', '1');
+  assert.match(made.stdout, /after \[1\]/, made.stderr);
+  assert.match((await fork('b.ipynb', '--force')).stderr, /exists/);
+  const copy = await open('b.ipynb');
+  assert.match(await copy.run('rate.append(3); print(rate, len(data))'), /\[1, 3\] 1048576$/);
+  assert.is(await run('log.close(); print(rate)'), '[1, 2]');
+  assert.equal([...inodesOf(copy.id)], [...inodesOf(id)]);
+
+  await archive(id, client);
+  await fork('c.ipynb');
+  await system.json(`/api/kernels/${id}?final`, { method: 'DELETE' });
+  await archive(copy.id, copy.client);
+  const again = cellsOf(await system.client(copy.id));
+  await again('%undo');
+  assert.is(await again('print(rate, len(data))'), '[1] 1048576');
+  assert.match(await (await open('c.ipynb')).run('print(rate)'), /\[1, 2\]$/);
+});
+
+test.run();

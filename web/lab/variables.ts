@@ -1,0 +1,75 @@
+import { ask, CHANGE_MS } from './ask.ts';
+import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
+
+/** The actions "Restore variables to before this cell" and "Duplicate with variables". */
+
+const RESTORE = 'notebookos:restore-variables';
+const FORCE_HINT = /\n.*--force$/;
+
+/** `kernelOf` gives a notebook's kernel if it is one of ours. */
+export function addRestoreCommand(
+  lab: Lab,
+  app: Application,
+  kernelOf: (panel: NotebookPanel | null) => Kernel | undefined,
+): void {
+  const { shell, commands, contextMenu } = app;
+  commands.addCommand(RESTORE, {
+    label: 'Restore variables to before this cell',
+    isVisible: () => kernelOf(shell.currentWidget) !== undefined,
+    execute: () => {
+      const panel = shell.currentWidget!;
+      return restore(lab, kernelOf(panel)!, `%undo --before ${panel.content.activeCell.model.id}`);
+    },
+  });
+  contextMenu.addItem({ command: RESTORE, selector: '.jp-Notebook .jp-CodeCell', rank: 11 });
+}
+
+async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
+  const future = kernel.requestExecute({ code, stop_on_error: false });
+  let printed = '';
+  future.onIOPub = ({ content }) => {
+    if (content['name'] === 'stdout') printed += content['text'];
+  };
+  const { status, evalue = 'An earlier cell failed.' } = (await future.done).content;
+  if (status === 'ok') await dialog(lab, 'Variables restored', printed);
+  else if (!FORCE_HINT.test(evalue)) await dialog(lab, 'Variables not restored', evalue);
+  else if (await dialog(lab, 'Restore anyway?', evalue.replace(FORCE_HINT, ''), 'Restore'))
+    await restore(lab, kernel, `${code} --force`);
+}
+
+/** Saves and copies the notebook, forks its kernel for the copy, and opens the copy. */
+export async function duplicate(
+  lab: Lab,
+  { serviceManager: { contents }, commands }: Application,
+  { context }: NotebookPanel,
+  kernel: Kernel,
+): Promise<void> {
+  await context.save();
+  const directory = context.path.replace(/\/?[^/:]*$/, '');
+  const { name, path } = await contents.copy(context.path, directory);
+  let reply = await ask(kernel, { fork: { name } }, CHANGE_MS);
+  if (reply?.status === 'error' && reply.ename === 'change-refused') {
+    if (!(await dialog(lab, 'Duplicate anyway?', reply.evalue, 'Duplicate')))
+      return contents.delete(path);
+    reply = await ask(kernel, { fork: { name, force: true } }, CHANGE_MS);
+  }
+  if (reply?.status !== 'ok' || reply.fork === undefined) {
+    await contents.delete(path);
+    const why = reply?.status === 'error' ? reply.evalue : 'The gateway did not fork the kernel.';
+    return lab.showErrorMessage('The notebook was not duplicated', why);
+  }
+  await commands.execute('docmanager:open', { path });
+  if (reply.fork.notes.length > 0) await dialog(lab, name, reply.fork.notes.join('\n'));
+}
+
+/** Shows text with its line breaks. With `action`, resolves with whether the user chose it. */
+async function dialog(lab: Lab, title: string, text: string, action?: string): Promise<boolean> {
+  const { Dialog, Widget } = lab;
+  const body = new Widget();
+  body.node.textContent = text;
+  body.node.style.whiteSpace = 'pre-line';
+  const buttons = action
+    ? [Dialog.cancelButton(), Dialog.warnButton({ label: action })]
+    : [Dialog.okButton({ label: 'OK' })];
+  return (await lab.showDialog({ title, body, buttons })).button.accept;
+}
