@@ -120,7 +120,7 @@ const LIFECYCLE = 'live/gateway/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS =
-  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|patience|pins)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
+  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|patience|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
 
 test('the state machine of a kernel does no I/O, and calls no other part of the gateway', () => {
   const isInside = (path: string): boolean => path.startsWith(LIFECYCLE);
