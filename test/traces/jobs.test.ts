@@ -272,10 +272,11 @@ test('jobs that still run are told of, and times that may mean two things are re
   );
 });
 
-test("memory is read from Slurm's resource lists", async () => {
+test("memory is read from Slurm's resource lists on request", async () => {
   const memoryOf = async (name: string, from: string, to: string): Promise<number> => {
     const text = readFileSync(dataFile(`jobs/${name}.csv`), 'utf8').replace(from, to + from);
-    const { trace } = await loadTrace(file(text));
+    const columns = `memory=${name === 'sacct' ? 'AllocTRES' : 'tres.allocated'}:tres`;
+    const { trace } = await loadTrace(file(text), { columns });
     return trace.shapes[trace.cells.shape[0]!]!.memoryMb;
   };
   assert.is(await memoryOf('sacct', 'cpu=8', 'gres/gpumem=1G,mem=1.50G,'), 1611);

@@ -17,6 +17,7 @@ import {
 } from './import-options.ts';
 import type { ImportContext } from './importer.ts';
 import { IMPORTERS } from './index.ts';
+import { JOB_FORMATS } from './jobs/known.ts';
 import { JOB_LABELS, measureJobs } from './measured-jobs.ts';
 import type { Site } from './site.ts';
 
@@ -60,8 +61,10 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   warnOfUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
   kindOf(path);
-  const named = resolved.columns === '' ? format : 'columns';
-  const told = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
+  // A column for memory alone adds to a known table of jobs, and does not describe a new one.
+  const named = /^(memory=[^,]*)?$/.test(resolved.columns) ? format : 'columns';
+  const found = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
+  const told = resolved.columns === '' || Object.hasOwn(JOB_FORMATS, found) ? found : 'columns';
   const labels = resolved.gpuMetrics === '' ? undefined : JOB_LABELS[told];
   if (labels !== undefined && !['auto', 'jobs'].includes(resolved.sessions))
     throw new NbosError(

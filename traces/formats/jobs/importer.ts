@@ -17,7 +17,11 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
   const read = async (context: ImportContext): Promise<Imported> => {
     const head = await headOf(context.path, { list: context.options.jsonList });
     const header = headerFor(known, head) ?? widest(head.headers);
-    return importJobs(context, known, header);
+    if (context.options.columns === '') return importJobs(context, known, header);
+    const added = parseColumns(context.options.columns);
+    if (header !== undefined && findColumns(added, header.names).memory === undefined)
+      checkColumns(added, header.names, context.path);
+    return importJobs(context, { ...known, columns: { ...known.columns, ...added } }, header);
   };
   return {
     format,
