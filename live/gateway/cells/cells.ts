@@ -191,7 +191,8 @@ export class Cells {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
     const cell = kernel?.cells.get(number);
-    if (kernel === undefined || cell === undefined || kernel.isOver)
+    // Core may bind a cell that was answered together with others, before it hears of that.
+    if (kernel === undefined || cell === undefined || cell.state === 'answered' || kernel.isOver)
       loop.post({ kind: 'execution-failed', execution, ticket });
     else this.step(kernel, cell, { kind: 'bound', execution, ticket });
   }
