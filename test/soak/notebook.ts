@@ -3,6 +3,7 @@ import type { CellRecord } from '../../live/admin-types.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import type { System } from '../live/e2e/system.ts';
 import { Witness } from '../live/e2e/witness.ts';
+import { oldMarks, tryFork, tryUndo, UNDO_STATES } from './time-travel.ts';
 
 /** No cell here works for longer than seconds: a cell without a reply by then is stuck. */
 const LIMIT_MS = 600_000;
@@ -36,6 +37,9 @@ export class Notebook {
   wakes = 0;
   /** how many of those times it was in the store only */
   restores = 0;
+  /** undos and forks whose result was compared */
+  undos = 0;
+  forks = 0;
   readonly #system: System;
   readonly #token: string;
   readonly #id: string;
@@ -55,7 +59,10 @@ export class Notebook {
     const response = await fetch(`${system.url}/api/kernels`, {
       method: 'POST',
       headers: { authorization: `token ${token}`, 'content-type': 'application/json' },
-      body: JSON.stringify({ name: 'python3', env: { KERNEL_GPUS: String(gpus) } }),
+      body: JSON.stringify({
+        name: 'python3',
+        env: { KERNEL_GPUS: String(gpus), JPY_SESSION_NAME: `/${crypto.randomUUID()}.ipynb` },
+      }),
       signal: AbortSignal.timeout(LIMIT_MS),
     });
     if (!response.ok) throw new Error(`no kernel: ${await response.text()}`);
@@ -72,6 +79,10 @@ export class Notebook {
     try {
       while (Date.now() < until) {
         await this.cell(pick(WORK));
+        const run = (code: string) => this.#run(code);
+        if (Math.random() < 0.15 && (await tryUndo(run))) this.undos++;
+        if (Math.random() < 0.04 && (await tryFork(run, this.#system, this.#token, this.#id)))
+          this.forks++;
         if (Math.random() < 1 / AWAY_EVERY) await this.#stayAway(until);
         else await sleep(Math.random() * 12_000);
       }
@@ -100,6 +111,8 @@ export class Notebook {
     const marks = this.#witness.marks();
     if (marks.some((id, at) => at > 0 && id <= marks[at - 1]!))
       this.#found(`cells ran twice or out of turn: ${marks}`);
+    const blobs = oldMarks(this.#system, this.#id);
+    if (blobs > UNDO_STATES + 1) this.#found(`a host keeps ${blobs} blobs of one variable`);
     const never = done.filter((id) => !marks.includes(id));
     if (never.length > 0) this.#found(`answered, but never ran: ${never}`);
     this.#client.close();

@@ -13,6 +13,7 @@ import { System } from '../live/e2e/system.ts';
 import { AS_SERVICE, DAMAGES, HOSTS, recovered } from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
 import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
+import { UNDO_STATES } from './time-travel.ts';
 
 const USERS = ['ann', 'ben', 'cem', 'dia', 'eva'];
 /** Longer than an unused HTTP connection stays open. */
@@ -28,6 +29,7 @@ async function start(workspace: string): Promise<System> {
     `standbyWarmMin=${ASLEEP_AFTER_MS / 2 / 60_000}`,
     `forgetAfterDays=${ARCHIVED_AFTER_MS / 86_400_000}`,
     'storeCheckMs=60000',
+    `undoStates=${UNDO_STATES}`,
   ].flatMap((option) => ['--set', option]);
   const users = ['--trust-users', '--workspace', workspace];
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
@@ -55,7 +57,7 @@ async function open(system: System, tokens: readonly string[], count: number) {
 async function close(system: System, notebooks: readonly Notebook[]): Promise<string[]> {
   for (const notebook of notebooks) await notebook.check();
   for (const { id } of (await system.status()).kernels)
-    await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
+    await system.json(`/api/kernels/${id}?final`, { method: 'DELETE' });
   return notebooks.flatMap(({ wrong }) => wrong);
 }
 
@@ -105,6 +107,8 @@ function reportCells(notebooks: readonly Notebook[]): void {
   console.log(`${outcomes.length} cells: ${tally(outcomes)}`);
   console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${most} ms`);
   console.log(`woken from sleep: ${notebooks.reduce((sum, { wakes }) => sum + wakes, 0)} times`);
+  for (const what of ['undos', 'forks'] as const)
+    console.log(`${what} checked: ${notebooks.reduce((sum, each) => sum + each[what], 0)}`);
   console.log(`from the store: ${notebooks.reduce((sum, each) => sum + each.restores, 0)} times`);
 }
 

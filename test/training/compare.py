@@ -5,12 +5,17 @@
 
 Prints one line for each program, and exits with 1 if one of them differs. The kernel that stays and
 the one that moves must show exactly what the plain one shows. The killed one may raise
-NotCarriedError where a note had announced it.
+NotCarriedError where a note had announced it. After a generated program, the kernel that stays
+undoes to a random cell, and must show the same again from there.
 """
 
 import copy
+import functools
+import json
+import os
 import random
 import re
+import subprocess
 import sys
 from collections.abc import Collection
 
@@ -35,6 +40,7 @@ class Log:
         self.units, self.count, self.known = {}, 0, {}
         self.is_pinned = False
         self.notes, self.moves = '', 0
+        self.deltas, self.undo = (), 'no undo'
 
     def branch(self) -> 'Log':
         """The log as it is now, for processes that have nothing yet."""
@@ -47,6 +53,7 @@ class Log:
         self.count += 1
         result = kernel.ask('run', code, self.count)
         self.append(kernel, result['delta'])
+        self.deltas += (result['delta'],)
         if 'the helper failed' in result['notes']:
             raise Differs(result['notes'])
         return result
@@ -80,7 +87,7 @@ def run_plain(zygote, cells):
 
 
 def check(zygote: Zygote, cells: list[str], plain: list[dict], way: str,
-          kills: Collection[int] = (), log: Log | None = None) -> list[Log]:
+          kills: Collection[int] = (), log: Log | None = None, undoes: bool = False) -> list[Log]:
     """Runs the cells that `log` lacks; returns the log before each of them, and after the last."""
     if log is None:
         zygote.empty()
@@ -107,10 +114,45 @@ def check(zygote: Zygote, cells: list[str], plain: list[dict], way: str,
                     f'-- plain:\n{plain[at]["text"]}{plain[at]["error"]}\n'
                     f'-- here:\n{result["text"]}{result["error"]}\n-- notes:\n{log.notes}')
             log.notes += result['notes']
+        if undoes:
+            check_undo(zygote, kernels, cells, plain, [*logs, log])
         return [*logs, log]
     finally:
         for kernel in kernels:
             kernel.stop()
+
+
+@functools.cache
+def planner() -> subprocess.Popen:
+    script = os.path.join(os.path.dirname(__file__), '../../dist/test/training/undo-planner.js')
+    return subprocess.Popen(
+        ['node', script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def check_undo(zygote: Zygote, kernels: list, cells: list[str], plain: list[dict],
+               logs: list[Log]) -> None:
+    """Undoes as the agent's plan says, to a state that was saved whole, and runs on from there."""
+    log = logs[-1]
+    whole = [at for at in range(1, len(cells)) if not logs[at].is_pinned]
+    if not whole:
+        return
+    to = random.Random(cells[0]).choice(whole)
+    late = kernels[0].ask('collect')
+    if late:
+        log.append(kernels[0], late)
+    question = json.dumps({'deltas': log.deltas, 'late': late, 'to': to})
+    print(question, file=planner().stdin, flush=True)
+    plan = json.loads(planner().stdout.readline())
+    log.append(None, plan['delta'])
+    log.undo = 'undone in a new process' if plan['replacesProcesses'] else 'undone in place'
+    if plan['replacesProcesses']:
+        kernels.insert(0, zygote.kernel())
+    for at in range(to, len(cells)):
+        result = log.run(kernels[0], cells[at])
+        if result['text'] != plain[at]['text']:
+            raise Differs(
+                f'cell {at + 1}, {log.undo} to cell {to}:\n{cells[at]}\n'
+                f'-- plain:\n{plain[at]["text"]}\n-- here:\n{result["text"]}{result["error"]}')
 
 
 def compare(programs, libraries, unwatched=frozenset()):
@@ -124,13 +166,15 @@ def compare(programs, libraries, unwatched=frozenset()):
                 errors = [each['error'] for each in plain if each['error'] != 'None']
                 if errors and is_file:
                     raise Differs(f'on the plain kernel: {errors}')
-                stayed = check(zygote, cells, plain, 'stays')
+                stayed = check(zygote, cells, plain, 'stays', undoes=not is_file)
                 # Until it is killed, a kernel stays. Only a notebook's files cannot be rewound.
                 until_killed = None if is_file else stayed[kills[0]]
                 check(zygote, cells, plain, 'is killed', kills, until_killed)
                 moved = check(zygote, cells, plain, 'moves')[-1]
                 named = re.findall(r'^NotebookOS: .*?`(.+?)`', moved.notes, re.M)
-                print(f'{name}: {len(cells)} cells, {len(errors)} raise, {moved.moves} moves, '
+                undo = '' if is_file else f'{stayed[-1].undo}, '
+                print(f'{name}: {undo}{len(cells)} cells, {len(errors)} raise, '
+                      f'{moved.moves} moves, '
                       f'notes on {" ".join(named) or "none"}', flush=True)
             except (Differs, KernelDied) as difference:
                 failures += 1

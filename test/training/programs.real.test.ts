@@ -26,6 +26,8 @@ testWithPart(
       COUNT;
     // Programs that always pin, or always fail, would prove nothing.
     if (COUNT >= 50) assert.ok(mean('moves') > 3.5 && mean('raise') < 1.5, lines.join('\n'));
+    for (const how of COUNT >= 50 ? ['in place', 'in a new process'] : [])
+      assert.ok(lines.filter((line) => line.includes(`undone ${how}`)).length > COUNT / 10, how);
   },
 );
 

@@ -15,6 +15,7 @@ import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
+import { append, beginCell } from '../log/logged-cells.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';
 import { eventually } from '../wire/eventually.ts';
 import { metaOf } from './agent-parts.ts';
@@ -50,7 +51,7 @@ class Kernel implements Savable {
       ...{ skeleton, buffers: [blob] },
     };
     const delta = { units: [unit], dropped: [], unreplicated: [], pinned: [], stateBytes: bytes };
-    this.log.apply(this.log.applied + 1, { v: 1, type: 'state', epoch: 0, delta });
+    this.log.apply(this.log.applied + 1, { v: 1, type: 'state', epoch: this.log.epoch, delta });
     this.#world.saver.changed(this.id, this);
     return blob;
   }
@@ -85,6 +86,7 @@ class SaverWorld {
   readonly store: KernelStore;
   readonly saver: Saver;
   readonly said: string[] = [];
+  readonly lost = new Set<string>();
   now = 1;
 
   constructor(stallMs = 60_000) {
@@ -92,7 +94,9 @@ class SaverWorld {
     this.store = new KernelStore(checked, new Seal(randomBytes(32)));
     const blobs: Partial<Blobs> = {
       directory: (kernel) => join(root, kernel),
-      ensure: async () => undefined,
+      ensure: async (kernel, files) => {
+        if (files.some(({ hash }) => this.lost.has(hash))) throw new NbosError('blob-lost', kernel);
+      },
     };
     const say = (_: object, message: string): void => void this.said.push(message);
     this.saver = new Saver({
@@ -358,6 +362,34 @@ test('the unfinished claim of a lost host does not make a saved kernel wait', as
   await world.run(1_000);
   await world.store.claims.claim('claimed');
   assert.is(await world.saver.isWhole('claimed', kernel, 'listed'), true);
+});
+
+test('the store keeps the blobs of past states, and a lost one does not stop saving', async () => {
+  const world = new SaverWorld();
+  const kernel = new Kernel(world, 'history');
+  const blobs: Blob[] = [];
+  for (let cell = 0; cell < 3; cell++) {
+    beginCell(kernel.log)();
+    blobs.push(await kernel.change('x', 100_000));
+  }
+  const [lost, past, current] = blobs.map(({ hash }) => hash);
+  world.lost.add(lost!);
+  await rm(join(root, 'history', lost!));
+  const stored = async (): Promise<Set<string>> => {
+    for (let save = 0; save < 3; save++) {
+      append(kernel.log, { v: 1, type: 'annotate' });
+      world.saver.changed('history', kernel);
+      await world.run(61_000);
+    }
+    return new Set((await world.store.objects('history')).blobs.map(({ hash }) => hash));
+  };
+  assert.equal(await stored(), new Set([past, current]));
+  assert.equal(
+    kernel.log.history.states.map(({ label }) => label.count),
+    [0, 2],
+  );
+  beginCell(kernel.log)({ command: { is: 'drop' } });
+  assert.equal(await stored(), new Set([current]));
 });
 
 test.run();

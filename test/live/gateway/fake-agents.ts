@@ -1,5 +1,6 @@
 import type { KeptCards } from '../../../core/cards/kept.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { forkedState } from '../../../live/agent/undo/fork.ts';
 import type { Brain } from '../../../live/gateway/brain.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
@@ -208,6 +209,8 @@ export class FakeAgents implements Agents {
       case 'rest-replica':
         this.#rest(request.kernel, request.member);
         return undefined;
+      case 'fork-replica':
+        return forkedState(this.groups.get(request.kernel)!.log, request);
       case 'save-replica':
         await this.#saveNow(request.kernel, request.member);
         return this.isOld ? undefined : { checked: 'read-back' };

@@ -1,3 +1,5 @@
+import { planUndo } from '../../../live/agent/undo/plan.ts';
+import { findTarget } from '../../../live/agent/undo/target.ts';
 import { JOB_SESSION } from '../../../live/job-types.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
@@ -15,6 +17,7 @@ function deltaOf(name: string, version: number): Delta {
 /**
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
  * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. A job's cell hangs.
+ * `undo NAME` takes back the last cell if that was `spoil NAME`, which is like `set`, or else fails.
  * `say` takes its outputs, `ended` its END.
  */
 export function runCell(
@@ -37,9 +40,17 @@ export function runCell(
     const status = failed ? 'error' : 'ok';
     const content = JSON.stringify({ status, execution_count: start.count, ename: word });
     const { cell, attempt, epoch } = start;
-    const delta = word === 'set' && !failed ? deltaOf(argument!, cell) : NO_CHANGE;
+    const delta =
+      (word === 'set' || word === 'spoil') && !failed ? deltaOf(argument!, cell) : NO_CHANGE;
+    const { log } = group;
+    const undo =
+      word === 'undo' &&
+      !failed &&
+      planUndo(log, findTarget(log, `${log.history.head.count - 1}`), true);
     ended({
       ...{ v: 1, type: 'end', cell, attempt, epoch, delta },
+      history: { states: 3, bytes: 0 },
+      ...(undo && { delta: undo.delta, command: { is: 'undo', replacesProcesses: false } }),
       reply: { content, metadata: '{}' },
       lastOutput: group.nextOutput - 1,
       timings: { prepareMs: 0, runMs: 1, captureMs: 0, saveMs: 0 },
@@ -53,7 +64,11 @@ export function runCell(
       say('stream', { name: 'stdout', text: `${line}\n` });
   if (word === 'slow') setTimeout(() => end(false), Number(argument));
   else if (word !== 'hang' && submit.session !== JOB_SESSION)
-    setImmediate(() => end(word === 'fail'));
+    setImmediate(() =>
+      end(
+        word === 'fail' || (word === 'undo' && group.log.history.head.code !== `spoil ${argument}`),
+      ),
+    );
 }
 
 /** What its process answers to a request on shell or control. */

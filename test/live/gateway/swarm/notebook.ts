@@ -44,6 +44,18 @@ export class Notebook {
     return id;
   }
 
+  spoilAndUndo(): void {
+    const name = `junk${this.cells.length}`;
+    this.run(`spoil ${name}`);
+    this.run(`undo ${name}`);
+  }
+
+  undone(): string[] {
+    return this.cells
+      .filter(({ id, code }) => code.startsWith('undo') && this.replies(id)[0]?.['status'] === 'ok')
+      .map(({ code }) => code.slice('undo '.length));
+  }
+
   replies(id: string): Record<string, unknown>[] {
     return this.#clients.flatMap((client) => client.of(id, 'execute_reply'));
   }

@@ -153,6 +153,8 @@ export class Swarm {
       restart: (notebook) => this.#restart(notebook),
       hibernate: (notebook) => this.#hibernate(notebook),
       'shut down': (notebook) => this.#shutDown(notebook, draw(4) === 0),
+      undo: (notebook) => notebook.state === 'open' && notebook.spoilAndUndo(),
+      fork: (notebook) => this.#fork(notebook),
       rename: (notebook) => this.#rename(notebook),
       'store fails': () => {
         const fails = this.agents.storeSays === undefined;
@@ -176,7 +178,7 @@ export class Swarm {
       if (this.#isSingle && this.#gateways > gateways) throw new NbosError('link-lost', 'closed');
       const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
       this.history.push(
-        `${performance.now()}     ${host} ${asked.t} ${kernel.slice(-3)} ${member}`,
+        `${performance.now()}     ${host} ${asked.t} ${kernel.startsWith('00000000') ? kernel.slice(-3) : ''} ${member}`,
       );
       return request(host, asked);
     };
@@ -304,6 +306,34 @@ export class Swarm {
       },
       () => undefined,
     );
+  }
+
+  /** A fork has all acknowledged variables. One that fails leaves no kernel behind. */
+  async #fork(notebook: Notebook): Promise<void> {
+    if (notebook.state !== 'open') return;
+    const { table, kernels, fork } = this.#brain;
+    const wanted = notebook.acknowledged();
+    const forking = fork(this.#kernelOf(notebook), USER, { name: 'fork.ipynb' }).catch((error) =>
+      assert.instance(error, NbosError, error.stack),
+    );
+    await pause(this.#draw(50));
+    if (this.#happened.has('lose a host')) this.#loseHost(1);
+    await Promise.race([forking, pause(2_000)]);
+    this.#heal();
+    this.agents.storeSays = undefined;
+    const made = await forking;
+    if (made !== undefined) {
+      this.history.push('  forked');
+      const { units } = this.agents.groups.get(made.kernel)!.log;
+      if (!this.#mayLoseVariables)
+        assert.equal(
+          wanted.filter((name) => !units.has(name)),
+          [],
+          'a fork lacks variables',
+        );
+      await kernels.remove(made.kernel, true);
+    }
+    assert.not([...table].some(({ meta, isOver }) => !isOver && meta.path === '/fork.ipynb'));
   }
 
   #rename({ kernel, path, state }: Notebook): void {
@@ -494,8 +524,12 @@ export class Swarm {
     const { units } = this.agents.groups.get(kernel)!.log;
     const lost = notebook.acknowledged().filter((name) => !units.has(name));
     assert.equal(lost, [], `kernel ${kernel} has lost variables`);
-    const back = [...notebook.removed].filter((name) => units.has(name));
-    assert.equal(back, [], `kernel ${kernel} has variables from before its restart`);
+    const back = [...notebook.removed, ...notebook.undone()].filter((name) => units.has(name));
+    assert.equal(
+      back,
+      [],
+      `kernel ${kernel} has variables that were undone, or from before its restart`,
+    );
   }
 
   async #deleteAll(): Promise<void> {
