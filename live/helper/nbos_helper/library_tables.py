@@ -8,6 +8,7 @@ import contextlib
 import ctypes
 import gc
 import importlib
+import itertools
 import re
 import sys
 import threading
@@ -17,7 +18,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from .class_making import HEAP_TYPE
-from .dict_versions import HAS_VERSIONS, DictVersions
+from .dict_versions import DictVersions, differing
 from .naming import is_installed
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
@@ -61,17 +62,27 @@ class Group:
     def __init__(self, tables: list) -> None:
         self.tables = tables
         self.dicts = tuple(table.entries for table in tables)
-        self.seen = fingerprint(self.dicts)
         self.versions = DictVersions(self.dicts)
-        self.versions_seen: 'tuple | None' = None
+        self.tracked = [tables[at] for at in self.versions.tracked]
+        self.untracked = [tables[at] for at in self.versions.untracked]
+        self.untracked_dicts = tuple(table.entries for table in self.untracked)
+        self.seen = self.read()
+        # Tables that had changed before they came into this group.
+        self.pending: list[Table] = []
 
-    def may_have_changed(self) -> bool:
-        """Since the last call. Reads one word of each table, where a fingerprint reads them all."""
-        if not HAS_VERSIONS:
-            return True
-        versions, before = self.versions, self.versions_seen
-        self.versions_seen = (versions.read(), fingerprint(tuple(versions.untracked)))
-        return self.versions_seen != before
+    def read(self) -> tuple[bytes, int]:
+        return self.versions.read(), fingerprint(self.untracked_dicts)
+
+    def take_candidates(self) -> list[Table]:
+        """The tables that may have changed since the last call.
+
+        Some table changes in almost every cell, and must not make its whole group a candidate.
+        """
+        before, self.seen = self.seen, self.read()
+        found, self.pending = self.pending, []
+        if self.seen[0] != before[0]:
+            found += itertools.compress(self.tracked, differing(before[0], self.seen[0]))
+        return found + self.untracked if self.seen[1] != before[1] else found
 
 
 class LibraryTables:
@@ -127,9 +138,8 @@ class LibraryTables:
                 found += self.tables_of(name, names, is_deep)
         if self.groups and len(self.groups[-1].tables) < GROUP and found:
             last = self.groups.pop()
-            was_changed = fingerprint(last.dicts) != last.seen
             self.groups.append(Group(last.tables + found[:GROUP]))
-            self.groups[-1].seen += was_changed
+            self.groups[-1].pending = last.take_candidates()
             found = found[GROUP:]
         self.groups += [Group(found[at:at + GROUP]) for at in range(0, len(found), GROUP)]
         for callback in self.after_import:
@@ -187,13 +197,7 @@ class LibraryTables:
         """Every table that has changed since the last call, and maybe some that have not."""
         self.adopt()
         for group in self.groups:
-            if not group.may_have_changed():
-                continue
-            now = fingerprint(group.dicts)
-            if now == group.seen:
-                continue
-            group.seen = now
-            for table in group.tables:
+            for table in group.take_candidates():
                 before, table.seen = table.seen, fingerprint((table.entries,))
                 if before is None and type(table.entries) is dict:
                     before = fingerprint((table.at_import,))

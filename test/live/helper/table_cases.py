@@ -42,4 +42,12 @@ for change in changes:
         if not list(libraries.changed()) or list(libraries.changed()):
             print(change.__name__)
             break
+# An import rebuilds the last group, which must not hide an earlier change.
+libraries.modules = set(sys.modules)
+for change in changes:
+    change(values[0])
+libraries.modules.remove('types')
+libraries.count = 0
+if len(list(libraries.changed())) != len(dicts) or len(libraries.groups[0].tables) == len(dicts):
+    print('changes before an import')
 print(len(changes), 'tried')

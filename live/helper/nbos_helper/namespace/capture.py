@@ -150,7 +150,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         ]
         dropped += drop_unreachable_classes(registry)
         dropped += keep_limits(registry, units, limits)
-        registry.bound = {name: id(value) for name, value in question.names.items()}
+        registry.bound = dict(zip(question.names, map(id, question.names.values())))
         changed = [
             unit_of(run, record) for record in units
             if record.travels and registry.units.get(record.id) is record
@@ -252,9 +252,10 @@ def remove_unit(registry, unit_id):
 
 def drop_unreachable_classes(registry):
     """Units of classes that no name leads to any more; their ids."""
+    # Roots are sorted, so a unit's names come after its classes.
     only_classes = {
         unit_id for unit_id, record in registry.units.items()
-        if all(kind == 'c' for kind, _ in record.roots)
+        if not record.roots or record.roots[-1][0] == 'c'
     }
     if not only_classes:
         return []
@@ -275,7 +276,7 @@ def keep_limits(registry, units, limits):
     units = [record for record in units if registry.units.get(record.id) is record]
     for record in units:
         record.travels = True
-    total = state_bytes(registry)
+    total = state_bytes(registry) if quota else 0
     for record in sorted(units, key=lambda each: -each.nbytes):
         names = [key for kind, key in record.roots if kind == 'n']
         if record.nbytes > out_bytes and names and all(is_output(name) for name in names):

@@ -183,6 +183,8 @@ class Registry:
 
     def forget_old_blobs(self) -> None:
         """The agent deletes the file of a blob that no unit uses, so it must be written again."""
+        if not self.blobs:
+            return
         used = {each for record in self.units.values() if record.travels for each in record.hashes}
         self.blobs = {key: blob for key, blob in self.blobs.items() if key in used}
 
@@ -227,6 +229,8 @@ def unreplicated_names(registry):
     """
     found = {}
     for record in registry.units.values():
+        if not record.reasons:
+            continue
         gone = {'isGone': True} if record.travels and not record.has_refused else {}
         for name, reason in record.reasons.items():
             found[name] = {'reason': reason, **gone}

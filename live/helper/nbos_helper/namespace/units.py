@@ -11,8 +11,10 @@ root outside shares nothing with one inside, unless through something that is no
 cache in a module); that is found when all are looked at, between cells.
 """
 
+import functools
 import gc
 import hashlib
+import itertools
 import pickle
 import types
 from typing import Any
@@ -44,19 +46,27 @@ UNCHANGING = (
 LAST_OUTPUTS = ('_', '__', '___')
 
 
+@functools.lru_cache(maxsize=2048, typed=True)
+def output_name(count: object) -> str:
+    """IPython keeps up to 1,000 outputs."""
+    return f'Out[{count}]'
+
+
 def roots_of_namespace(run):
     """name -> value of all that is the user's, entries of Out as `Out[3]`."""
     registry, excluded = run.registry, run.registry.excluded
-    numbered = registry.numbered
+    user_ns = run.user_ns.copy()
+    # Each cell adds numbered names and an output, so the loops over these run in C.
     found = {
-        name: value for name, value in run.user_ns.copy().items()
-        if name not in numbered and isinstance(name, str) and name not in excluded
-        and name not in run.aliases
-        and registry.carries(name, value)
+        name: user_ns[name]
+        for name in itertools.filterfalse(registry.numbered.__contains__, user_ns)
+        if isinstance(name, str) and name not in excluded and name not in run.aliases
+        and registry.carries(name, user_ns[name])
     }
     out = run.user_ns.get('Out')
     if isinstance(out, dict):
-        found.update((f'Out[{count}]', value) for count, value in out.copy().items())
+        out = out.copy()
+        found.update(zip(map(output_name, out), out.values()))
     found.update(registry.attached())
     return found
 
@@ -153,9 +163,8 @@ def question_of(run, reached):
     for name, value in names.items():
         if bound.get(name) != id(value):
             question.add_root(('n', name))
-    for name in bound:
-        if name not in names:
-            question.add_root(('n', name))
+    for name in itertools.filterfalse(names.__contains__, bound):
+        question.add_root(('n', name))
     return question
 
 
