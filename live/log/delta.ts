@@ -14,9 +14,13 @@ export function differenceOf(
   have: ReadonlyMap<string, number>,
 ): Difference {
   const units: Unit[] = [];
-  for (const unit of table.values()) if (have.get(unit.id) !== unit.version) units.push(unit);
-  const dropped: string[] = [];
-  for (const id of have.keys()) if (!table.has(id)) dropped.push(id);
+  let shared = 0;
+  for (const unit of table.values()) {
+    const version = have.get(unit.id);
+    if (version !== undefined) shared++;
+    if (version !== unit.version) units.push(unit);
+  }
+  const dropped = shared === have.size ? [] : [...have.keys()].filter((id) => !table.has(id));
   return { units, dropped };
 }
 
@@ -49,9 +53,15 @@ export function filesOf(units: readonly Unit[]): Blob[] {
 /** Approximate size of a delta in a log entry. */
 export function inlineBytes({ units }: Pick<Delta, 'units'>): number {
   let sum = 0;
-  for (const { skeleton, buffers } of units)
-    for (const { inline } of [skeleton, ...buffers]) sum += (inline?.length ?? 0) + 200;
+  for (const { skeleton, buffers } of units) {
+    sum += entryBytesOf(skeleton);
+    for (const buffer of buffers) sum += entryBytesOf(buffer);
+  }
   return sum;
+}
+
+function entryBytesOf({ inline }: Blob): number {
+  return (inline?.length ?? 0) + 200;
 }
 
 /** Smaller blobs stay inline regardless of the limit, because a file would cost more. */

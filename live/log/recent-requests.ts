@@ -7,7 +7,8 @@ interface Block {
   readonly client: string;
   /** for each request: a newline, the rest of its key as JSON, a tab, and its cell */
   lines: string;
-  count: number;
+  /** one character for each request, a hash of its key: searching these first saves most time */
+  marks: string;
 }
 
 /**
@@ -25,9 +26,10 @@ export class RecentRequests {
   }
 
   get(key: string): number | undefined {
-    const { client, head } = partsOf(key);
+    const { client, head, mark } = partsOf(key);
     for (const block of this.#blocks) {
-      const at = block.client === client ? block.lines.indexOf(head) : -1;
+      const at =
+        block.client === client && block.marks.includes(mark) ? block.lines.indexOf(head) : -1;
       if (at >= 0) return Number.parseInt(block.lines.slice(at + head.length), 10);
     }
     return undefined;
@@ -35,16 +37,17 @@ export class RecentRequests {
 
   /** Adds a new key, and evicts the oldest one when over the limit. */
   add(key: string, cell: number): void {
-    const { client, head } = partsOf(key);
+    const { client, head, mark } = partsOf(key);
     let last = this.#blocks.at(-1);
-    if (last?.client !== client || last.count === A_BLOCK)
-      this.#blocks.push((last = { client, lines: '', count: 0 }));
+    if (last?.client !== client || last.marks.length === A_BLOCK)
+      this.#blocks.push((last = { client, lines: '', marks: '' }));
     last.lines = [last.lines, head, cell].join('');
-    last.count++;
+    last.marks = [last.marks, mark].join('');
     if (++this.#size <= this.#most) return;
     this.#size--;
     const first = this.#blocks[0]!;
-    if (--first.count === 0) this.#blocks.shift();
+    first.marks = first.marks.slice(1);
+    if (first.marks === '') this.#blocks.shift();
     else first.lines = first.lines.slice(first.lines.indexOf('\n', 1));
   }
 
@@ -59,7 +62,10 @@ export class RecentRequests {
 }
 
 /** JSON escapes newlines and tabs, so a head is found only at the start of its own line. */
-function partsOf(key: string): { client: string; head: string } {
+function partsOf(key: string): { client: string; head: string; mark: string } {
   const cut = key.indexOf('\n') + 1;
-  return { client: key.slice(0, cut), head: `\n${JSON.stringify(key.slice(cut))}\t` };
+  let hash = 0;
+  for (let at = cut; at < key.length; at++) hash = (hash * 31 + key.charCodeAt(at)) & 0xffff;
+  const mark = String.fromCharCode(hash);
+  return { client: key.slice(0, cut), mark, head: `\n${JSON.stringify(key.slice(cut))}\t` };
 }

@@ -21,7 +21,7 @@ const KEPT_MS = 10_000;
  */
 export class Teller {
   readonly #of: TellerOf;
-  #kept: { readonly at: number; readonly notice: AgentNotice }[] = [];
+  readonly #kept: { readonly at: number; readonly notice: AgentNotice }[] = [];
   #askedAt = Number.NEGATIVE_INFINITY;
 
   constructor(of: TellerOf) {
@@ -48,8 +48,7 @@ export class Teller {
     if (this.#kept.length === 0) return;
     if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#of.tell(notice);
     const since = this.#of.now() - KEPT_MS;
-    if (this.#kept.length > 0 && this.#kept[0]!.at < since)
-      this.#kept = this.#kept.filter(({ at }) => at >= since);
+    while (this.#kept.length > 0 && this.#kept[0]!.at < since) this.#kept.shift();
   }
 
   #speaks(): boolean {
