@@ -19,6 +19,18 @@ export interface Bench {
   run(): Promise<BenchResult[] | string>;
 }
 
+/** Our cost as a multiple of the peer's, with both in the note. `target` is the highest allowed. */
+export function costRatio(
+  name: string,
+  ours: number,
+  peer: number,
+  unit: string,
+  target?: number,
+): BenchResult {
+  const note = `${ours.toFixed(2)} against ${peer.toFixed(2)} ${unit}`;
+  return { name, value: ours / peer, unit: 'x', less: true, note, ...(target && { target }) };
+}
+
 /** The middle value; of an even number of values the mean of the middle two. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((x, y) => x - y);

@@ -94,10 +94,10 @@ export async function againstRelease(system: System): Promise<BenchResult> {
 }
 
 /** execute_request → execute_reply, ms. */
-export async function replyMs(client: NotebookClient): Promise<number> {
+export async function replyMs(client: NotebookClient, code = 'pass'): Promise<number> {
   const from = performance.now();
   await client.ask('shell', 'execute_request', {
-    code: 'pass',
+    code,
     silent: false,
     store_history: true,
   });

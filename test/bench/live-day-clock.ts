@@ -2,7 +2,7 @@
  * Importing this file replaces the clocks and global timers of the process: time then passes in
  * `advance` only. Unlike the mock timers of node:test, these timers can be counted and refreshed.
  */
-const [startedAt, origin] = [Date.now(), performance.now()];
+const [startedAt, origin] = [Date.now(), Math.ceil(performance.now())];
 let nowMs = 0;
 
 /** Timers that are set, and have neither fired nor been cleared. */

@@ -68,9 +68,19 @@ export class BareKernel {
     return { kernel, ms: performance.now() - from };
   }
 
-  /** execute_request → execute_reply, ms. */
-  async execute(code: string): Promise<number> {
+  /** Sends the cell so many times at once. Returns the ms until the last execute_reply. */
+  async execute(code: string, times = 1): Promise<number> {
     const from = performance.now();
+    let last = '';
+    for (let sent = 0; sent < times; sent++) last = await this.send(code);
+    for (;;) {
+      const frames = await this.shell.receive();
+      const parent = JSON.parse(frames[3]!.toString()) as { msg_id?: string };
+      if (parent.msg_id === last) return performance.now() - from;
+    }
+  }
+
+  private async send(code: string): Promise<string> {
     const header = {
       msg_id: randomUUID(),
       msg_type: 'execute_request',
@@ -84,11 +94,7 @@ export class BareKernel {
     const hmac = createHmac('sha256', this.key);
     for (const part of parts) hmac.update(part);
     await this.shell.send(['<IDS|MSG>', hmac.digest('hex'), ...parts]);
-    for (;;) {
-      const frames = await this.shell.receive();
-      const parent = JSON.parse(frames[3]!.toString()) as { msg_id?: string };
-      if (parent.msg_id === header.msg_id) return performance.now() - from;
-    }
+    return header.msg_id;
   }
 
   async stop(): Promise<void> {
@@ -138,6 +144,10 @@ export class StockServer {
     }
     server.stop();
     throw new Error('the stock server did not start in 30 s');
+  }
+
+  get pid(): number {
+    return this.child.pid!;
   }
 
   async kernel(): Promise<string> {

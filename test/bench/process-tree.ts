@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 /** Linux counts CPU time in ticks of this length. */
 const TICK_MS = 10;
@@ -27,6 +28,23 @@ export function cpuMs(pid: number): number {
     .slice(11, 15);
   const own = ticks.reduce((sum, each) => sum + Number(each) * TICK_MS, 0);
   return own + childrenOf(pid).reduce((sum, child) => sum + cpuMs(child), 0);
+}
+
+/** CPU time of the living threads of one process, to the microsecond. */
+export function ownCpuMs(pid: number): number {
+  const nsOf = (task: string): number =>
+    Number.parseInt(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'utf8'), 10);
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, task) => sum + nsOf(task) / 1e6, 0);
+}
+
+/** Waits until a process and its descendants have finished starting and importing. */
+export async function untilQuiet(pid: number): Promise<void> {
+  for (let second = 0; second < 600; second++) {
+    const before = cpuMs(pid);
+    await sleep(1_000);
+    if (cpuMs(pid) - before < 100 && !isWorking(pid)) return;
+  }
+  throw new Error(`process ${pid} is still busy after ten minutes`);
 }
 
 /** Whether the main thread of the process or of a descendant runs, or waits for a CPU or a disk. */
