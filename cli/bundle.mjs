@@ -8,7 +8,10 @@ const OUT = resolve('dist', 'bundle');
 /** Packages that most starts load. The others are native, read own files, or are seldom used. */
 const BUNDLED = [
   '@hono/node-server',
+  'csv-parse',
+  'd3-random',
   'hono',
+  'openid-client',
   'p-limit',
   'p-map',
   'pino',
@@ -73,7 +76,10 @@ const { outputFiles, metafile } = await build({
       name: 'original URLs',
       setup(bundler) {
         bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path }) => ({
-          contents: readFileSync(path, 'utf8').replaceAll('import.meta.url', originalUrl(path)),
+          contents: readFileSync(path, 'utf8')
+            .replaceAll('import.meta.url', originalUrl(path))
+            // Only a namespace import lets esbuild drop the unused two thirds of zod.
+            .replace("import { z } from 'zod'", "import * as z from 'zod'"),
           loader: path.endsWith('.ts') ? 'ts' : 'js',
         }));
       },
