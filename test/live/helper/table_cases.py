@@ -5,6 +5,7 @@ import types
 
 sys.path.insert(0, sys.argv[1])
 from nbos_helper.library_tables import Group, LibraryTables, Table, namespace_of  # noqa: E402
+from nbos_helper.namespace.derived_keys import DerivedKeys  # noqa: E402
 
 SOURCE = """
 from collections import OrderedDict
@@ -50,4 +51,8 @@ libraries.modules.remove('types')
 libraries.count = 0
 if len(list(libraries.changed())) != len(dicts) or len(libraries.groups[0].tables) == len(dicts):
     print('changes before an import')
+derived = DerivedKeys(lambda keys: list(map(repr, keys)))
+for keys in ('ab', 'abc', 'abc', 'acb', 'ac', 'cde', ['c', ()], ['c', (), 1], '', 'a'):
+    if derived.of(dict.fromkeys(keys)) != list(map(repr, keys)):
+        print('derived keys of', keys)
 print(len(changes), 'tried')

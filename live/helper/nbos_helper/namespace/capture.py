@@ -252,11 +252,7 @@ def remove_unit(registry, unit_id):
 
 def drop_unreachable_classes(registry):
     """Units of classes that no name leads to any more; their ids."""
-    # Roots are sorted, so a unit's names come after its classes.
-    only_classes = {
-        unit_id for unit_id, record in registry.units.items()
-        if not record.roots or record.roots[-1][0] == 'c'
-    }
+    only_classes = {record.id for record in registry.units.values() if not record.has_names}
     if not only_classes:
         return []
     waiting = [record for key, record in registry.units.items() if key not in only_classes]

@@ -34,6 +34,8 @@ import os
 import sys
 import weakref
 
+from .derived_keys import DerivedKeys
+
 HIDDEN_NAMES = frozenset(
     'In Out _ih _oh _dh _i _ii _iii exit quit open get_ipython nbos __name__ __doc__ __package__'
     ' __loader__ __spec__ __builtin__ __builtins__ __file__ __session__'.split()
@@ -41,6 +43,11 @@ HIDDEN_NAMES = frozenset(
 NEVER_CARRIED = frozenset(
     'In Out _ih _oh _dh _i _ii _iii get_ipython nbos __builtins__ __builtin__'.split()
 )
+
+
+def is_numbered(name: str) -> bool:
+    """`_3` is `Out[3]` and `_i3` the text of a cell. Both are rebuilt from what is carried."""
+    return name[:1] == '_' and name[1:].lstrip('i').isdigit()
 
 
 def the_shell():
@@ -65,7 +72,7 @@ class UnitRecord:
     __slots__ = (
         'id', 'version', 'roots', 'digest', 'hashes', 'classes', 'globals', 'careful', 'reasons',
         'nbytes', 'travels', 'witness', 'pickled', 'is_restless', 'has_refused', 'cards',
-        'is_waiting', 'calls_cuda',
+        'is_waiting', 'calls_cuda', 'has_names',
     )
 
     def __init__(self, unit_id, version, roots):
@@ -73,6 +80,7 @@ class UnitRecord:
         self.version = version
         # names and class ids, as (kind, key) with kind 'n' or 'c'
         self.roots = roots
+        self.has_names = any(kind == 'n' for kind, _ in roots)
         # SHA-256 of the skeleton, and of each buffer
         self.digest = None
         self.hashes = []
@@ -140,9 +148,9 @@ class Registry:
         # type variables of __main__ by a stable key; small, so held
         self.once = {}
         self.clock = 0
-        # _3 is Out[3] and _i3 the text of a cell: both follow from what is carried. Each cell adds
-        # to them, so that those which were seen must cost little.
-        self.numbered = set()
+        self.unnumbered = DerivedKeys(
+            lambda keys: [key for key in keys if isinstance(key, str) and not is_numbered(key)])
+        self.output_names = DerivedKeys(lambda counts: [f'Out[{count}]' for count in counts])
         self.hidden = {
             name: id(user_ns[name]) for name in HIDDEN_NAMES if name in user_ns
         }
@@ -151,10 +159,7 @@ class Registry:
         """Whether a name of the namespace is the user's."""
         if name in HIDDEN_NAMES:
             return name not in NEVER_CARRIED and self.hidden.get(name, id(value)) != id(value)
-        if name[:1] == '_' and name[1:].lstrip('i').isdigit():
-            self.numbered.add(name)
-            return False
-        return True
+        return not is_numbered(name)
 
     def class_id(self, cls):
         """Stable id of a class that travels by value."""

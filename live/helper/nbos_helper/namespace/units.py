@@ -11,7 +11,6 @@ root outside shares nothing with one inside, unless through something that is no
 cache in a module); that is found when all are looked at, between cells.
 """
 
-import functools
 import gc
 import hashlib
 import itertools
@@ -43,30 +42,25 @@ UNCHANGING = (
     types.BuiltinFunctionType, types.MethodDescriptorType, types.WrapperDescriptorType,
     types.GetSetDescriptorType, types.MemberDescriptorType, types.GenericAlias,
 )
+DELETED = object()
 LAST_OUTPUTS = ('_', '__', '___')
-
-
-@functools.lru_cache(maxsize=2048, typed=True)
-def output_name(count: object) -> str:
-    """IPython keeps up to 1,000 outputs."""
-    return f'Out[{count}]'
 
 
 def roots_of_namespace(run):
     """name -> value of all that is the user's, entries of Out as `Out[3]`."""
     registry, excluded = run.registry, run.registry.excluded
-    user_ns = run.user_ns.copy()
-    # Each cell adds numbered names and an output, so the loops over these run in C.
+    names = registry.unnumbered.of(run.user_ns)
+    # One call in C reads all values, so that no thread of the user runs in between.
+    values = list(map(run.user_ns.get, names, itertools.repeat(DELETED)))
     found = {
-        name: user_ns[name]
-        for name in itertools.filterfalse(registry.numbered.__contains__, user_ns)
-        if isinstance(name, str) and name not in excluded and name not in run.aliases
-        and registry.carries(name, user_ns[name])
+        name: value for name, value in zip(names, values)
+        if value is not DELETED and name not in excluded and name not in run.aliases
+        and registry.carries(name, value)
     }
     out = run.user_ns.get('Out')
     if isinstance(out, dict):
         out = out.copy()
-        found.update(zip(map(output_name, out), out.values()))
+        found.update(zip(registry.output_names.of(out), out.values()))
     found.update(registry.attached())
     return found
 
