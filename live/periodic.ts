@@ -8,12 +8,12 @@ const GRID_MS = 250;
  */
 export class Periodic {
   readonly #everyMs: number;
-  readonly #work: () => void;
+  readonly #work: (lateMs: number) => void;
   #dueAt = 0;
   #timer: NodeJS.Timeout;
   #keepsAlive = true;
 
-  constructor(everyMs: number, work: () => void) {
+  constructor(everyMs: number, work: (lateMs: number) => void) {
     this.#everyMs = everyMs;
     this.#work = work;
     this.#timer = this.#schedule();
@@ -41,7 +41,8 @@ export class Periodic {
   }
 
   readonly #fire = (): void => {
+    const lateMs = Math.max(0, performance.now() - this.#dueAt);
     this.#timer = this.#schedule();
-    this.#work();
+    this.#work(lateMs);
   };
 }

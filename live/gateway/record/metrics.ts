@@ -1,10 +1,11 @@
-import { monitorEventLoopDelay, type Histogram as NodeHistogram } from 'node:perf_hooks';
+import { createHistogram, type Histogram as NodeHistogram } from 'node:perf_hooks';
 import { Counter, Histogram, type Registry } from 'prom-client';
 import { delayOf } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { tctOf } from '../../../core/record/cell-row.ts';
 import { existingGpuMillis } from '../../../core/record/totals.ts';
+import { Periodic } from '../../periodic.ts';
 import { SAVING_LABELS } from '../../saving-status.ts';
 import { loopTurns } from '../../wire/loop-turns.ts';
 import type { HostVitals } from '../../wire/messages.ts';
@@ -27,7 +28,8 @@ export interface MetricsOptions {
 }
 
 const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
-const LOOP_RESOLUTION_MS = 20;
+/** As often as heartbeats. A shorter interval would wake an idle gateway just to measure it. */
+const LOOP_RESOLUTION_MS = 250;
 
 /**
  * Registers the Prometheus metrics for kernels, cells, hosts and the event loop. The returned
@@ -168,22 +170,20 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
  * and garbage collection. Returns the function that stops measuring.
  */
 function watchLoop(registry: Registry): () => void {
-  const late = monitorEventLoopDelay({ resolution: LOOP_RESOLUTION_MS });
-  late.enable();
+  const late = createHistogram();
+  const sampling = new Periodic(LOOP_RESOLUTION_MS, (lateMs) =>
+    late.record(Math.max(1, Math.round(lateMs * 1e6))),
+  ).unref();
   const turn =
     'Synchronous time of a turn of the event loop that had something to do, since the start';
   collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', turn], () => secondsOf(loopTurns));
   const timer = `How late a timer of ${LOOP_RESOLUTION_MS} ms was, since the start`;
-  collectedBy(registry, 'percentile', ['nbos_loop_late_seconds', timer], () =>
-    secondsOf(late, LOOP_RESOLUTION_MS),
-  );
-  return () => {
-    late.disable();
-  };
+  collectedBy(registry, 'percentile', ['nbos_loop_late_seconds', timer], () => secondsOf(late));
+  return () => sampling.stop();
 }
 
-function secondsOf(histogram: NodeHistogram, lessMs = 0): [string, number][] {
-  const seconds = (ns: number): number => Math.max(0, ns / 1e9 - lessMs / 1000);
+function secondsOf(histogram: NodeHistogram): [string, number][] {
+  const seconds = (ns: number): number => ns / 1e9;
   return [
     ['50', seconds(histogram.percentile(50))],
     ['99.9', seconds(histogram.percentile(99.9))],

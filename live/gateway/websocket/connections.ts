@@ -1,3 +1,4 @@
+import { Periodic } from '../../periodic.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import { Waiters } from '../waiters.ts';
@@ -15,13 +16,13 @@ export class Connections {
   readonly #limits: HttpLimits;
   readonly #metrics: HttpMetrics;
   readonly #waiters = new Waiters();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
 
   constructor(limits: HttpLimits, metrics: HttpMetrics) {
     this.#limits = limits;
     this.#metrics = metrics;
     const every = Math.min(SWEEP_MS, limits.pingMs);
-    this.#timer = setInterval(() => this.#sweep(performance.now()), every);
+    this.#timer = new Periodic(every, () => this.#sweep(performance.now()));
     this.#timer.unref();
   }
 
@@ -62,7 +63,7 @@ export class Connections {
 
   /** Closes with 1012 (service restart), so that clients reconnect. */
   async closeAll(withinMs: number): Promise<void> {
-    clearInterval(this.#timer);
+    this.#timer.stop();
     for (const connection of this.#open) connection.close(1012, 'the gateway restarts');
     await this.#waiters.until(() => this.#open.size === 0, withinMs);
     for (const connection of this.#open) connection.terminate();
