@@ -32,15 +32,18 @@ class Timer {
   }
 }
 
-/** An interval that is shorter than `ms` fires once, as after a pause of the process. */
-export function advance(ms: number): void {
+/** Returns how many timers fired. An interval shorter than `ms` fires once, as after a pause. */
+export function advance(ms: number): number {
   nowMs += ms;
+  let fired = 0;
   for (const timer of timers) {
     if (timer.dueMs > nowMs) continue;
     if (timer.repeats) timer.refresh();
     else timers.delete(timer);
     timer.act();
+    fired++;
   }
+  return fired;
 }
 
 function setter(repeats: boolean) {
