@@ -1,4 +1,4 @@
-"""Runs the cells on standard input under Kishu, and undoes the last. Prints `{ms, bytes}`."""
+"""Runs the cells of its JSON argument under Kishu, and undoes the last. Prints `{ms, bytes}`."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from pathlib import Path
 import nbformat
 from jupyter_client.manager import start_new_kernel
 
-job = json.load(sys.stdin)
+job = json.loads(sys.argv[1])
 with tempfile.TemporaryDirectory() as folder:
     path = os.path.join(folder, 'peer.ipynb')
     nbformat.write(nbformat.v4.new_notebook(), path)

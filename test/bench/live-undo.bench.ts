@@ -1,7 +1,8 @@
-import { execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import type { ForkAnswer } from '../../live/wire/fork.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
@@ -175,9 +176,8 @@ async function againstKishu(system: System): Promise<BenchResult[]> {
     const ms = await timed(client, '%undo', notebook.check);
     await remove(system, id);
     const script = join(PROJECT_ROOT, 'test/bench/kishu_peer.py');
-    const peer = JSON.parse(
-      execFileSync(KISHU!, [script], { input: JSON.stringify(notebook), encoding: 'utf8' }),
-    );
+    const { stdout } = await promisify(execFile)(KISHU!, [script, JSON.stringify(notebook)]);
+    const peer = JSON.parse(stdout);
     results.push(
       ratio(`${name}: undo, against Kishu`, ms, peer.ms, 'ms', 1),
       ratio(

@@ -27,41 +27,53 @@ onTwoCards('with parkedMoves (driver 580) a parked process continues on another 
   }
 });
 
-onTwoCards('a large state lags, is saved before a move, and a crash names its cells', async () => {
-  const host = await OneHost.up(LAGGING, 2);
-  try {
-    const { system } = host;
-    const notebook = await host.notebook();
-    const replica = async () => (await system.kernel(notebook.id)).replicas[0]!;
-    const lags = (cells: string) =>
-      system.until(`${cells} lag`, async () => {
-        const { pinned } = await system.kernel(notebook.id);
-        return pinned.join() === (cells && `the saved state lags: ${cells}`);
+onTwoCards(
+  'a large state lags, is saved before a move or undo; a crash names its cells',
+  async () => {
+    const host = await OneHost.up(LAGGING, 2);
+    try {
+      const { system } = host;
+      const notebook = await host.notebook();
+      const replica = async () => (await system.kernel(notebook.id)).replicas[0]!;
+      const lags = (cells: string) =>
+        system.until(`${cells} lag`, async () => {
+          const { pinned } = await system.kernel(notebook.id);
+          return pinned.join() === (cells && `the saved state lags: ${cells}`);
+        });
+      const step = (to: number) =>
+        notebook.printed(`step = ${to}; x[0].copy_(torch.tensor(${to}));`);
+      const look = 'print(step, x[0].item())';
+      await notebook.printed('import torch; step = 0; x = torch.zeros(2 ** 20).cuda()');
+      await system.until('the first cell is saved', async () => {
+        return (await system.kernel(notebook.id)).stateBytes > 2 ** 22;
       });
-    const step = (to: number) => notebook.printed(`step = ${to}; x[0].copy_(torch.tensor(${to}));`);
-    const look = 'print(step, x[0].item())';
-    await notebook.printed('import torch; step = 0; x = torch.zeros(2 ** 20).cuda()');
-    await system.until('the first cell is saved', async () => {
-      return (await system.kernel(notebook.id)).stateBytes > 2 ** 22;
-    });
-    await step(1);
-    await step(2);
-    await lags('cells 2 to 3');
-    assert.match((await system.nbos(['status'])).stdout, 'not saved yet: cells 2 to 3');
+      await step(1);
+      await step(2);
+      await lags('cells 2 to 3');
+      assert.match((await system.nbos(['status'])).stdout, 'not saved yet: cells 2 to 3');
 
-    const first = await replica();
-    assert.is((await system.nbos(['hosts', 'drain', first.host], 300_000)).status, 0);
-    await system.untilAvailable('it has moved', async () => (await replica()).host !== first.host);
-    assert.is(await notebook.printed(look), '2 2.0');
-    await lags('');
+      const first = await replica();
+      assert.is((await system.nbos(['hosts', 'drain', first.host], 300_000)).status, 0);
+      await system.untilAvailable(
+        'it has moved',
+        async () => (await replica()).host !== first.host,
+      );
+      assert.is(await notebook.printed(look), '2 2.0');
+      await lags('');
 
-    await step(3);
-    await lags('cell 5');
-    system.kill((await replica()).pid);
-    assert.match(await notebook.printed(look), /^2 2.0\n.*ended before it had saved cell 5/);
-  } finally {
-    await host.stop();
-  }
-});
+      await step(3);
+      await lags('cell 5');
+      system.kill((await replica()).pid);
+      assert.match(await notebook.printed(look), /^2 2.0\n.*ended before it had saved cell 5/);
+
+      await notebook.printed('%keep two');
+      await step(4);
+      assert.match(await notebook.printed('%undo two'), /Restored: (step, x|x, step)/);
+      assert.is(await notebook.printed(`${look}; print(x.device)`), '2 2.0\ncuda:0');
+    } finally {
+      await host.stop();
+    }
+  },
+);
 
 test.run();

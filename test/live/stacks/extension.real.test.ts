@@ -69,6 +69,11 @@ test.before(async () => {
   writeNotebook('ask.ipynb', 'nbos', [
     '%xmode Minimal\nfor n in 1, 2: print("epoch", n); input(f"Rate {n}?")\nraise TimeoutError',
   ]);
+  writeNotebook('undo.ipynb', 'nbos', [
+    '%gpus 0\nrows = [1, 2]',
+    'rows.clear(); print("cleared", len(rows))',
+    'print("rows", rows)',
+  ]);
   writeNotebook('plain.ipynb', 'python3', ['print("plain", 6 * 7)']);
   const places = ['JUPYTER_DATA_DIR', 'JUPYTER_CONFIG_DIR', 'JUPYTERLAB_SETTINGS_DIR'];
   const env = {
@@ -327,5 +332,28 @@ testWithPart(test, missing, 'another kernel gets no button', async () => {
   await cell(0).getByText('plain 42').waitFor(WAIT);
   assert.equal([await page.locator('.nbos-Indicator').count(), await button().count()], [1, 0]);
 });
+
+testWithPart(
+  test,
+  missing,
+  'a cell is undone from its menu, and the notebook is duplicated',
+  async () => {
+    await page.goto(`${url}/lab/workspaces/undo/tree/undo.ipynb?token=lab-token`);
+    await says('1 GPU on demand');
+    await run(0);
+    await run(1);
+    await cell(1).getByText('cleared 0').waitFor(WAIT);
+    await cell(1).locator('.jp-InputPrompt').click({ button: 'right' });
+    await page.getByText('Restore variables to before this cell').click();
+    await page.locator('.jp-Dialog').getByText('Restored: rows.').waitFor(WAIT);
+    await picture('restored');
+    await page.locator('.jp-Dialog .jp-mod-accept').click();
+    await choose('Duplicate with variables');
+    await page.locator('.lm-TabBar-tab.jp-mod-current', { hasText: 'undo-Copy1' }).waitFor(WAIT);
+    await button().waitFor(WAIT);
+    await run(2);
+    await cell(2).getByText('rows [1, 2]').waitFor(WAIT);
+  },
+);
 
 test.run();
