@@ -8,6 +8,7 @@ import { removeComparisonFiles } from '../report/deprecated-files.ts';
 import { readReportIndex } from '../report/report-index.ts';
 import { type RunOutcome, runHere } from './execute.ts';
 import { checkMark, writeMark } from './mark.ts';
+import { longestFirst } from './order.ts';
 import { type PoolOptions, runPool } from './pool.ts';
 import type { ResultRow } from './result.ts';
 import { type Shard, shareOf } from './shard.ts';
@@ -134,7 +135,7 @@ async function perform(
     onWarning: options.onWarning,
   };
   try {
-    await (jobs === 0 ? runHere(runs, pool) : runPool(runs, pool));
+    await (jobs === 0 ? runHere(runs, pool) : runPool(jobs > 1 ? longestFirst(runs) : runs, pool));
   } catch (error) {
     const isKept = (error as NbosError).code === 'interrupted' && options.out !== undefined;
     throw isKept ? interrupted() : error;
