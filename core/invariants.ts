@@ -1,4 +1,5 @@
-import { type Execution, partsOf } from './books/execution-book.ts';
+import { Contenders } from './books/contenders.ts';
+import { type Execution, isUnderWay, partsOf } from './books/execution-book.ts';
 import { countBits, excludedGpuMillis, type Host } from './books/host-book.ts';
 import {
   addInto,
@@ -28,6 +29,8 @@ export function checkInvariants(state: State): void {
   }
   checkContainers(state);
   checkTotals(state);
+  checkRunIndex(state);
+  checkContenders(state);
 }
 
 function sumSessions(
@@ -213,4 +216,24 @@ function checkTotals(state: State): void {
     state.up.length <= state.bounds.max && totals.hosts <= state.bounds.max,
     'more hosts than the maximum',
   );
+}
+
+function checkRunIndex({ runs, hosts, executions }: State): void {
+  if (runs === undefined) return;
+  const underWay = executions.slots.filter(isUnderWay);
+  const indexed = hosts.reduce((sum, { id }) => sum + runs.on(id).length, 0);
+  const hasAll = underWay.every((each) => runs.on(each.ranOn).includes(each));
+  assert(hasAll && indexed === underWay.length, 'index of the runs on each host');
+}
+
+function checkContenders({ contenders, shares, sessions, executions }: State): void {
+  if (contenders === undefined) return;
+  const recounted = new Contenders(shares);
+  for (const execution of executions.slots) {
+    const session = sessions[execution.session];
+    if (session?.active === execution.slot) recounted.add(session, execution);
+  }
+  assert(contenders.totalWeight() === recounted.totalWeight(), 'total weight of the active users');
+  const hasAll = [...recounted.notRunning].every((each) => contenders.notRunning.has(each));
+  assert(hasAll && contenders.notRunning.size === recounted.notRunning.size, 'cells to rank');
 }

@@ -19,13 +19,14 @@ export function askExecutor(
 ): number | undefined {
   if (able.length < 2) return undefined;
   const ids = able.map((index) => session.replicas[index]!.host);
-  const candidates = hostViews(state, ids).map((host, at) =>
+  const executor = state.policy.executor!;
+  const candidates = hostViews(state, ids, executor).map((host, at) =>
     Object.assign(host, {
       isLast: able[at] === session.lastReplica,
       startMs: startEstimateMs(state, session, able[at]!, execution.need.gpuMillis),
     }),
   );
-  const view = new Cluster(state);
+  const view = new Cluster(state, executor);
   const chosen = state.policy.executor!(candidates, viewOf(execution), view, state.policyState);
   return chosen === undefined ? undefined : able[placeIn(state, 'executor', ids, chosen)];
 }
@@ -41,8 +42,9 @@ export function askTarget(
   if (target === undefined) return undefined;
   const ids = state.up.filter((id) => admits(state.hosts[id]!));
   if (ids.length < 2) return undefined;
-  const request = { notebook: notebookView(state, session), purpose };
-  const chosen = target(hostViews(state, ids), request, new Cluster(state), state.policyState);
+  const request = { notebook: notebookView(state, session, target), purpose };
+  const view = new Cluster(state, target);
+  const chosen = target(hostViews(state, ids, target), request, view, state.policyState);
   return chosen === undefined
     ? undefined
     : state.hosts[ids[placeIn(state, 'target', ids, chosen)]!];
@@ -58,8 +60,8 @@ export function askPlace(
   if (place === undefined) return undefined;
   const ids = state.up.filter((id) => admitsExecution(state, state.hosts[id]!, session, execution));
   if (ids.length === 0) return undefined;
-  const view = new Cluster(state);
-  const chosen = place(hostViews(state, ids), viewOf(execution), view, state.policyState);
+  const view = new Cluster(state, place);
+  const chosen = place(hostViews(state, ids, place), viewOf(execution), view, state.policyState);
   if (typeof chosen !== 'object') return chosen;
   const host = state.hosts[ids[placeIn(state, 'place', ids, chosen.host)]!]!;
   const { gpus } = chosen;
@@ -88,7 +90,7 @@ function placeIn(state: State, name: string, ids: readonly number[], chosen: num
 
 /** The fewest hosts that the policy wants, and the most that it would keep. */
 export function askHosts(state: State): readonly [least: number, most: number] | undefined {
-  const wanted = state.policy.hosts?.(new Cluster(state), state.policyState);
+  const wanted = state.policy.hosts?.(new Cluster(state, state.policy.hosts), state.policyState);
   return typeof wanted === 'number' ? [wanted, wanted] : wanted;
 }
 

@@ -1,11 +1,7 @@
-import { freeShares, type Host } from '../books/host-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { ZERO } from '../books/resources.ts';
 import type { Session } from '../books/session-book.ts';
 import { type State, viewOf } from '../books/state.ts';
-import { usedMbOf } from '../cards/keeping.ts';
 import type { Config, HostType } from '../config/options.ts';
-import { ratioWith } from '../hosts/subscription.ts';
+import { POLICIES } from '../policies/index.ts';
 import type {
   ClusterView,
   ExecutionView,
@@ -13,8 +9,22 @@ import type {
   NotebookView,
   PolicyOptions,
 } from '../policies/views.ts';
+import { hostWindows, NotebookWindow, notebookWindows } from './windows.ts';
 
-/** Builds the views that a policy sees, as copies of the scheduler's state. */
+/** Builds the views that a policy sees. */
+
+/** The function of a policy for which a view is made. */
+type Reader = (...values: never[]) => unknown;
+
+/**
+ * The functions of the built-in policies only read a view during the call, so they get windows.
+ * Any other function may spread, keep or change a view, and gets copies.
+ */
+const BUILT_IN = new Set<unknown>(
+  Object.values(POLICIES).flatMap((policy) =>
+    Object.values(policy).filter((member) => typeof member === 'function'),
+  ),
+);
 
 /** Each list is made when the policy first reads it, so a view is valid during one call only. */
 export class Cluster implements ClusterView {
@@ -22,12 +32,14 @@ export class Cluster implements ClusterView {
   readonly config: Config;
   readonly options: PolicyOptions;
   readonly #state: State;
+  readonly #reader: Reader;
   #running: ExecutionView[] | undefined;
   #waiting: ExecutionView[] | undefined;
   #hosts: HostView[] | undefined;
-  #notebooks: NotebookView[] | undefined;
+  #notebooks: readonly NotebookView[] | undefined;
 
-  constructor(state: State) {
+  constructor(state: State, reader: Reader) {
+    this.#reader = reader;
     this.#state = state;
     this.nowMs = state.now;
     this.config = state.config;
@@ -57,13 +69,12 @@ export class Cluster implements ClusterView {
 
   get hosts() {
     const { up, pending, draining } = this.#state;
-    return (this.#hosts ??= hostViews(this.#state, [...up, ...pending, ...draining]));
+    return (this.#hosts ??= hostViews(this.#state, up.concat(pending, draining), this.#reader));
   }
 
   get notebooks() {
-    const state = this.#state;
-    this.#notebooks ??= state.openSessions.map((id) => notebookView(state, state.sessions[id]!));
-    return this.#notebooks;
+    if (BUILT_IN.has(this.#reader)) return notebookWindows(this.#state);
+    return (this.#notebooks ??= notebookWindows(this.#state).map(copyNotebook));
   }
 }
 
@@ -72,64 +83,58 @@ export class Cluster implements ClusterView {
  * members that existed then are computed at once and made enumerable.
  */
 export function timerView(state: State): ClusterView {
-  const view = new Cluster(state);
+  const view = new Cluster(state, state.policy.onTimer!);
   if (state.policy.whileIdle === true) return view;
   for (const name of ['running', 'waiting', 'gpuMillis', 'idleGpuMillis'] as const)
     Object.defineProperty(view, name, { value: view[name], enumerable: true });
   return view;
 }
 
-export function hostViews(state: State, ids: readonly number[]): HostView[] {
-  const since = new Map<number, number>();
-  for (const { state: at, host, executedAt } of state.executions.slots)
-    if (at === 'running' && !(since.get(host)! <= executedAt)) since.set(host, executedAt);
+export function hostViews(state: State, ids: readonly number[], reader: Reader): HostView[] {
+  const windows = hostWindows(state, ids);
+  if (BUILT_IN.has(reader)) return windows;
   const types = state.hostTypes.map((type) => ({ ...type }));
-  return ids.map((id) => hostView(state, state.hosts[id]!, types, since.get(id) ?? -1));
+  return windows.map((host) => copyHost(host, types[state.hosts[host.id]!.type]!));
 }
 
-function hostView(state: State, host: Host, types: HostType[], busySinceMs: number): HostView {
-  const isStarting = host.state === 'pending';
+export function notebookView(state: State, session: Session, reader: Reader): NotebookView {
+  const notebook = new NotebookWindow(state, session);
+  return BUILT_IN.has(reader) ? notebook : copyNotebook(notebook);
+}
+
+function copyHost(host: HostView, type: HostType): HostView {
   return {
     id: host.id,
-    state: isStarting ? 'starting' : host.state === 'up' ? 'up' : 'draining',
-    type: types[host.type]!,
+    state: host.state,
+    type,
     gpuType: host.gpuType,
-    gpuMillis: host.spec.gpuMillis,
-    idleGpuMillis: host.idle.gpuMillis - (isStarting ? host.nominated.gpuMillis : 0),
-    freeGpuMillis: state.config.deviceIds ? freeShares(host) : [],
-    idleCpuMillis: host.idle.cpuMillis,
-    idleMemoryMb: host.idle.memoryMb,
-    idleVramMb: host.idle.vramMb,
-    subscriptionRatio: ratioWith(state, host, ZERO),
-    replicas: host.containers.length,
-    prewarmed: host.pool.length,
-    busySinceMs,
-    requestedAtMs: host.requestedAt,
-    upAtMs: host.upAt,
+    gpuMillis: host.gpuMillis,
+    idleGpuMillis: host.idleGpuMillis,
+    freeGpuMillis: host.freeGpuMillis,
+    idleCpuMillis: host.idleCpuMillis,
+    idleMemoryMb: host.idleMemoryMb,
+    idleVramMb: host.idleVramMb,
+    subscriptionRatio: host.subscriptionRatio,
+    replicas: host.replicas,
+    prewarmed: host.prewarmed,
+    busySinceMs: host.busySinceMs,
+    requestedAtMs: host.requestedAtMs,
+    upAtMs: host.upAtMs,
   };
 }
 
-export function notebookView(state: State, session: Session): NotebookView {
-  const hosts: number[] = [];
-  let isAsleep = state.keepsKernels;
-  for (const { host, state: at } of session.replicas) {
-    if (host !== -1) hosts.push(host);
-    if (at !== 'recovering') isAsleep = false;
-  }
-  const executor = session.lastReplica === -1 ? -1 : session.replicas[session.lastReplica]?.host;
-  const host = executor === undefined || executor === -1 ? undefined : state.hosts[executor];
-  const keeper = host && keeperOf(host, session.lastContainer);
+function copyNotebook(notebook: NotebookView): NotebookView {
   return {
-    session: session.id,
-    user: session.user,
-    state: session.active !== -1 ? 'busy' : isAsleep ? 'hibernated' : 'idle',
-    idleSinceMs: session.lastActiveAt,
-    cells: session.executed,
-    gpuMillis: session.lastGpuMillis,
-    modelMb: keeper === undefined ? 0 : usedMbOf(state, keeper),
-    isPinned: session.pinned || keeper?.canRestart === false,
-    isMoving: session.migrations.length > 0,
-    hosts,
-    executor: executor ?? -1,
+    session: notebook.session,
+    user: notebook.user,
+    state: notebook.state,
+    idleSinceMs: notebook.idleSinceMs,
+    cells: notebook.cells,
+    gpuMillis: notebook.gpuMillis,
+    modelMb: notebook.modelMb,
+    isPinned: notebook.isPinned,
+    isMoving: notebook.isMoving,
+    hosts: notebook.hosts,
+    executor: notebook.executor,
   };
 }

@@ -207,7 +207,7 @@ function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number
   for (let left = gpuMillis; left > 0; left -= 1000) {
     const from = wanted === 0 ? host.freeDevices : host.freeDevices & wanted;
     const lowest = from & -from;
-    assert(lowest !== 0, `host ${host.id} leased more devices than it has`);
+    if (lowest === 0) fail(host, 'leased more devices than it has');
     taken |= lowest;
     host.freeDevices &= ~lowest;
   }
@@ -239,7 +239,7 @@ export function allocateOn(
 ): void {
   subtractFrom(host.idle, need);
   addInto(host.allocated, need);
-  assert(host.idle.gpuMillis >= 0, `host ${host.id} has given away more than it has`);
+  if (!(host.idle.gpuMillis >= 0)) fail(host, 'has given away more than it has');
   if (deviceIds) takeDevices(host, need.gpuMillis, lease, wanted);
 }
 
@@ -252,7 +252,7 @@ export function releaseOn(
 ): void {
   addInto(host.idle, need);
   subtractFrom(host.allocated, need);
-  assert(host.allocated.gpuMillis >= 0, `host ${host.id} got back more than it gave`);
+  if (!(host.allocated.gpuMillis >= 0)) fail(host, 'got back more than it gave');
   if (deviceIds) returnDevices(host, need.gpuMillis, lease);
 }
 
@@ -286,4 +286,9 @@ export function countBound(host: Host, gpuMillis: number, at: number): void {
   host.boundGpuMs += host.boundGpuMillis * (at - host.boundSince);
   host.boundSince = at;
   host.boundGpuMillis += gpuMillis;
+}
+
+/** Builds the message only on failure, because the callers run for every cell. */
+function fail(host: Host, what: string): void {
+  assert(false, `host ${host.id} ${what}`);
 }

@@ -24,7 +24,10 @@ export interface Turn {
   isBackground: boolean;
   /** Set for a job of `nbos run`, which comes after its user's cells and earlier jobs. */
   isJob?: true;
-  /** The cell's place in the queue. These three change only when the queue is sorted again. */
+  /**
+   * The cell's place in the queue. These three change only when the queue is sorted again, and are
+   * not kept up to date while the cell runs.
+   */
   urgency: number;
   priority: number;
   /** the user's `lately` divided by the user's weight; lower comes first */
@@ -94,18 +97,25 @@ export function userOf({ id, user }: { readonly id: number; readonly user: numbe
   return user === -1 ? -1 - id : user;
 }
 
-/** The user's share, with its averages brought up to now. */
-export function shareOf({ config, now, shares }: Books, user: number): Share {
-  let share = shares.get(user);
-  if (share === undefined) {
-    share = { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
-    shares.set(user, share);
-  }
-  if (share.at === now) return share;
-  const kept = keptAfter(now - share.at, config.usageMemoryMs);
-  share.lately = share.lately * kept + share.charged * (1 - kept);
-  share.early *= keptAfter(now - share.at, EARLY_SLICES * Math.max(1, config.timeSliceMs));
-  share.at = now;
+/**
+ * A copy of the user's share, with its averages as of now. The stored share stays as it is: the
+ * decay is approximate, so storing it would make usage depend on how often it is read.
+ */
+export function shareOf({ config, now, shares }: Books, user: number): Readonly<Share> {
+  const share = shares.get(user);
+  if (share === undefined)
+    return { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
+  const { weight, priority, charged, at } = share;
+  const kept = keptAfter(now - at, config.usageMemoryMs);
+  const lately = share.lately * kept + charged * (1 - kept);
+  const early = share.early * keptAfter(now - at, EARLY_SLICES * Math.max(1, config.timeSliceMs));
+  return { user, weight, priority, charged, lately, early, at: now };
+}
+
+/** Stores the user's share as of now, and returns it for the caller to change. */
+export function shareToChange(books: Books, user: number): Share {
+  const share = shareOf(books, user);
+  books.shares.set(user, share);
   return share;
 }
 

@@ -2,7 +2,7 @@ import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
-import type { Execution } from './execution-book.ts';
+import { type Execution, isUnderWay } from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session-book.ts';
@@ -133,6 +133,9 @@ export function restoreState(state: State, source: Snapshot): void {
   }
   for (const execution of state.executions.slots) {
     if (execution.waitingSince !== -1) state.queue.add(execution);
+    if (isUnderWay(execution)) state.runs?.add(execution);
+    const session = state.sessions[execution.session];
+    if (session?.active === execution.slot) state.contenders?.add(session, execution);
   }
 }
 

@@ -5,6 +5,7 @@ import type { Placement } from '../policies/placements/placement.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import { newTotals, type Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
+import { Contenders } from './contenders.ts';
 import {
   type Execution,
   type ExecutionBook,
@@ -15,6 +16,7 @@ import type { Host } from './host-book.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
+import { RunIndex } from './run-index.ts';
 import type { Session } from './session-book.ts';
 import type { Share } from './share-book.ts';
 import {
@@ -94,6 +96,8 @@ export interface State {
   readonly sessions: (Session | undefined)[];
   /** ids of sessions that are not closed, ascending; maintained only if `seesCluster(policy)` */
   readonly openSessions: number[];
+  /** grows whenever `openSessions` changes */
+  openSessionsVersion: number;
   readonly executions: ExecutionBook;
   readonly totals: Totals;
   readonly scaling: Scaling;
@@ -115,6 +119,10 @@ export interface State {
   readonly index: HostIndex;
   readonly orders: Readonly<Record<HostOrder, number>>;
   readonly queue: WaitQueue;
+  /** kept only if `knowsUsers` */
+  readonly runs: RunIndex | undefined;
+  /** kept only where users take turns */
+  readonly contenders: Contenders | undefined;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
 }
@@ -139,6 +147,8 @@ export function newState(
     Object.keys(HOST_ORDERS).map((name) => [name, used.indexOf(name as HostOrder)]),
   ) as Record<HostOrder, number>;
   const hostTypes = hostTypesOf(config);
+  const takesTurns = config.queueOrder === 'fair';
+  const shares = new Map<number, Share>();
   return {
     config,
     policy,
@@ -153,7 +163,7 @@ export function newState(
     reserves: policy.container === 'session' && policy.commit === 'placement',
     keepsCards: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
     spreads: policy.container !== 'session' && options.spreads === true,
-    takesTurns: config.queueOrder === 'fair',
+    takesTurns,
     now: 0,
     effects: [],
     hosts: [],
@@ -165,6 +175,7 @@ export function newState(
     nextContainer: 0,
     sessions: [],
     openSessions: [],
+    openSessionsVersion: 0,
     executions: newExecutionBook(),
     totals: newTotals(),
     scaling: {
@@ -189,7 +200,7 @@ export function newState(
     placementQueue: [],
     placementNeeds: new Map(),
     policyTimerArmed: false,
-    shares: new Map(),
+    shares,
     turnTimerArmed: false,
     hasQuotas: false,
     marks: newMarks(),
@@ -197,6 +208,8 @@ export function newState(
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
+    runs: takesTurns || seesCluster(policy) ? new RunIndex() : undefined,
+    contenders: takesTurns ? new Contenders(shares) : undefined,
     reservations: 0,
   };
 }
@@ -255,8 +268,8 @@ export function optionsOf({ options = {} }: Policy, given: PolicyOptions): Polic
 }
 
 /** Whether the policy has a function that is shown the cluster. */
-export function seesCluster({ onTimer, executor, target, hosts }: Policy): boolean {
-  return (onTimer ?? executor ?? target ?? hosts) !== undefined;
+export function seesCluster({ onTimer, executor, target, place, hosts }: Policy): boolean {
+  return (onTimer ?? executor ?? target ?? place ?? hosts) !== undefined;
 }
 
 /** Whether a decision could depend on which sessions belong to one user. */
@@ -271,6 +284,7 @@ export function addSession(state: State, session: Session): void {
   totals.sessionsOpen++;
   totals.demandedGpuMillis += session.need.gpuMillis;
   if (!seesCluster(state.policy)) return;
+  state.openSessionsVersion++;
   openSessions.splice(openSessions.findLastIndex((id) => id < session.id) + 1, 0, session.id);
 }
 

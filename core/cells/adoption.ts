@@ -104,6 +104,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.step = STEP.queue;
   execution.stepSince = event.at;
   session!.active = execution.slot;
+  state.contenders?.add(session!, execution);
   if (state.takesTurns || isSuspended)
     execution.turn = newTurn(event.background === true, event.isJob);
   if (isSuspended) {

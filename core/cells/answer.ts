@@ -49,10 +49,12 @@ export function answer(
 
 function turnToNext(state: State, session: Session): void {
   session.lastActiveAt = state.now;
+  state.contenders?.remove(session, state.executions.slots[session.active]!);
   session.active = session.queue.shift() ?? -1;
   if (session.active !== -1) {
     const next = state.executions.slots[session.active]!;
     next.state = 'new';
+    state.contenders?.add(session, next);
     next.idleMs = next.submittedAt - state.now;
     markCell(state, session.active);
   } else if (session.state === 'closing') {

@@ -33,6 +33,7 @@ export function beginRun(
   execution.executedAt = now;
   execution.isOverLimit = false;
   execution.ranOn = host.id;
+  state.runs?.add(execution);
   execution.replica = replica;
   execution.container = container.id;
   execution.reused = session.lastContainer === container.id;
@@ -96,6 +97,7 @@ function pushExecute(
 /** Ends the binding of a running execution to its host and devices. */
 export function endRun(state: State, session: Session, execution: Execution): Host {
   const host = state.hosts[execution.ranOn]!;
+  state.runs?.remove(execution);
   const keeper = keeperOf(host, execution.container);
   if (keeper !== undefined) keeper.isBusy = false;
   if (state.policy.replicated) state.totals.standbyReplicas++;

@@ -53,7 +53,7 @@ export function startCells(state: State): void {
     for (const execution of pending) startNext(state, execution, hasRoom, only);
   }
   if (hasRoom) serveQueue(state, only, null);
-  if (state.draining.length > 0) resumeOnDraining(state);
+  if (state.draining.length > 0 && state.queue.size > 0) resumeOnDraining(state);
   if (marks.fleet) {
     marks.fleet = false;
     askForGangHosts(state);
@@ -67,6 +67,7 @@ export function startCells(state: State): void {
  */
 function resumeOnDraining(state: State): void {
   for (const execution of state.executions.slots) {
+    if (execution.waitingSince === -1) continue;
     const { stays, replicas = [], lastReplica = -1 } = state.sessions[execution.session] ?? {};
     const mustStay = execution.state === 'gpu-wait' && stays === 'required';
     const host = mustStay ? (replicas[lastReplica]?.host ?? -1) : execution.ranOn;

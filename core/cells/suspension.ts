@@ -4,7 +4,7 @@ import { keeperOf } from '../books/keeper-book.ts';
 import { allocate, holdDevices, release } from '../books/ledger.ts';
 import { markHost } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
-import { earlyOf, shareOf, URGENCY, userOf } from '../books/share-book.ts';
+import { earlyOf, shareToChange, URGENCY, userOf } from '../books/share-book.ts';
 import { fact, type State } from '../books/state.ts';
 import type { Served } from '../books/wait-queue.ts';
 import { parkSuspended, takeCards } from '../cards/keeping.ts';
@@ -29,10 +29,11 @@ export function beginTurn(state: State, execution: Execution): void {
   const { turn, need } = execution;
   if (turn === undefined) return;
   const { now, config } = state;
-  const share = shareOf(state, userOf(state.sessions[execution.session]!));
+  const share = shareToChange(state, userOf(state.sessions[execution.session]!));
   turn.charged = need.gpuMillis * (turn.isBackground ? config.backgroundCharge : 1);
   share.charged += turn.charged;
   turn.runsSince = now;
+  state.contenders?.notRunning.delete(execution);
   const isRescued = turn.urgency <= URGENCY.starved;
   const leastMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
   if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, leastMs);
@@ -47,9 +48,11 @@ export function beginTurn(state: State, execution: Execution): void {
   turn.earlyUntil = now + config.timeSliceMs;
 }
 
-export function endTurn(state: State, { turn, need, session }: Execution): void {
+export function endTurn(state: State, execution: Execution): void {
+  const { turn, need, session } = execution;
   if (turn === undefined) return;
-  const share = shareOf(state, userOf(state.sessions[session]!));
+  state.contenders?.notRunning.add(execution);
+  const share = shareToChange(state, userOf(state.sessions[session]!));
   share.charged = Math.max(0, share.charged - turn.charged);
   if (turn.earlyUntil > state.now) {
     const unused = (turn.earlyUntil - state.now) / state.config.timeSliceMs;
@@ -90,7 +93,7 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.refusedUntil = state.now + (event.why === 'unparkable' ? REFUSED_MS : ASK_AGAIN_MS);
   if (event.why !== 'unparkable' || !turn.isBackground) return;
   // A background cell that cannot be suspended is charged in full, like an ordinary cell.
-  const share = shareOf(state, userOf(state.sessions[execution.session]!));
+  const share = shareToChange(state, userOf(state.sessions[execution.session]!));
   share.charged += execution.need.gpuMillis - turn.charged;
   turn.charged = execution.need.gpuMillis;
 }

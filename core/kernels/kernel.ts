@@ -144,7 +144,7 @@ export function stopKernel(state: State, session: Session): void {
 export function closeSession(state: State, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
-  removeFrom(state.openSessions, session.id);
+  if (removeFrom(state.openSessions, session.id)) state.openSessionsVersion++;
   if (session.user === -1) state.shares.delete(userOf(session));
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;

@@ -81,6 +81,8 @@ function placeWaiting(state: State): void {
   // If the set of hosts changed, sessions that reserve GPUs need a pending host even when skipped.
   const renews = state.reserves && state.marks.fleet;
   const refused = new Set<string>();
+  // Needs for which no pending host has room, until a placed kernel gives up its nomination.
+  const unmatched = new Set<string>();
   const smallest: Session[] = [];
   for (let at = 0; at < placementQueue.length; ) {
     if (refused.size === placementNeeds.size && !renews && !state.marks.round) return;
@@ -90,9 +92,13 @@ function placeWaiting(state: State): void {
       session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
     if (!isAlone && (refused.has(session.waitingAs) || smallest.some(isWithin(session)))) {
       refused.add(session.waitingAs);
-      if (renews) nominate(state, session);
+      if (renews && session.nominated === -1 && !unmatched.has(session.waitingAs)) {
+        nominate(state, session);
+        if (session.nominated === -1) unmatched.add(session.waitingAs);
+      }
       at++;
     } else if (tryPlace(state, session)) {
+      unmatched.clear();
       stopAwaitingHosts(state, session);
       markActive(state, session);
     } else {

@@ -46,6 +46,8 @@ const MOST_LOG_PRICE = 4;
 const SOON_MS = 24 * HOUR_MS;
 /** Target fraction of the subscription limit. The rest is headroom for migrations. */
 const SUBSCRIBED_SHARE = 0.85;
+/** Prewarmed containers of each host that moves leave to cells that cannot wait. */
+const KEPT_PREWARMED = 1;
 /** A rank that is worse than that of any host in use. */
 const LAST = 1_000;
 
@@ -64,9 +66,8 @@ function classOf(idleMs: number, isFirst: boolean): number {
   return Math.min(CLASSES - 1, doublings) + (isFirst ? CLASSES : 0);
 }
 
-/** The notebook's expected cells per ms, learnt from notebooks that had been idle equally long. */
+/** An idle notebook's expected cells per ms, learnt from notebooks that were idle equally long. */
 function rateOf({ cells, idleMs }: Learnt, notebook: NotebookView, nowMs: number): number {
-  if (notebook.state === 'busy') return 0;
   const at = classOf(nowMs - notebook.idleSinceMs, notebook.cells === 0);
   return cells[at]! / idleMs[at]!;
 }
@@ -84,7 +85,13 @@ function packingRank(host: HostView, nowMs: number): number {
 
 function best<H extends HostView>(hosts: readonly H[], rank: (host: H) => number): H | undefined {
   let found: H | undefined;
-  for (const host of hosts) if (found === undefined || rank(host) < rank(found)) found = host;
+  let least = 0;
+  for (const host of hosts) {
+    const own = rank(host);
+    if (found !== undefined && !(own < least)) continue;
+    found = host;
+    least = own;
+  }
   return found;
 }
 
@@ -99,13 +106,21 @@ function above(mean: number, k: number): number {
 /** Idle hosts that idle notebooks are expected to ask for within `leadMs`. */
 function expectedHosts(view: ClusterView, learnt: Learnt, leadMs: number): number {
   const whole = view.hosts[0]?.gpuMillis ?? 1;
-  let [large, half, small] = [0, 0, 0];
-  for (const notebook of view.notebooks) {
-    const cells = rateOf(learnt, notebook, view.nowMs) * leadMs;
-    const chance = cells / (1 + cells / 2);
-    if (notebook.gpuMillis * 2 > whole) large += chance;
-    else if (notebook.gpuMillis * 4 > whole) half += chance;
-    else small += (chance * notebook.gpuMillis) / 1000;
+  const chances = learnt.cells.map((count, at) => {
+    const cells = (count / learnt.idleMs[at]!) * leadMs;
+    return cells / (1 + cells / 2);
+  });
+  const { nowMs, notebooks } = view;
+  let large = 0;
+  let half = 0;
+  let small = 0;
+  for (let at = 0; at < notebooks.length; at++) {
+    const { state, idleSinceMs, cells, gpuMillis } = notebooks[at]!;
+    if (state === 'busy') continue;
+    const chance = chances[classOf(nowMs - idleSinceMs, cells === 0)]!;
+    if (gpuMillis * 2 > whole) large += chance;
+    else if (gpuMillis * 4 > whole) half += chance;
+    else small += (chance * gpuMillis) / 1000;
   }
   let [halves, gpus] = [0, 0];
   for (const host of view.hosts) {
@@ -136,7 +151,8 @@ function sparesFor(expected: number, leadMs: number, price: number): number {
 
 /** Time from requesting a host until it serves without delay, estimated from the newest host. */
 function leadMsOf({ hosts }: ClusterView): number {
-  const latest = best(hosts, ({ upAtMs }) => -upAtMs);
+  let latest = hosts[0];
+  for (const host of hosts) if (host.upAtMs > latest!.upAtMs) latest = host;
   const bootMs =
     latest === undefined || latest.upAtMs === -1 ? 0 : latest.upAtMs - latest.requestedAtMs;
   return bootMs + WARM_UP_MS;
@@ -151,40 +167,95 @@ function slownessOf(leadMs: number): number {
   return Math.max(1, leadMs / QUICK_LEAD_MS);
 }
 
-/** Moves standbys of idle notebooks to hosts where their next cell would fit, soonest first. */
-function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
-  const { nowMs, config } = view;
-  const actions: PolicyAction[] = [];
-  const up = view.hosts.filter(({ state }) => state === 'up');
-  // One prewarmed container of each host is left to cells that cannot wait.
-  const left = new Map(up.map(({ id, prewarmed }) => [id, prewarmed]));
-  const rate = (notebook: NotebookView): number => rateOf(learnt, notebook, nowMs);
-  for (const notebook of view.notebooks.toSorted((a, b) => rate(b) - rate(a))) {
-    const { session, gpuMillis, hosts, executor } = notebook;
-    if (notebook.state !== 'idle' || notebook.isMoving || hosts.length < 2) continue;
-    // A migration takes as long as transferring the model, and should end before the next cell.
-    const untilCellMs = 1 / rate(notebook);
-    const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
-    if (untilCellMs > SOON_MS || untilCellMs < 2 * moveMs) continue;
-    const own = up.filter(({ id }) => hosts.includes(id));
-    const fitting = own.filter((host) => host.idleGpuMillis >= gpuMillis);
-    if (fitting.some((host) => !isIdle(host))) continue;
-    const added = gpuMillis / config.replicas;
-    const open = up.filter(
+/** The hosts that could take a standby of one size and run its cell, best first. */
+interface Destinations {
+  readonly all: readonly HostView[];
+  readonly busy: readonly HostView[];
+}
+
+function destinationsFor(
+  { nowMs, config }: ClusterView,
+  hosts: readonly HostView[],
+  gpuMillis: number,
+): Destinations {
+  const added = gpuMillis / config.replicas;
+  const all = hosts
+    .filter(
       (host) =>
         host.idleGpuMillis >= gpuMillis &&
-        (fitting.length === 0 || !isIdle(host)) &&
-        !hosts.includes(host.id) &&
-        left.get(host.id)! > 1 &&
+        host.state === 'up' &&
+        host.prewarmed > KEPT_PREWARMED &&
         host.subscriptionRatio + added / host.gpuMillis <= config.maxSubscriptionRatio,
+    )
+    .sort((a, b) => packingRank(a, nowMs) - packingRank(b, nowMs));
+  return { all, busy: all.filter((host) => !isIdle(host)) };
+}
+
+/** An idle notebook whose next cell would be better off on one of the hosts in `open`. */
+interface Misplaced {
+  readonly notebook: NotebookView;
+  readonly rate: number;
+  /** the hosts of its replicas that are up */
+  readonly own: readonly HostView[];
+  readonly open: readonly HostView[];
+}
+
+function misplacedNotebooks(view: ClusterView, learnt: Learnt): Misplaced[] {
+  const { nowMs, config, hosts } = view;
+  const bySize = new Map<number, Destinations>();
+  // Most hosts of a packed cluster are full, and matter only to notebooks without GPUs.
+  const roomy = hosts.filter((host) => host.idleGpuMillis > 0);
+  const up = new Map<number, HostView>();
+  for (const host of hosts) if (host.state === 'up') up.set(host.id, host);
+  const found: Misplaced[] = [];
+  for (const notebook of view.notebooks) {
+    const rate = rateOf(learnt, notebook, nowMs);
+    const untilCellMs = 1 / rate;
+    if (untilCellMs > SOON_MS || notebook.state !== 'idle' || notebook.isMoving) continue;
+    const { gpuMillis } = notebook;
+    let destinations = bySize.get(gpuMillis);
+    if (destinations === undefined) {
+      destinations = destinationsFor(view, gpuMillis > 0 ? roomy : hosts, gpuMillis);
+      bySize.set(gpuMillis, destinations);
+    }
+    let open = destinations.all;
+    if (open.length === 0) continue;
+    const ids = notebook.hosts;
+    for (let at = 0; at < ids.length && open.length > 0; at++) {
+      const host = up.get(ids[at]!);
+      // If the cell fits on an idle host of its own, only a busy host would be better.
+      if (host !== undefined && host.idleGpuMillis >= gpuMillis)
+        open = isIdle(host) ? destinations.busy : [];
+    }
+    if (open.length === 0 || ids.length < 2) continue;
+    // A migration takes as long as transferring the model, and should end before the next cell.
+    const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
+    if (untilCellMs < 2 * moveMs) continue;
+    const own = ids.map((id) => up.get(id)).filter((host) => host !== undefined);
+    found.push({ notebook, rate, own, open });
+  }
+  return found;
+}
+
+/** Moves standbys of idle notebooks to hosts where their next cell would fit, soonest first. */
+function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
+  const actions: PolicyAction[] = [];
+  const taken = new Map<HostView, number>();
+  const misplaced = misplacedNotebooks(view, learnt).sort((a, b) => b.rate - a.rate);
+  for (const { notebook, own, open } of misplaced) {
+    const to = open.find(
+      (host) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED && !own.includes(host),
     );
-    const to = best(open, (host) => packingRank(host, nowMs));
-    const standbys = own.filter(({ id }) => id !== executor);
+    if (to === undefined) continue;
+    const { session, gpuMillis, executor } = notebook;
+    const standbys = own
+      .filter(({ id }) => id !== executor)
+      .sort((a, b) => view.hosts.indexOf(a) - view.hosts.indexOf(b));
     const from = best(standbys, (host) =>
-      fitting.includes(host) ? LAST : -host.subscriptionRatio,
+      host.idleGpuMillis >= gpuMillis ? LAST : -host.subscriptionRatio,
     );
-    if (to === undefined || from === undefined) continue;
-    left.set(to.id, left.get(to.id)! - 1);
+    if (from === undefined) continue;
+    taken.set(to, (taken.get(to) ?? 0) + 1);
     actions.push({ kind: 'move', session, from: from.id, to: to.id });
   }
   return actions;
@@ -261,8 +332,12 @@ export const ahead = {
     const patience = Math.max(0.1, Math.min(1, view.options['targetDelayMs']! / TARGET_DELAY_MS));
     const price = PRICE * Math.exp(learnt.logPrice) * slowness * patience;
     const keptPrice = (price * KEPT_PRICE_SHARE) / Math.sqrt(slowness);
-    const used = view.hosts.filter((host) => host.state !== 'draining' && !isIdle(host)).length;
-    const subscribed = view.hosts.reduce((sum, host) => sum + host.subscriptionRatio, 0);
+    let used = 0;
+    let subscribed = 0;
+    for (const host of view.hosts) {
+      if (host.state !== 'draining' && !isIdle(host)) used++;
+      subscribed += host.subscriptionRatio;
+    }
     const forStandbys = subscribed / (SUBSCRIBED_SHARE * view.config.maxSubscriptionRatio);
     const kept = used + sparesFor(expected, leadMs, keptPrice);
     return [used + sparesFor(expected, leadMs, price), Math.max(kept, Math.ceil(forStandbys))];

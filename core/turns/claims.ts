@@ -19,6 +19,7 @@ import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
+import { priorityOf, standingOf } from './ranks.ts';
 import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
 
 /**
@@ -50,12 +51,11 @@ interface Claim extends Place {
 export function makeWay(state: State): void {
   if (state.queue.size === 0 || !state.config.deviceIds) return;
   if (state.policy.commit !== 'execution') return;
-  const running = runningByHost(state);
   const waiting = state.queue.inOrder();
   const claimants = new Map<Host, Execution>();
   for (const execution of waiting)
     for (const id of execution.reserved)
-      if (running.get(id)?.some((each) => each.state === 'suspending'))
+      if (runningOn(state, id).some((each) => each.state === 'suspending'))
         claimants.set(state.hosts[id]!, execution);
   const served = new Set(claimants.values());
   // Reserved GPUs stand idle, so only one cell at a time may wait for others' time slices to end.
@@ -63,7 +63,7 @@ export function makeWay(state: State): void {
   for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
     if (served.has(execution) || execution.isOverQuota) continue;
     const places = placesOf(state, execution).filter(({ host }) => !claimants.has(host));
-    const claim = bestClaim(state, execution, places, running);
+    const claim = bestClaim(state, execution, places);
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
@@ -104,14 +104,8 @@ function reserve(state: State, waiting: readonly Execution[], claimants: Map<Hos
   }
 }
 
-function runningByHost(state: State): Map<number, Execution[]> {
-  const running = new Map<number, Execution[]>();
-  for (const execution of state.executions.slots) {
-    const { state: at, host, need } = execution;
-    if ((at !== 'running' && at !== 'suspending') || need.gpuMillis === 0) continue;
-    running.set(host, [...(running.get(host) ?? []), execution]);
-  }
-  return running;
+function runningOn({ runs }: State, host: number): Execution[] {
+  return runs!.on(host).filter(({ state, need }) => state !== 'suspended' && need.gpuMillis > 0);
 }
 
 function placesOf(state: State, execution: Execution): Place[] {
@@ -147,15 +141,11 @@ function placesOf(state: State, execution: Execution): Place[] {
   return places.filter(isOpen);
 }
 
-function bestClaim(
-  state: State,
-  claimant: Execution,
-  places: readonly Place[],
-  running: Map<number, Execution[]>,
-): Claim | undefined {
+function bestClaim(state: State, claimant: Execution, places: readonly Place[]): Claim | undefined {
   let best: { claim: Claim; cost: number[] } | undefined;
   for (const place of places) {
-    const claim = claimOn(state, claimant, place, running.get(place.host.id) ?? []);
+    if (best?.claim.isDue && leastHarmAt(state, claimant, place) > best.cost[HARM]!) continue;
+    const claim = claimOn(state, claimant, place, runningOn(state, place.host.id));
     if (claim === undefined) continue;
     const cost = costOf(state, claimant, claim);
     const at = cost.findIndex((each, index) => each !== best?.cost[index]);
@@ -164,18 +154,35 @@ function bestClaim(
   return best?.claim;
 }
 
+/** A lower bound on the harm in a claim's cost, which spares most hosts a search for victims. */
+function leastHarmAt(state: State, { need }: Execution, { host, effort }: Place): number {
+  const lacking = need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
+  if (lacking <= 0) return 0;
+  let least = Number.POSITIVE_INFINITY;
+  for (const each of state.runs!.on(host.id))
+    least = Math.min(least, givesWayAtOnce(each) ? 0 : harmOf(state, each));
+  return least * (1 + effort / 2);
+}
+
+/** The position of the harm in the result of `costOf`. */
+const HARM = 3;
+
 /** A claim's cost, compared element by element. Lower is better. */
 function costOf(state: State, claimant: Execution, claim: Claim): number[] {
   const { host, victims, isDue, effort } = claim;
   const ordinary = victims.filter((each) => !givesWayAtOnce(each));
   const gpuMillis = ordinary.reduce((sum, { need }) => sum + need.gpuMillis, 0);
-  const standing = ordinary.reduce((least, { turn }) => Math.min(least, turn!.standing), 1e300);
+  const standing = ordinary.reduce(
+    (least, each) => Math.min(least, standingOf(state, each)),
+    1e300,
+  );
+  const harm = ordinary.reduce((sum, each) => sum + harmOf(state, each), 0);
   const isCrowded = claimant.state !== 'suspended' && awaitedCards(state, host) !== 0;
   return [
     Number(!isDue),
     Number(victims.length > 0),
     Number(ordinary.length > 0),
-    harmOf(state, ordinary) * (1 + effort / 2) * (isCrowded ? 2 : 1),
+    harm * (1 + effort / 2) * (isCrowded ? 2 : 1),
     effort,
     gpuMillis,
     Number(isCrowded),
@@ -188,11 +195,8 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
  * the two ends, and the longer a cell has run, the longer it is likely to go on. So each victim
  * counts with the binary logarithm of its minutes so far.
  */
-function harmOf(state: State, victims: readonly Execution[]): number {
-  return victims.reduce(
-    (sum, each) => sum + 31 - Math.clz32(2 + servedMs(state, each) / 60_000),
-    0,
-  );
+function harmOf(state: State, victim: Execution): number {
+  return 31 - Math.clz32(2 + servedMs(state, victim) / 60_000);
 }
 
 /**
@@ -214,18 +218,22 @@ function claimOn(
   place: Place,
   running: readonly Execution[],
 ): Claim | undefined {
-  const verdicts = new Map(running.map((each) => [each, verdictFor(state, each, claimant)]));
-  const willing = running.filter((each) => verdicts.get(each) !== 'never').sort(bySacrifice);
-  const due = willing.filter((each) => verdicts.get(each) === 'now');
+  const willing: Execution[] = [];
+  const due: Execution[] = [];
+  for (const each of running) {
+    const verdict = verdictFor(state, each, claimant);
+    if (verdict !== 'never') willing.push(each);
+    if (verdict === 'now') due.push(each);
+  }
   const fits = (victims: readonly Execution[]) => fitsWithout(claimant, place, victims);
   const isDue = fits(due);
   if (!isDue && !fits(willing)) return undefined;
-  let victims = isDue ? due : willing;
+  let victims = (isDue ? due : willing).sort((a, b) => bySacrifice(state, a, b));
   for (const spared of victims.toReversed()) {
     const others = victims.filter((each) => each !== spared);
     if (fits(others)) victims = others;
   }
-  return { ...place, victims, isDue };
+  return { host: place.host, cards: place.cards, effort: place.effort, victims, isDue };
 }
 
 function verdictFor(state: State, victim: Execution, claimant: Execution): Verdict {
@@ -243,13 +251,12 @@ function verdictFor(state: State, victim: Execution, claimant: Execution): Verdi
   return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
 }
 
-function bySacrifice(a: Execution, b: Execution): number {
-  const [left, right] = [a.turn!, b.turn!];
+function bySacrifice(state: State, a: Execution, b: Execution): number {
   return (
     Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
     Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
-    left.priority - right.priority ||
-    right.standing - left.standing ||
+    priorityOf(state, a) - priorityOf(state, b) ||
+    standingOf(state, b) - standingOf(state, a) ||
     a.id - b.id
   );
 }

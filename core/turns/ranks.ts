@@ -1,5 +1,5 @@
 import type { Execution } from '../books/execution-book.ts';
-import { type Share, shareOf, URGENCY, userOf } from '../books/share-book.ts';
+import { type Share, shareOf, shareToChange, URGENCY, userOf } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
@@ -27,35 +27,43 @@ export function setShare(state: State, event: UserShared): void {
   if (!(weight > 0 && Number.isFinite(weight) && Number.isFinite(priority)))
     throw new NbosError('event-invalid', `user ${user} has weight ${weight}, priority ${priority}`);
   if (!state.takesTurns) return;
-  const share = Object.assign(shareOf(state, user), { weight, priority });
+  state.contenders!.changeWeight(user, weight);
+  const share = Object.assign(shareToChange(state, user), { weight, priority });
   share.lately = latelyGpuMillis ?? share.lately;
 }
 
-export function shareOfCell(state: State, { session }: Execution): Share {
+export function shareOfCell(state: State, { session }: Execution): Readonly<Share> {
   return shareOf(state, userOf(state.sessions[session]!));
 }
 
-/** Updates the rank of each kernel's current cell, and sorts the queue again. */
+/** The recent usage of the cell's user, divided by the user's weight. */
+export function standingOf(state: State, execution: Execution): number {
+  const { lately, weight } = shareOfCell(state, execution);
+  return lately / weight;
+}
+
+export function priorityOf({ shares, sessions }: State, { session }: Execution): number {
+  return shares.get(userOf(sessions[session]!))?.priority ?? 0;
+}
+
+/** Updates the rank of each kernel's current cell unless it runs, and sorts the queue again. */
 export function rankCells(state: State): void {
   if (state.queue.size + state.marks.cells.length === 0) return;
-  const { executions, sessions, totals } = state;
-  const active = executions.slots.filter(
-    ({ state: at, session, slot }) => at !== 'done' && sessions[session]!.active === slot,
-  );
-  const suspended = new Map<Share, number>();
-  for (const execution of active) {
-    const share = shareOfCell(state, execution);
-    const { isBackground, isJob } = execution.turn!;
-    const counts = execution.state === 'suspended' && !isBackground && !isJob;
-    suspended.set(share, (suspended.get(share) ?? 0) + Number(counts));
+  const { contenders, sessions, totals } = state;
+  const active = [...contenders!.notRunning];
+  const suspended = new Map<number, number>();
+  for (const { state: at, turn, session } of active) {
+    if (at !== 'suspended' || turn!.isBackground || turn!.isJob) continue;
+    const user = userOf(sessions[session]!);
+    suspended.set(user, (suspended.get(user) ?? 0) + 1);
   }
-  let weights = 0;
-  for (const { weight } of suspended.keys()) weights += weight;
+  const weights = contenders!.totalWeight();
   for (const execution of active) {
     const share = shareOfCell(state, execution);
     const turn = execution.turn!;
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
-    const pilesUp = execution.state !== 'suspended' && suspended.get(share)! >= MOST_SUSPENDED;
+    const pilesUp =
+      execution.state !== 'suspended' && (suspended.get(share.user) ?? 0) >= MOST_SUSPENDED;
     const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
     const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;
     turn.urgency = urgencyOf(state, execution, hasCredit);

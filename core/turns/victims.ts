@@ -5,7 +5,7 @@ import type { State } from '../books/state.ts';
 import { cardsFor, roomToSuspendMb } from '../cards/keeping.ts';
 import { stoodStillMs } from '../cells/suspension.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
-import { shareOfCell } from './ranks.ts';
+import { priorityOf, shareOfCell, standingOf } from './ranks.ts';
 
 /** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
 
@@ -42,11 +42,12 @@ export function outranks(state: State, claimant: Execution, victim: Execution): 
   if (isBackground && !victim.turn!.isBackground) return false;
   if (victim.turn!.isJob && !claimant.turn!.isJob && haveSameUser(state, claimant, victim))
     return true;
-  if (priority !== victim.turn!.priority) return priority > victim.turn!.priority;
+  const victimPriority = priorityOf(state, victim);
+  if (priority !== victimPriority) return priority > victimPriority;
   if (urgency === URGENCY.fresh) return true;
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  return standing + turnGpuMillis / shareOfCell(state, claimant).weight < victim.turn!.standing;
+  return standing + turnGpuMillis / shareOfCell(state, claimant).weight < standingOf(state, victim);
 }
 
 /** True for a background cell, and for a cell that waits for its user. */

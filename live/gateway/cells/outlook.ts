@@ -4,6 +4,7 @@ import { userOf } from '../../../core/books/share-book.ts';
 import type { State } from '../../../core/books/state.ts';
 import { stuckGpus } from '../../../core/cards/keeping.ts';
 import { cardsToResume, isUnparkable } from '../../../core/cells/suspension.ts';
+import { priorityOf, shareOfCell, standingOf } from '../../../core/turns/ranks.ts';
 import { outranks, verdictOn } from '../../../core/turns/victims.ts';
 import { type Forecast, HORIZON_MS } from './forecast.ts';
 
@@ -36,30 +37,27 @@ function obstacleOf(state: State, { session }: Execution, rivals: readonly Execu
   return '';
 }
 
-function causeOf(real: State, execution: Execution, rivals: readonly Execution[]): string {
+function causeOf(state: State, execution: Execution, rivals: readonly Execution[]): string {
   if (rivals.length === 0)
     return execution.state === 'suspended'
       ? 'It gave way to other work, and its GPUs are not available again yet.'
       : '';
   const { turn } = execution;
   if (turn?.isBackground) return 'A background cell gets only GPUs that would otherwise be idle.';
-  if (!real.takesTurns || turn === undefined || real.config.timeSliceMs === 0)
+  if (!state.takesTurns || turn === undefined || state.config.timeSliceMs === 0)
     return 'On this cluster, running cells keep their GPUs until they end.';
-  // Reading a share updates its averages. That must not happen to the real scheduler between
-  // events, or its journal would replay differently.
-  const owner = ({ session }: Execution): number => userOf(real.sessions[session]!);
-  const share = real.shares.get(owner(execution));
-  const state = { ...real, shares: new Map(share && [[share.user, { ...share }]]) };
+  const owner = ({ session }: Execution): number => userOf(state.sessions[session]!);
   const others = rivals.filter((each) => owner(each) !== owner(execution));
   if (others.length === 0) return 'Your other cells or jobs have the GPUs.';
   const who = new Set(others.map(owner)).size === 1 ? 'the user who is' : 'the users who are';
   const outranked = others.filter((each) => outranks(state, execution, each));
   if (outranked.length > 0) return whyNotYet(state, execution, outranked);
-  const peers = others.filter((each) => each.turn!.priority <= turn.priority);
+  const peers = others.filter((each) => priorityOf(state, each) <= turn.priority);
   if (peers.length === 0) return `You have a lower priority than ${who} running.`;
-  if (!peers.every((each) => each.turn!.standing < turn.standing))
+  if (!peers.every((each) => standingOf(state, each) < turn.standing))
     return `You have used about as much GPU time lately as ${who} running, so you take turns.`;
-  const isWeighted = peers.some((each) => real.shares.get(owner(each))?.weight !== share?.weight);
+  const { weight } = shareOfCell(state, execution);
+  const isWeighted = peers.some((each) => shareOfCell(state, each).weight !== weight);
   const used = isWeighted ? 'more of your share of' : 'more';
   return `You have used ${used} GPU time lately than ${who} running.`;
 }

@@ -1,0 +1,175 @@
+import { freeShares, type Host } from '../books/host-book.ts';
+import { type BookedKeeper, keeperOf } from '../books/keeper-book.ts';
+import { ZERO } from '../books/resources.ts';
+import type { Session } from '../books/session-book.ts';
+import type { State } from '../books/state.ts';
+import { usedMbOf } from '../cards/keeping.ts';
+import type { HostType } from '../config/options.ts';
+import { ratioWith } from '../hosts/subscription.ts';
+import type { ExecutorView, NotebookView } from '../policies/views.ts';
+
+/**
+ * A window is a view whose members read the scheduler's current state. It is made once and never
+ * goes stale, but it cannot be spread, changed, or kept as a record of the past.
+ */
+
+export class HostWindow implements ExecutorView {
+  readonly id: number;
+  /** These two are set for each call of `executor`. */
+  isLast = false;
+  startMs = 0;
+  private readonly books: State;
+  private readonly host: Host;
+
+  constructor(state: State, host: Host) {
+    this.id = host.id;
+    this.books = state;
+    this.host = host;
+  }
+
+  get state(): ExecutorView['state'] {
+    const { state } = this.host;
+    return state === 'up' ? 'up' : state === 'pending' ? 'starting' : 'draining';
+  }
+  get type(): HostType {
+    return this.books.hostTypes[this.host.type]!;
+  }
+  get gpuType(): string {
+    return this.host.gpuType;
+  }
+  get gpuMillis(): number {
+    return this.host.spec.gpuMillis;
+  }
+  get idleGpuMillis(): number {
+    const { host } = this;
+    return host.idle.gpuMillis - (host.state === 'pending' ? host.nominated.gpuMillis : 0);
+  }
+  get freeGpuMillis(): number[] {
+    return this.books.config.deviceIds ? freeShares(this.host) : [];
+  }
+  get idleCpuMillis(): number {
+    return this.host.idle.cpuMillis;
+  }
+  get idleMemoryMb(): number {
+    return this.host.idle.memoryMb;
+  }
+  get idleVramMb(): number {
+    return this.host.idle.vramMb;
+  }
+  get subscriptionRatio(): number {
+    return ratioWith(this.books, this.host, ZERO);
+  }
+  get replicas(): number {
+    return this.host.containers.length;
+  }
+  get prewarmed(): number {
+    return this.host.pool.length;
+  }
+  get busySinceMs(): number {
+    let since = -1;
+    for (const { state, executedAt } of this.books.runs!.on(this.id))
+      if (state === 'running' && (since === -1 || executedAt < since)) since = executedAt;
+    return since;
+  }
+  get requestedAtMs(): number {
+    return this.host.requestedAt;
+  }
+  get upAtMs(): number {
+    return this.host.upAt;
+  }
+}
+
+export class NotebookWindow implements NotebookView {
+  readonly session: number;
+  private readonly books: State;
+  private readonly record: Session;
+
+  constructor(state: State, session: Session) {
+    this.session = session.id;
+    this.books = state;
+    this.record = session;
+  }
+
+  get user(): number {
+    return this.record.user;
+  }
+  get state(): NotebookView['state'] {
+    const { active, replicas } = this.record;
+    if (active !== -1) return 'busy';
+    for (let at = 0; at < replicas.length; at++)
+      if (replicas[at]!.state !== 'recovering') return 'idle';
+    return this.books.keepsKernels ? 'hibernated' : 'idle';
+  }
+  get idleSinceMs(): number {
+    return this.record.lastActiveAt;
+  }
+  get cells(): number {
+    return this.record.executed;
+  }
+  get gpuMillis(): number {
+    return this.record.lastGpuMillis;
+  }
+  get modelMb(): number {
+    const { keeper } = this;
+    return keeper === undefined ? 0 : usedMbOf(this.books, keeper);
+  }
+  get isPinned(): boolean {
+    return this.record.pinned || this.keeper?.canRestart === false;
+  }
+  get isMoving(): boolean {
+    return this.record.migrations.length > 0;
+  }
+  get hosts(): number[] {
+    const hosts = this.record.replicas.map(({ host }) => host);
+    return hosts.includes(-1) ? hosts.filter((host) => host !== -1) : hosts;
+  }
+  get executor(): number {
+    const { lastReplica, replicas } = this.record;
+    return lastReplica === -1 ? -1 : (replicas[lastReplica]?.host ?? -1);
+  }
+  private get keeper(): BookedKeeper | undefined {
+    const { executor, books, record } = this;
+    return executor === -1 ? undefined : keeperOf(books.hosts[executor]!, record.lastContainer);
+  }
+}
+
+interface Windows {
+  /** by host id */
+  readonly hosts: HostWindow[];
+  /** in the order of `openSessions`, as it was at `version` */
+  readonly notebooks: NotebookWindow[];
+  version: number;
+}
+
+const WINDOWS = new WeakMap<State, Windows>();
+
+function windowsOf(state: State): Windows {
+  let windows = WINDOWS.get(state);
+  if (windows === undefined) {
+    windows = { hosts: [], notebooks: [], version: -1 };
+    WINDOWS.set(state, windows);
+  }
+  return windows;
+}
+
+export function hostWindows(state: State, ids: readonly number[]): HostWindow[] {
+  const { hosts } = windowsOf(state);
+  while (hosts.length < state.hosts.length)
+    hosts.push(new HostWindow(state, state.hosts[hosts.length]!));
+  return ids.map((id) => hosts[id]!);
+}
+
+/** The open notebooks. The same list is updated and returned by every call. */
+export function notebookWindows(state: State): readonly NotebookWindow[] {
+  const windows = windowsOf(state);
+  const { notebooks } = windows;
+  if (windows.version === state.openSessionsVersion) return notebooks;
+  windows.version = state.openSessionsVersion;
+  state.openSessions.forEach((id, at) => {
+    while (at < notebooks.length && notebooks[at]!.session < id) notebooks.splice(at, 1);
+    if (notebooks[at]?.session !== id)
+      notebooks.splice(at, 0, new NotebookWindow(state, state.sessions[id]!));
+  });
+  notebooks.length = state.openSessions.length;
+  return notebooks;
+}

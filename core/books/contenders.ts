@@ -1,0 +1,59 @@
+import type { Execution } from './execution-book.ts';
+import type { Session } from './session-book.ts';
+import { type Share, userOf } from './share-book.ts';
+
+/**
+ * Running sums over each kernel's current cell, so that ranking need not visit the cells that run.
+ * They are rebuilt from a snapshot, so no result may depend on the order of insertion.
+ */
+export class Contenders {
+  /** the current cells that are neither `running` nor `suspending` */
+  readonly notRunning = new Set<Execution>();
+  private readonly cellsByUser = new Map<number, number>();
+  /** Counts instead of one sum, in which fractional weights would leave rounding errors. */
+  private readonly usersByWeight = new Map<number, number>();
+  private readonly shares: ReadonlyMap<number, Share>;
+
+  constructor(shares: ReadonlyMap<number, Share>) {
+    this.shares = shares;
+  }
+
+  /** The execution has become the session's current cell. */
+  add(session: Session, execution: Execution): void {
+    const user = userOf(session);
+    if (execution.state !== 'running' && execution.state !== 'suspending')
+      this.notRunning.add(execution);
+    if (count(this.cellsByUser, user, 1) === 1) count(this.usersByWeight, this.weightOf(user), 1);
+  }
+
+  remove(session: Session, execution: Execution): void {
+    const user = userOf(session);
+    this.notRunning.delete(execution);
+    if (count(this.cellsByUser, user, -1) === 0) count(this.usersByWeight, this.weightOf(user), -1);
+  }
+
+  /** Call this before the user's share gets the new weight. */
+  changeWeight(user: number, weight: number): void {
+    if (!this.cellsByUser.has(user)) return;
+    count(this.usersByWeight, this.weightOf(user), -1);
+    count(this.usersByWeight, weight, 1);
+  }
+
+  /** The total weight of the users who have a current cell. */
+  totalWeight(): number {
+    const weights = [...this.usersByWeight.keys()].sort((a, b) => a - b);
+    return weights.reduce((sum, weight) => sum + weight * this.usersByWeight.get(weight)!, 0);
+  }
+
+  private weightOf(user: number): number {
+    return this.shares.get(user)?.weight ?? 1;
+  }
+}
+
+/** Changes a count and returns it. Counts of 0 are removed. */
+function count(counts: Map<number, number>, key: number, change: 1 | -1): number {
+  const sum = (counts.get(key) ?? 0) + change;
+  if (sum === 0) counts.delete(key);
+  else counts.set(key, sum);
+  return sum;
+}
