@@ -14,6 +14,8 @@ export interface EngineTimes {
   readonly loadMs: number;
   /** of each run, in order: the first one starts cold */
   readonly engineMs: readonly number[];
+  /** CPU time of each whole run, on all threads */
+  readonly cpuMs: readonly number[];
   readonly events: number;
   readonly effects: number;
   readonly summary: Record<string, string | number>;
@@ -26,15 +28,20 @@ const loadMs = performance.now() - started;
 const policy = POLICIES[policyName!]!;
 const config = resolveConfig(policy.defaults, JSON.parse(settings!) as PartialConfig);
 const engineMs: number[] = [];
+const cpuMs: number[] = [];
 let last: Awaited<ReturnType<typeof simulate>> | undefined;
 for (let run = 0; run < Number(runs); run++) {
+  const before = process.cpuUsage();
   last = await simulate({ trace, policy, config });
+  const { user, system } = process.cpuUsage(before);
+  cpuMs.push((user + system) / 1000);
   engineMs.push(last.timings.engineMs);
 }
 const times: EngineTimes = {
   cells: trace.cells.count,
   loadMs,
   engineMs,
+  cpuMs,
   events: last!.events,
   effects: last!.effects,
   summary: last!.summary,

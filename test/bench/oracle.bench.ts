@@ -5,7 +5,6 @@ import { oneHost, POOL, philly } from '../sim/philly-oracle.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const RUNS = 5;
-const LEAST_JOBS_PER_S = 60_000;
 
 /** The exact oracle, at most 11,525 jobs waiting at once, through core's own queue and books. */
 export async function run(): Promise<BenchResult[]> {
@@ -24,7 +23,6 @@ export async function run(): Promise<BenchResult[]> {
       name: `Philly, 20,000 jobs, ${queueOrder} (median of ${RUNS})`,
       value: median(rates),
       unit: 'jobs/s',
-      target: LEAST_JOBS_PER_S,
       note: `mean JCT ${(meanMs / 1000).toFixed(2)} s`,
     });
   }

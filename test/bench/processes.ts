@@ -7,12 +7,14 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import type { EngineTimes } from './engine-child.ts';
 
-/** A child that says how much memory it had at most, in KiB, as the last thing it does. */
-const REPORT_MEMORY =
-  "data:text/javascript,process.on('exit',()=>process._rawDebug('maxrss '+process.resourceUsage().maxRSS))";
+/** A child that prints its peak memory and CPU time as the last thing it does. */
+const REPORT_USAGE =
+  "data:text/javascript,process.on('exit',()=>process._rawDebug('usage '+JSON.stringify(process.resourceUsage())))";
 
 export interface CommandCost {
   readonly seconds: number;
+  /** without the CPU time of worker processes */
+  readonly cpuSeconds: number;
   readonly peakMb: number;
 }
 
@@ -37,13 +39,14 @@ export function engineTimes(
 export function commandCost(words: readonly string[]): CommandCost {
   return inScratch((scratch) => {
     const program = join(PROJECT_ROOT, 'dist', 'cli', 'main.js');
-    const all = ['--import', REPORT_MEMORY, program, ...words, '--out', join(scratch, 'out')];
+    const all = ['--import', REPORT_USAGE, program, ...words, '--out', join(scratch, 'out')];
     const started = performance.now();
     const { stderr, status } = spawnSync(process.execPath, all, { encoding: 'utf8' });
     const seconds = (performance.now() - started) / 1000;
     if (status !== 0) throw new Error(`nbos ${words.join(' ')} failed:\n${stderr}`);
-    const kib = Number(/maxrss (\d+)/.exec(stderr)?.[1] ?? Number.NaN);
-    return { seconds, peakMb: kib / 1024 };
+    const usage: NodeJS.ResourceUsage = JSON.parse(/usage (\{.*\})/.exec(stderr)![1]!);
+    const cpuSeconds = (usage.userCPUTime + usage.systemCPUTime) / 1e6;
+    return { seconds, cpuSeconds, peakMb: usage.maxRSS / 1024 };
   });
 }
 

@@ -56,16 +56,12 @@ export async function run(): Promise<BenchResult[]> {
         name: '10^6 cells, 20,000 sessions, 2,000 hosts: engine',
         value: largeCost * (LARGE.cells / 1e6),
         unit: 's',
-        target: 15,
-        less: true,
         note: `${bufferHosts(LARGE)} buffer hosts`,
       },
       {
         name: 'the same with the default 3 buffer hosts',
         value: tightCost * (LARGE.cells / 1e6),
         unit: 's',
-        target: 15,
-        less: true,
         note: 'a tighter cluster: a fifth of its cells migrate',
       },
       {

@@ -1,0 +1,28 @@
+import { execFileSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { test } from 'uvu';
+import { testWithPart } from '../skip.ts';
+import { assertCountsHold } from '../support/counts.ts';
+
+/**
+ * Optimised code allocates less, and a background thread decides when it takes over. Without the
+ * compilers and background threads, the same program allocates the same bytes under any load.
+ */
+const V8_FLAGS = [
+  '--no-opt',
+  '--no-maglev',
+  '--no-sparkplug',
+  '--single-threaded',
+  '--no-flush-bytecode',
+];
+
+const NAME = 'events and allocated bytes per cell have not risen for any built-in policy';
+const missing = process.version.startsWith('v20.') ? '' : 'the committed bytes need Node 20';
+
+testWithPart(test, missing, NAME, () => {
+  const child = fileURLToPath(new URL('./costs-child.js', import.meta.url));
+  const printed = execFileSync(process.execPath, [...V8_FLAGS, child], { encoding: 'utf8' });
+  assertCountsHold('simulated-cell', JSON.parse(printed));
+});
+
+test.run();
