@@ -43,6 +43,13 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
     const [, p99] = /cells within (\S+ s),/.exec(printed)!;
     assert.match(PAGES.get('docs/performance.md')!, `| \`notebookos\` | ${paid} | | ${p99} |`);
     const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
+    const unfolded = report.replaceAll(/<details>.*?<\/details>/gs, '');
+    assert.not.match(/class="result">(.*?)</.exec(unfolded)![1]!, /\. /, 'one sentence');
+    assert.match(unfolded, '>hours waited in all</th>');
+    assert.equal(
+      [unfolded, report].map((html) => html.includes('>cold starts</th>')),
+      [false, true],
+    );
     const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
     for (const said of [`saves ${Math.round(plain)} %`, `saves ${culled} %`, `${losses} times`])
       assert.match(README, said);

@@ -1,6 +1,7 @@
 import type { Comparison } from '../../experiments/report/comparison.ts';
 import type { Table } from '../../experiments/report/findings.ts';
 import {
+  HEADLINE,
   notesOf,
   overviewOf,
   shownInterval,
@@ -39,17 +40,6 @@ export function cullingHint(policies: readonly string[]): string {
     return '';
   return `To compare with stopping idle kernels: --policies ${policies.join(',')},culling,culling-saved\n`;
 }
-
-const HEADLINE = new Set([
-  'paid_gpu_hours',
-  'saved_share',
-  'lower_bound_multiple',
-  'state_losses',
-  'delay_p50_ms',
-  'delay_p99_ms',
-  'over_5s_share',
-  'waited_hours',
-]);
 
 /** The demo's main measures, and a sentence that says what they mean. */
 export function demoText(comparison: Comparison): string {

@@ -1,5 +1,5 @@
 import { OPTIONS, type OptionName } from '../../core/config/options.ts';
-import { shownValue } from '../../sim/record/measures.ts';
+import { MEASURES, shownValue } from '../../sim/record/measures.ts';
 import type { ResultRow } from '../run/result.ts';
 import {
   type ComparedMeasure,
@@ -49,6 +49,38 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
   return { values, differences: hasDifferences ? differences : undefined };
 }
 
+/** The measures that the demo prints, and that a report shows without unfolding. */
+export const HEADLINE: ReadonlySet<string> = new Set([
+  'paid_gpu_hours',
+  'saved_share',
+  'lower_bound_multiple',
+  'state_losses',
+  'delay_p50_ms',
+  'delay_p99_ms',
+  'over_5s_share',
+  'waited_hours',
+]);
+
+const KEPT_UP = 'kept up with the trace';
+
+/**
+ * Separates the headline rows of an overview's table from the others. Rows are matched by label,
+ * because report.json stores no measure names. Other tables have no minor rows.
+ */
+export function splitRows({
+  name,
+  isForPeople,
+  rows,
+}: Table): Record<'major' | 'minor', Table['rows']> {
+  if (!isForPeople || !['overview', 'differences'].includes(name))
+    return { major: rows, minor: [] };
+  const labels = MEASURES.filter((each) => HEADLINE.has(each.name)).map(({ label }) => label);
+  // Tables stored by 0.1.0 lack the paid GPU-hours, so their other rows must stay visible.
+  if (!rows.some(([label]) => label === labels[0])) return { major: rows, minor: [] };
+  const major = rows.filter(([label]) => [KEPT_UP, ...labels].includes(String(label)));
+  return { major, minor: rows.filter((row) => !major.includes(row)) };
+}
+
 function rowsOf(
   policies: readonly ComparedPolicy[],
   cell: (measured: ComparedMeasure, policy: ComparedPolicy) => string,
@@ -69,7 +101,7 @@ function rowsOf(
 function withShortfalls(rows: string[][], policies: readonly ComparedPolicy[]): string[][] {
   if (policies.every(({ shortfall }) => shortfall === '')) return rows;
   const words = policies.map(({ shortfall }) => shortfall || 'yes');
-  return rows.toSpliced(1, 0, ['kept up with the trace', ...words]);
+  return rows.toSpliced(1, 0, [KEPT_UP, ...words]);
 }
 
 const NONE = '-';

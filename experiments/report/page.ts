@@ -10,6 +10,7 @@ import {
   shortNumber,
 } from '../figures/index.ts';
 import type { Table } from './findings.ts';
+import { splitRows } from './overview.ts';
 import { inWords } from './sentences.ts';
 import type { Verdict } from './verdict.ts';
 
@@ -48,8 +49,7 @@ p { margin: 0 0 .5rem; max-width: 75ch; }
 .parts > * { margin: 0; min-width: 0; }
 .whole, .four { grid-column: 1 / -1; }
 .four .panels { grid-template-columns: repeat(auto-fill, minmax(min(100%, 21rem), 1fr)); }
-@media (min-width: 56rem) { .two, .three { grid-column: span 2; }
-  .two:nth-child(2) { grid-row: span 2; } }
+@media (min-width: 56rem) { .two, .three { grid-column: span 2; } }
 @media (min-width: 84rem) { .three { grid-column: span 3; } }
 figure svg { display: block; width: 100%; max-width: 40rem; height: auto; }
 .scroll { overflow-x: auto; }
@@ -84,18 +84,11 @@ const MAIN_ROWS = 40;
 /** Renders a report as one self-contained HTML file, without scripts or external resources. */
 export function reportPage(page: Page, { figures, looks }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
-  const main = page.tables.find(({ rows }) => rows.length <= MAIN_ROWS);
+  const main = page.tables.find((table) => splitRows(table).major.length <= MAIN_ROWS);
   const rest = page.tables.filter((table) => table !== main);
   const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, looks));
-  const result = inWords(page.verdicts).join(' ').replace(/(\d) /g, '$1\u00a0');
-  const remarks = page.remarks.filter((remark) => !isCaveat(remark));
   const body = [
-    '<header>',
-    `<h1>${escapeText(page.title)}</h1>`,
-    ...(result === '' ? [] : [`<p class="result">${escapeText(result)}</p>`]),
-    ...page.remarks.filter(isCaveat).map((remark) => `<p class="caveat">${escapeText(remark)}</p>`),
-    `<div class="notes">${remarks.map((remark) => `<p>${escapeText(remark)}</p>`).join('')}</div>`,
-    '</header>',
+    headerHtml(page),
     `<main><div class="parts">${[first, open[0], ...others, ...open.slice(1)].join('\n')}</div>`,
     ...rest.filter((table) => !isShort(table)).map((table) => foldedTable(table, looks)),
     settingsHtml(page.settings),
@@ -103,6 +96,27 @@ export function reportPage(page: Page, { figures, looks }: DrawnFigures): string
     '</main>',
   ].join('\n');
   return htmlDocument(page.title, body, darkRules(body));
+}
+
+/** The title, the main finding, and all caveats and notes. Further findings are folded. */
+function headerHtml({ title, verdicts, remarks }: Page): string {
+  const { findings, caveats } = inWords(verdicts);
+  const [finding, ...more] = findings.map((text) => text.replace(/(\d) /g, '$1\u00a0'));
+  const paragraphs = (texts: readonly string[]): string =>
+    texts.map((text) => `<p>${escapeText(text)}</p>`).join('');
+  return [
+    '<header>',
+    `<h1>${escapeText(title)}</h1>`,
+    ...(finding === undefined ? [] : [`<p class="result">${escapeText(finding)}</p>`]),
+    ...[...caveats, ...remarks.filter(isCaveat)].map(
+      (text) => `<p class="caveat">${escapeText(text)}</p>`,
+    ),
+    ...(more.length === 0
+      ? []
+      : [`<details><summary>More findings</summary>${paragraphs(more)}</details>`]),
+    `<div class="notes">${paragraphs(remarks.filter((remark) => !isCaveat(remark)))}</div>`,
+    '</header>',
+  ].join('\n');
 }
 
 /** Wraps HTML in a page with the style of all reports, followed by the rules in `style`. */
@@ -142,8 +156,11 @@ function isShort(table: Table): boolean {
 
 export function tableHtml(table: Table, looks: DrawnFigures['looks']): string {
   const size = table.columns.length > 7 ? 'whole' : 'two';
+  const { major, minor } = splitRows(table);
+  const more = { ...table, title: `${minor.length} more measures`, rows: minor };
+  const folded = minor.length === 0 ? '' : foldedTable(more, looks);
   return `<section class="${size}"><h2>${escapeText(table.title)}</h2>
-${gridHtml(table, looks)}</section>`;
+${gridHtml({ ...table, rows: major }, looks)}${folded}</section>`;
 }
 
 function foldedTable(table: Table, looks: DrawnFigures['looks']): string {

@@ -4,11 +4,18 @@ import type { Verdict } from './verdict.ts';
 /** Above this many policies, the summary names only the extremes. */
 const MOST_NAMED = 5;
 
+export interface Sentences {
+  /** the main finding comes first */
+  readonly findings: readonly string[];
+  /** reasons why the comparison may mislead */
+  readonly caveats: readonly string[];
+}
+
 /**
  * The result as sentences: the largest difference, GPU-hours against the baseline, then delays. A
  * policy with several verdicts (other traces, clusters or options) is reported as a range.
  */
-export function inWords(verdicts: readonly Verdict[]): string[] {
+export function inWords(verdicts: readonly Verdict[]): Sentences {
   const baseline = verdicts[0]?.baseline;
   const mine = verdicts.filter((verdict) => verdict.baseline === baseline);
   const others = mine.filter(({ policy }) => policy !== baseline);
@@ -18,14 +25,17 @@ export function inWords(verdicts: readonly Verdict[]): string[] {
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
-  return [
+  const findings = [
     ...(againstCulling(mine) ?? largestDifference(mine)),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
     ...(delays.length > 0 ? [delaySentence(delays)] : []),
+  ];
+  const caveats = [
     ...about(unlike, `did not do the same work as ${baseline}: do not compare GPU-hours.`),
     ...about(seers, 'knew how long each cell would run, which no live system does.'),
   ];
+  return { findings, caveats };
 }
 
 function about(policies: ReadonlySet<string>, predicate: string): string[] {

@@ -11,12 +11,17 @@ function verdict(policy: string, savedShare: number, medianDelayMs: number): Ver
 
 const BASE = verdict('reservation', 0, 3);
 
+function allSentences(verdicts: readonly Verdict[]): string[] {
+  const { findings, caveats } = inWords(verdicts);
+  return [...findings, ...caveats];
+}
+
 test('a comparison is told in two sentences', () => {
-  assert.equal(inWords([BASE, verdict('notebookos', 0.579, 216)]), [
+  assert.equal(allSentences([BASE, verdict('notebookos', 0.579, 216)]), [
     'notebookos needed 58 % fewer GPU-hours than reservation for the same work.',
     'Half of the cells started within 3 ms under reservation and 0.22 s under notebookos.',
   ]);
-  assert.equal(inWords([BASE, verdict('lcp', 0.68, 225), verdict('mine', -0.031, 16_612)]), [
+  assert.equal(allSentences([BASE, verdict('lcp', 0.68, 225), verdict('mine', -0.031, 16_612)]), [
     'lcp needed 68 % fewer GPU-hours than reservation for the same work and mine 3 % more.',
     'Half of the cells started within 3 ms under reservation, 0.23 s under lcp and 17 s under mine.',
   ]);
@@ -24,21 +29,21 @@ test('a comparison is told in two sentences', () => {
 
 test('several traces or clusters are told as a range', () => {
   const twice = [BASE, verdict('a', 0.4, 100), BASE, verdict('a', 0.67, 200)];
-  assert.equal(inWords(twice), [
+  assert.equal(allSentences(twice), [
     'a needed 40 to 67 % fewer GPU-hours than reservation for the same work.',
     'Half of the cells started within 3 ms under reservation and 0.1 s to 0.2 s under a.',
   ]);
   assert.match(
-    inWords([...twice, verdict('a', -0.1, 150)])[0]!,
+    allSentences([...twice, verdict('a', -0.1, 150)])[0]!,
     'a needed between 10 % more and 67 % fewer GPU-hours',
   );
 });
 
 test('GPU-hours for other work are not compared', () => {
-  const sentences = inWords([BASE, { ...verdict('a', 0.9, 100), isSameWork: false }]);
+  const sentences = allSentences([BASE, { ...verdict('a', 0.9, 100), isSameWork: false }]);
   assert.not.match(sentences.join(' '), /90 %/);
   assert.match(sentences.join(' '), 'a did not do the same work as reservation');
-  const elsewhere = inWords([
+  const elsewhere = allSentences([
     BASE,
     verdict('a', 0.5, 1),
     { ...verdict('a', 0.9, 1), isSameWork: false },
@@ -49,40 +54,40 @@ test('GPU-hours for other work are not compared', () => {
 
 test('of many policies the best and the slowest are told', () => {
   const many = [1, 2, 3, 4, 5, 6].map((i) => verdict(`p${i}`, i / 10, i * 1000));
-  assert.equal(inWords([BASE, ...many]), [
+  assert.equal(allSentences([BASE, ...many]), [
     'p6 needed the fewest GPU-hours: 60 % fewer than reservation for the same work.',
     'Half of the cells started within 3 ms under reservation and 6 s under p6.',
   ]);
 });
 
 test('a run alone is told by itself, and an experiment without verdicts has no sentence', () => {
-  assert.equal(inWords([BASE]), [
+  assert.equal(allSentences([BASE]), [
     'reservation needed 1,234 GPU-hours, and cells ran in 60 % of them.',
     'Half of the cells started within 3 ms.',
   ]);
-  assert.equal(inWords([]), []);
+  assert.equal(allSentences([]), []);
 });
 
 test('the largest difference comes first, whichever measure it is in', () => {
   const base = { ...BASE, p95DelayMs: 7_200_000 };
   const quick = { ...verdict('a', 0.004, 3), p95DelayMs: 26_000 };
-  assert.equal(inWords([base, quick]).slice(0, 2), [
+  assert.equal(allSentences([base, quick]).slice(0, 2), [
     'Under a, 95 % of the cells started within 26 s, against 2 h under reservation.',
     'a needed 0.4 % fewer GPU-hours than reservation for the same work.',
   ]);
   const cheap = { ...verdict('a', 0.6, 3), p95DelayMs: 7_000_000 };
-  assert.match(inWords([base, cheap])[0]!, 'a needed 60 % fewer');
+  assert.match(allSentences([base, cheap])[0]!, 'a needed 60 % fewer');
 });
 
 test('different numbers never look alike', () => {
-  assert.equal(inWords([BASE, verdict('a', 0.579, 216), verdict('b', 0.582, 224)]), [
+  assert.equal(allSentences([BASE, verdict('a', 0.579, 216), verdict('b', 0.582, 224)]), [
     'a needed 57.9 % fewer GPU-hours than reservation for the same work and b 58.2 % fewer.',
     'Half of the cells started within 3 ms under reservation, 0.216 s under a and 0.224 s under b.',
   ]);
 });
 
 test('a policy that knows the future is named', () => {
-  const sentences = inWords([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
+  const sentences = allSentences([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
   assert.match(sentences.at(-1)!, 'a knew how long each cell would run');
 });
 
