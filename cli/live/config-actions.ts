@@ -13,7 +13,7 @@ export async function showEffective(given: Arguments): Promise<void> {
   ]);
   const lines = [
     textTable(['setting', 'flag', 'from', 'value'], rows),
-    'Options that are not listed have the values of nbos config --defaults.',
+    'Options that are not listed have the values of nbos config --all.',
     ...report.warnings.map((warning) => `warning: ${warning}`),
   ];
   printResult(given, lines.join('\n'), report);

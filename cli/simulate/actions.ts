@@ -19,6 +19,7 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
+import { INTERNAL_OPTIONS } from '../live/options/internal-options.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
@@ -142,19 +143,30 @@ function briefly(values: string): string {
 
 export async function showConfig(given: Arguments): Promise<void> {
   const { LIVE_OPTIONS } = await import('../../live/options.ts');
-  const rows = [...configTable(), ...configTable(LIVE_OPTIONS)];
+  const rows = [...configTable(), ...configTable(LIVE_OPTIONS)].map((row) => ({
+    ...row,
+    internal: INTERNAL_OPTIONS.has(row.option),
+  }));
+  const listed = rows.filter(({ internal }) => !internal || isSet(given, 'all'));
   const text = textTable(
     ['option', 'unit', 'default', 'source', 'meaning; values'],
-    rows.map((row) => [
+    listed.map((row) => [
       row.option,
       row.unit,
       shown(row.default),
       row.source,
-      `${row.meaning} (${briefly(row.values)})`,
+      `${row.internal ? 'internal: ' : ''}${row.meaning} (${briefly(row.values)})`,
     ]),
     { width: process.stdout.columns ?? 140 },
   );
-  printResult(given, `${text}\nTimes in ms may be given as ${DURATION_FORM}.`, rows);
+  const hidden = rows.length - listed.length;
+  const lines = [
+    text,
+    `Times in ms may be given as ${DURATION_FORM}.`,
+    'Policies and nbos up change some defaults; --effective shows those of a running gateway.',
+    ...(hidden > 0 ? [`--all also lists ${hidden} internal options of the live system.`] : []),
+  ];
+  printResult(given, lines.join('\n'), rows);
 }
 
 /** Structures are shown by size; --json has them whole. */

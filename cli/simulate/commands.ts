@@ -90,9 +90,10 @@ export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
     'config',
-    'list every option with its unit, default, legal values, source and meaning',
+    'list options with their units, defaults, legal values, sources and meanings',
     {
       defaults: flag('show the defaults, which is also done without it'),
+      all: flag('also list the internal options, as --json does'),
       effective: flag('show the values in force on the running gateway, and their origins'),
     },
     async (given) =>

@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
 import { CELL_COLUMNS } from '../../core/record/columns.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { dataFile } from '../traces/scratch.ts';
@@ -32,7 +33,17 @@ test('completion knows commands and options', async () => {
   );
 });
 
-test('config shows every option, for people and for machines', async () => {
+test('config lists internal options only with --all and --json', async () => {
+  assert.not.match(await works(['config']), /^electionTicks /m);
+  assert.match(await works(['config', '--all']), /^electionTicks .* internal: /m);
+  const rows: { option: string; internal: boolean }[] = JSON.parse(
+    await works(['config', '--json']),
+  );
+  const marked = rows.filter(({ internal }) => internal).map(({ option }) => option);
+  assert.equal(marked.sort(), [...INTERNAL_OPTIONS].sort());
+});
+
+test('config shows options, for people and for machines', async () => {
   const table = await works(['config', '--defaults']);
   assert.match(table, /^replicas\s+replicas\s+1\s+code\s/m);
   assert.match(table, /^maxCellMs .*0: never \(a whole number from\s+0 ms\)$/m);
@@ -50,6 +61,7 @@ test('config shows every option, for people and for machines', async () => {
       values: 'a whole number from 1 to 1000000',
       source: 'code',
       meaning: 'most hosts at once',
+      internal: false,
     },
   );
 });

@@ -1,6 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
+import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
+import { describedCluster, liveConfig } from '../../cli/live/options/system-options.ts';
 import type { Option, OptionGroup } from '../../core/config/option.ts';
 import { OPTIONS } from '../../core/config/options.ts';
+import { liveConfig as gatewayConfig } from '../../live/gateway/gateway.ts';
 import { LIVE_OPTIONS } from '../../live/options.ts';
+import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { formOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -26,26 +31,49 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   kernel: 'Live system: kernels',
 };
 
+/** The scheduler's options under `nbos up` without flags, in a new data directory. */
+async function defaultsOfUp(): Promise<Readonly<Record<string, unknown>>> {
+  const cluster = await describedCluster({}, '/nonexistent');
+  const { config } = await liveConfig(cluster, async (name, layers) => {
+    const { policy } = await resolvePolicy(name);
+    return { policy, config: configFor(policy, ...layers) };
+  });
+  return { ...gatewayConfig(config, config.hosts) };
+}
+
+const UP_DEFAULTS = await defaultsOfUp();
+
 export function optionsPage(): string {
   const all: [string, Option][] = Object.entries({ ...OPTIONS, ...LIVE_OPTIONS });
   return page('Options', [
     'Set options with `--set name=value` or `--config file.json`. A name ends in its unit, and ' +
-      'times in ms may be written like `30s` or `17.5h`. Policies override some defaults. A ' +
+      'times in ms may be written like `30s` or `17.5h`. A ' +
       'distribution is a list of `[percent, ms]` points. `nbos config` also prints bounds and ' +
       'the source of each default; with `--json`, it prints long defaults in full.',
+    'Policies override some defaults. Where `nbos up` without flags uses another value, the row ' +
+      'gives both. `nbos config --effective` shows the values of a running gateway.',
+    "`nbos config --all` also lists the internal options, which tune the live system's " +
+      'protocols, buffers and retries.',
     ...Object.entries(HEADINGS).flatMap(([group, heading]) => [
       `## ${heading}`,
       table(
         ['Option and default', 'Meaning'],
         all
-          .filter(([, option]) => option.group === group)
-          .map(([name, option]) => [code(`${name}=${defaultOf(option)}`), meaningOf(option)]),
+          .filter(([name, option]) => option.group === group && !INTERNAL_OPTIONS.has(name))
+          .map(([name, option]) => [withDefaults(name, option), meaningOf(option)]),
       ),
     ]),
   ]);
 }
 
-function defaultOf({ default: value }: Option): string {
+function withDefaults(name: string, option: Option): string {
+  const general = code(`${name}=${shown(option.default)}`);
+  const live = UP_DEFAULTS[name] ?? option.default;
+  if (isDeepStrictEqual(live, option.default)) return general;
+  return `${general} (nbos up: ${code(shown(live))})`;
+}
+
+function shown(value: unknown): string {
   if (Array.isArray(value)) return value.length === 0 ? '[]' : '[…]';
   return typeof value === 'object' ? '{…}' : String(value);
 }

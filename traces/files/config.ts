@@ -96,7 +96,7 @@ function optionNamed(key: string, where: string, table: OptionTable): Option {
   throw new NbosError(
     'config-unknown-key',
     `${where}: unknown option "${key}"`,
-    suggestion(key, Object.keys(table), '`nbos config --defaults` lists them all.'),
+    suggestion(key, Object.keys(table), '`nbos config --all` lists them all.'),
   );
 }
 

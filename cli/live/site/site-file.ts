@@ -136,7 +136,7 @@ function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): Nbos
     'config-unknown-key',
     `${file}: unknown option "${key}"`,
     home === undefined
-      ? suggestion(key, known, '`nbos config --defaults` lists them all.')
+      ? suggestion(key, known, '`nbos config --all` lists them all.')
       : `It belongs in the section "${home}".`,
   );
 }
