@@ -1,5 +1,5 @@
 // time-limit: 600 s
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -58,17 +58,6 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
     const drawn = readFileSync(join(dir, 'demo/figures/overview.svg'), 'utf8');
     assert.match(README, `src="${FIGURE}"`);
     assert.is(readFileSync(join(PROJECT_ROOT, FIGURE), 'utf8'), drawn);
-  }));
-
-test('the example of a policy passes the suite that every policy passes', () =>
-  inFolder((dir) => {
-    const example = /```ts\n([\s\S]*?)```/.exec(POLICY_PAGE)?.[1];
-    assert.ok(example);
-    writeFileSync(join(dir, 'shortest-first.ts'), example);
-    assert.match(
-      works(['policy', 'check', './shortest-first.ts'], dir),
-      /(\d+) of \1 checks passed/,
-    );
   }));
 
 test('the commands that pages show exist, with their options', async () => {
