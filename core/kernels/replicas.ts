@@ -1,3 +1,4 @@
+import { backoffMs } from '../backoff.ts';
 import type { Container } from '../books/container-book.ts';
 import { markClaims, markKernel } from '../books/marks.ts';
 import { isUsable, type Replica, readyReplicas, type Session } from '../books/session-book.ts';
@@ -83,7 +84,7 @@ export function startFailed(state: State, session: Session, host: number): void 
     session.avoided.push(avoided);
   }
   const doublings = Math.min(avoided.failures, MOST_DOUBLINGS);
-  avoided.until = state.now + state.config.startBackOffMs * 2 ** doublings;
+  avoided.until = state.now + backoffMs(state.config.startBackOffMs, doublings);
   avoided.failures++;
   state.effects.push({ kind: 'set-timer', timer: 'retry', key: session.id, at: avoided.until });
 }

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../core/backoff.ts';
 import { NbosError } from '../../core/errors.ts';
 import { checkHash, guarded, Sum } from './checked-content.ts';
 import { type Content, isKey, type ObjectInfo, type ObjectStore, type PutMode } from './store.ts';
@@ -157,7 +158,7 @@ export class CheckedStore {
         const passing = error instanceof NbosError && PASSING.has(error.code);
         if (!passing || tried >= tries || this.#closed) throw error;
       }
-      await new Promise((resolve) => setTimeout(resolve, retryMs * 2 ** (tried - 1)));
+      await new Promise((resolve) => setTimeout(resolve, backoffMs(retryMs, tried - 1)));
     }
   }
 

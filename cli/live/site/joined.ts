@@ -3,6 +3,7 @@ import { readFile, rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
 import { refuseNewer } from '../../../live/format-version.ts';
@@ -76,8 +77,8 @@ export async function joinedArguments(given: Arguments): Promise<Arguments | und
 async function fetchLater(folder: string, { gateway, host }: Joined): Promise<void> {
   const copy = (): Promise<string> => readFile(join(folder, 'site.json'), 'utf8').catch(() => '');
   const used = await copy();
-  for (let waitMs = FIRST_WAIT_MS; ; waitMs = Math.min(2 * waitMs, LONGEST_WAIT_MS)) {
-    await sleep(waitMs, undefined, { ref: false });
+  for (let retries = 0; ; retries++) {
+    await sleep(backoffMs(FIRST_WAIT_MS, retries, LONGEST_WAIT_MS), undefined, { ref: false });
     if (await succeeds(fetchSite(folder, gateway, host, true))) break;
   }
   if ((await copy()) !== used)

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
+import { backoffMs } from '../../../core/backoff.ts';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { type Rights, refuseRoot } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
@@ -193,7 +194,7 @@ export class BareKernel {
 
   /** Sends kernel_info until shell and iopub both respond. iopub may miss the first request. */
   async #nudge(until: number): Promise<void> {
-    let patience = FIRST_NUDGE_MS;
+    let retries = 0;
     let answered = false;
     const sent: string[] = [];
     while (!(answered && this.#iopubSeen)) {
@@ -210,8 +211,8 @@ export class BareKernel {
         answer.then(() => (answered = true)).catch(() => undefined);
         this.send('shell', messageOf({ header }));
       }
-      await this.#wait(patience, () => answered && this.#iopubSeen);
-      patience = Math.min(MAX_NUDGE_MS, patience * NUDGE_GROWTH);
+      const waitMs = backoffMs(FIRST_NUDGE_MS, retries++, MAX_NUDGE_MS, NUDGE_GROWTH);
+      await this.#wait(waitMs, () => answered && this.#iopubSeen);
     }
     for (const id of sent) this.#waiting.take(this.session, id);
   }

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import type { BareKernel } from './bare-kernel.ts';
 import type { KernelEvents } from './runtime.ts';
 import type { StateExchange } from './state-exchange.ts';
@@ -15,7 +16,7 @@ export function tellLoaded(
   exchange: StateExchange,
   events: KernelEvents,
 ): () => void {
-  let [waitMs, isOver] = [FIRST_MS, false];
+  let [polls, isOver] = [0, false];
   let timer: NodeJS.Timeout;
   const ask = async (): Promise<void> => {
     const answer = await kernel.ask('control', 'nbos_loaded_request', {});
@@ -24,8 +25,8 @@ export function tellLoaded(
   };
   const askLater = (): void => {
     if (isOver) return;
+    const waitMs = backoffMs(FIRST_MS, polls++, MOST_MS, 1.5);
     timer = setTimeout(() => void ask().then(askLater, () => undefined), waitMs);
-    waitMs = Math.min(MOST_MS, waitMs * 1.5);
   };
   askLater();
   return () => {

@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import { backoffMs } from '../../../core/backoff.ts';
 import { inBackground } from '../../background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
@@ -96,7 +97,7 @@ export class Changes {
       .finally(() => {
         this.#asking = false;
         if (table.log.pinned.length > 0 || this.#failures > 0 || this.isAhead)
-          this.#at ??= now() + limits.collectEveryMs * 2 ** this.#failures;
+          this.#at ??= now() + backoffMs(limits.collectEveryMs, this.#failures);
       });
   }
 

@@ -1,5 +1,6 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
+import { backoffMs } from '../../../core/backoff.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Replicas } from './replicas.ts';
 
@@ -65,7 +66,7 @@ export class Restarts {
     const { stopped } = this.#replicas;
     this.#triedAt = now;
     this.#dueAt = undefined;
-    this.#waitMs = Math.min(this.#limits.mostReopenMs, this.#waitMs * 2);
+    this.#waitMs = backoffMs(this.#waitMs, 1, this.#limits.mostReopenMs);
     await this.#replicas.restartStopped();
     const again = this.#replicas.stopped;
     this.#log.warn({ stopped, again }, 'there is room: replicas that had stopped were opened anew');

@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
@@ -213,7 +214,8 @@ export class Verifier {
     const { log, kernel, limits, now } = this.#of;
     if (this.#isObsolete(run)) return;
     log.warn({ kernel, err: error }, 'variables could not be verified');
-    this.#nextRunAt = now() + limits.verifyIdleMs * 2 ** Math.min(this.#failures++, MOST_DOUBLINGS);
+    const doublings = Math.min(this.#failures++, MOST_DOUBLINGS);
+    this.#nextRunAt = now() + backoffMs(limits.verifyIdleMs, doublings);
     if (run.isUrgent) this.#problem = `its variables could not be verified: ${error.message}`;
   }
 

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { Blob } from '../../log/entries.ts';
@@ -302,7 +303,7 @@ export class SavedKernel {
       this.#dueAt = now + retryMs;
       return;
     }
-    this.#dueAt = now + Math.min(retryMs * 2 ** this.#failures, maxRetryMs);
+    this.#dueAt = now + backoffMs(retryMs, this.#failures, maxRetryMs);
     if (this.#failures++ > 0) return;
     const { kernel } = this;
     this.#of.log.warn({ err: error, kernel }, 'the state of a kernel was not brought to the store');

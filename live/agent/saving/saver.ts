@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { AGENT_LIMITS } from '../limits.ts';
 import {
@@ -184,7 +185,7 @@ export class Saver {
       .catch((err: unknown) => {
         if (this.#closed || this.#kernels.has(kernel)) return;
         const { retryMs, maxRetryMs } = this.#limits;
-        const notBefore = this.#of.now() + Math.min(retryMs * 2 ** failures, maxRetryMs);
+        const notBefore = this.#of.now() + backoffMs(retryMs, failures, maxRetryMs);
         this.#ended.set(kernel, { saving: undefined, failures: failures + 1, notBefore });
         if (failures === 0)
           this.#of.log.warn(
@@ -250,7 +251,7 @@ export class Saver {
       );
     }
     const { retryMs, maxRetryMs } = this.#limits;
-    const waitMs = Math.min(retryMs * 2 ** this.#outage.tries, maxRetryMs);
+    const waitMs = backoffMs(retryMs, this.#outage.tries, maxRetryMs);
     this.#outage.tries = Math.min(this.#outage.tries + 1, MOST_DOUBLINGS);
     this.#outage.until = now + waitMs;
   }

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -312,7 +313,7 @@ export class KernelProcess {
     if (gpus !== undefined) await devices.open?.(runtime.pid, gpus);
     if (life !== this.#life) return;
     const bytes = filesOf(taken).reduce((sum, file) => sum + file.bytes, 0);
-    const stallMs = limits.applyMs * 2 ** this.#timeouts + bytes / SLOW_BYTES_PER_MS;
+    const stallMs = backoffMs(limits.applyMs, this.#timeouts) + bytes / SLOW_BYTES_PER_MS;
     life.loading = { units: taken, watch: new LoadWatch(runtime, stallMs, now) };
     const update = { reset: false, units: taken, dropped, lost, count: table.log.count };
     const result = await runtime.apply({

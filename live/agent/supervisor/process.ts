@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import { loseProcess } from './cell.ts';
 import { type Context, note } from './context.ts';
 import { isCellInProcess } from './state.ts';
@@ -47,14 +48,14 @@ function fail(context: Context, why: string, hasDied: boolean): void {
   if (hasDied) effects.push({ kind: 'report-death', why, wasUp });
   if (hasDied && wasUp && now - state.process.startedAt >= limits.healthyMs) state.failures = 0;
   endProcess(context, why, false);
-  state.failure = { why, at: now, restartAt: now + backoffMs(context, state.failures++) };
+  state.failure = { why, at: now, restartAt: now + restartDelayMs(context, state.failures++) };
   if (state.failures > limits.maxStarts)
     effects.push({ kind: 'report-failure', why, times: state.failures });
 }
 
-function backoffMs({ limits }: Context, failures: number): number {
+function restartDelayMs({ limits }: Context, failures: number): number {
   if (failures === 0) return 0;
-  return Math.min(limits.mostRestartMs, limits.restartMs * 2 ** (failures - 1));
+  return backoffMs(limits.restartMs, failures - 1, limits.mostRestartMs);
 }
 
 /** Starts a process at once, unless there is one. */
@@ -70,7 +71,7 @@ export function wake(context: Context, mayUsePrewarmed: boolean): void {
 export function hurry(context: Context): void {
   const { failure } = context.state;
   if (failure === undefined) return;
-  const soon = failure.at + backoffMs(context, context.limits.maxStarts);
+  const soon = failure.at + restartDelayMs(context, context.limits.maxStarts);
   failure.restartAt = Math.min(failure.restartAt, soon);
 }
 

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -98,7 +99,6 @@ export class Proposals {
     queue: Queue,
     batch: readonly Pending[],
   ): Promise<NbosError | undefined> {
-    let backoffMs = FIRST_BACKOFF_MS;
     for (let attempt = 0; ; attempt++) {
       if (kernel.isOver)
         return new NbosError('kernel-unknown', `kernel ${kernel.id} was shut down`);
@@ -117,8 +117,8 @@ export class Proposals {
         }
       }
       queue.isWoken = false;
-      await this.#pauses.until(() => queue.isWoken, backoffMs);
-      backoffMs = Math.min(MAX_BACKOFF_MS, backoffMs * 2);
+      const waitMs = backoffMs(FIRST_BACKOFF_MS, attempt, MAX_BACKOFF_MS);
+      await this.#pauses.until(() => queue.isWoken, waitMs);
     }
   }
 

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { backoffMs } from '../../../core/backoff.ts';
 import { Periodic } from '../../periodic.ts';
 import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
@@ -301,7 +302,7 @@ export class Hosts {
    */
   #isSteady({ lostAt, losses }: LiveHost): boolean {
     const { unsteadyWaitMs, unsteadyMostMs } = this.#options;
-    const waitMs = losses < 2 ? 0 : Math.min(unsteadyMostMs, unsteadyWaitMs * 2 ** (losses - 2));
+    const waitMs = losses < 2 ? 0 : backoffMs(unsteadyWaitMs, losses - 2, unsteadyMostMs);
     return this.#options.monotone() - lostAt >= waitMs;
   }
 

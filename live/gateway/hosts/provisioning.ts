@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../../../core/backoff.ts';
 import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
@@ -87,7 +88,7 @@ export class Provisioning {
 
   async #bring(number: number, provisioner: Provisioner): Promise<void> {
     const { hosts, recovered, limits } = this.#options;
-    const { recoveryMs, provisionMs, backoffMs, mostBackoffMs } = limits;
+    const { recoveryMs, provisionMs, backoffMs: firstMs, mostBackoffMs } = limits;
     const closing = { signal: this.#closing.signal };
     // Provision nothing until the previous gateway's hosts have had time to reconnect: one
     // `recoveryMs` for the first agent, and one for the others.
@@ -95,11 +96,7 @@ export class Provisioning {
     await this.#ready;
     if (!hosts.isWanted(number)) return;
     if (this.#failures > 0)
-      await sleep(
-        Math.min(mostBackoffMs, backoffMs * 2 ** (this.#failures - 1)),
-        undefined,
-        closing,
-      );
+      await sleep(backoffMs(firstMs, this.#failures - 1, mostBackoffMs), undefined, closing);
     const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
     // A gateway that exits gives no host a number, so this loop would spin.
     while (hosts.isWanted(number) && !closing.signal.aborted) {
