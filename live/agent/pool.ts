@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { inBackground } from '../background.ts';
 import type { HostEnvironment } from '../grants/grant.ts';
@@ -37,7 +38,7 @@ export class Processes {
   readonly #starting = new Set<string>();
   readonly #promised = new Set<string>();
   /** Prewarmed processes start one at a time, to leave CPU for kernels and their cells. */
-  #starts: Promise<unknown> = Promise.resolve();
+  readonly #startQueue = pLimit(1);
   #folders = 0;
   #looks = 0;
   readonly #timer: Periodic;
@@ -61,7 +62,7 @@ export class Processes {
     this.environments = new EnvironmentPools({
       ...{ runtimes, log },
       start: (environment, user, onDeath) =>
-        this.#inTurn(() => this.#prewarm(environment.spec, environment, user, onDeath)),
+        this.#startQueue(() => this.#prewarm(environment.spec, environment, user, onDeath)),
     });
     const refresh = (): void => inBackground(log, 'the pool was not refreshed', this.#refresh());
     this.#timer = new Periodic(REFRESH_MS, refresh);
@@ -117,13 +118,7 @@ export class Processes {
   async start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
     if (this.#pooled.has(pooled) || this.#starting.has(pooled)) return;
     this.#starting.add(pooled);
-    await this.#inTurn(() => this.#start(pooled, spec, argv));
-  }
-
-  #inTurn<T>(start: () => Promise<T>): Promise<T> {
-    const started = this.#starts.then(start);
-    this.#starts = started.catch(() => undefined);
-    return started;
+    await this.#startQueue(() => this.#start(pooled, spec, argv));
   }
 
   async #prewarm(
@@ -183,7 +178,8 @@ export class Processes {
     this.#closed.abort();
     await this.environments.set([]);
     // The abort above has ended any start in progress, which could take long on a busy host.
-    await Promise.all([this.#starts, ...this.names().map((pooled) => this.stop(pooled))]);
+    const drained = this.#startQueue(() => undefined);
+    await Promise.all([drained, ...this.names().map((pooled) => this.stop(pooled))]);
   }
 
   /** A new process directory. The name is short, because socket paths have at most 107 bytes. */

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import type { AdminService } from './admin.ts';
@@ -28,7 +29,7 @@ export class KeptGateway implements Gateway {
   #options: KeptOptions;
   #current!: Gateway;
   #restarts: number[] = [];
-  #changing: Promise<void> = Promise.resolve();
+  readonly #startQueue = pLimit(1);
   #isClosed = false;
 
   private constructor(options: KeptOptions) {
@@ -40,10 +41,7 @@ export class KeptGateway implements Gateway {
     const kept = new KeptGateway(options);
     const first = kept.#start(options);
     // If the scheduler fails during startup, the restart must wait for startup to finish.
-    kept.#changing = first.then(
-      () => undefined,
-      () => undefined,
-    );
+    void kept.#startQueue(() => first.catch(() => undefined));
     kept.#current = await first;
     return kept;
   }
@@ -67,13 +65,15 @@ export class KeptGateway implements Gateway {
   #broken(error: unknown): void {
     const { log, onGivenUp } = this.#options;
     // The delay lets a gateway that failed during startup be assigned to `#current` first.
-    this.#changing = this.#changing
-      .then(() => sleep(AGAIN_MS))
-      .then(() => this.#again(error))
-      .catch((reason) => {
+    void this.#startQueue(async () => {
+      try {
+        await sleep(AGAIN_MS);
+        await this.#again(error);
+      } catch (reason) {
         log.error({ err: reason }, 'the gateway could not start again');
         onGivenUp(reason);
-      });
+      }
+    });
   }
 
   async #again(error: unknown): Promise<void> {
@@ -131,7 +131,7 @@ export class KeptGateway implements Gateway {
   async close(graceful: boolean): Promise<void> {
     this.#isClosed = true;
     this.#options.leadership?.close();
-    await this.#changing;
+    await this.#startQueue(() => undefined);
     await this.#current.close(graceful);
   }
 }

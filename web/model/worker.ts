@@ -1,3 +1,4 @@
+import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Follower } from './follower.ts';
@@ -63,7 +64,7 @@ function connect(): void {
   stream.onmessage = ({ data, lastEventId }: MessageEvent<string>) => {
     heardAt = Date.now();
     position = lastEventId;
-    taken = taken.then(() => take(lastEventId.split(':')[0]!, data));
+    void batchQueue(() => take(lastEventId.split(':')[0]!, data));
   };
   stream.addEventListener('beat', ({ data }: MessageEvent<string>) => {
     heardAt = Date.now();
@@ -103,9 +104,9 @@ async function ownCode(): Promise<string> {
 /** This script's text when the page was opened, fetched at the first heartbeat. */
 let code: Promise<string> | undefined;
 let epochMs = 0;
-let taken = Promise.resolve();
+const batchQueue = pLimit(1);
 
-/** Processes a batch of lines. Calls are chained to keep their order while a policy loads. */
+/** Processes a batch of lines. Calls are queued to keep their order while a policy loads. */
 async function take(part: string, data: string): Promise<void> {
   try {
     const lines = JSON.parse(data) as PageLine[];

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
+import pLimit from 'p-limit';
 import type { JobStatus, TerminalSize } from '../../../live/job-types.ts';
 import { type RemoteJob, write } from './remote-job.ts';
 
@@ -68,9 +69,9 @@ export async function attach(
     if (error.code === 'EPIPE' || input === 'terminal') cancel();
     else throw error;
   });
-  let resized = Promise.resolve();
+  const resizeQueue = pLimit(1);
   const resize = (): void => {
-    resized = report(resized.then(() => job.send({ size: terminalSize() })));
+    void report(resizeQueue(() => job.send({ size: terminalSize() })));
   };
   if (input === 'terminal') process.on('SIGHUP', cancel);
   if (input !== 'none') setInterval(() => void job.heartbeat(), HEARTBEAT_MS);

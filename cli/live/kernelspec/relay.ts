@@ -5,6 +5,7 @@ import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
+import { TurnsByKey } from '../../../live/turns-by-key.ts';
 
 /** What a Jupyter client writes into the connection file that it hands to a kernel's program. */
 export interface ConnectionFile {
@@ -54,7 +55,7 @@ export class Relay {
   readonly #stdin = router();
   readonly #heartbeat = router();
   readonly #iopub = new Publisher({ linger: LINGER_MS, sendHighWaterMark: 0 });
-  readonly #outboxes = new Map<Router | Publisher, Promise<void>>();
+  readonly #outboxes = new TurnsByKey<Router | Publisher>();
   readonly #senders = new Map<string, readonly Uint8Array[]>();
   #kernel: Relayed | undefined;
   #waiting: Waiting[] = [];
@@ -97,7 +98,7 @@ export class Relay {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    await Promise.allSettled(this.#outboxes.values());
+    await this.#outboxes.settled();
     for (const socket of [this.#shell, this.#control, this.#stdin, this.#heartbeat, this.#iopub])
       socket.close();
   }
@@ -187,16 +188,14 @@ export class Relay {
 
   /** Serializes sends per socket, because ZMQ rejects a send while another is in progress. */
   #send(socket: Router | Publisher, frames: readonly Uint8Array[]): void {
-    const before = this.#outboxes.get(socket) ?? Promise.resolve();
-    const next = before
-      .then(() =>
+    this.#outboxes
+      .run(socket, async () =>
         this.#closed && socket.closed ? undefined : socket.send([...frames] as Buffer[]),
       )
       .catch((error: NodeJS.ErrnoException) => {
         // The client that asked has left.
         if (error.code !== 'EHOSTUNREACH') this.#events.onNote(`sending failed: ${error.message}`);
       });
-    this.#outboxes.set(socket, next);
   }
 }
 

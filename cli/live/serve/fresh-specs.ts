@@ -1,3 +1,4 @@
+import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 
@@ -14,7 +15,8 @@ export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
   log: Logger,
   now = () => performance.now(),
 ): () => Promise<Specs> {
-  let known: Promise<Specs> = Promise.resolve(first);
+  const queue = pLimit(1);
+  let known = first;
   let readAt = now();
   const told = new Set(first.problems);
   const read = async (before: Specs): Promise<Specs> => {
@@ -34,8 +36,10 @@ export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
   return () => {
     if (now() - readAt >= FRESH_MS) {
       readAt = now();
-      known = known.then(read);
+      void queue(async () => {
+        known = await read(known);
+      });
     }
-    return known;
+    return queue(() => known);
   };
 }

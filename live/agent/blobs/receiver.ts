@@ -1,3 +1,4 @@
+import pLimit, { type LimitFunction } from 'p-limit';
 import type { Logger } from 'pino';
 import { BlobFiles, type Part } from './files.ts';
 import { FileHash, hashOf } from './hash-worker.ts';
@@ -22,7 +23,7 @@ interface Arrival {
   part: Part | undefined;
   hashing: FileHash | undefined;
   /** chunks are written one after the other */
-  work: Promise<void>;
+  readonly queue: LimitFunction;
 }
 
 /** Takes blobs that other hosts send, verifies them and makes them durable. */
@@ -77,7 +78,7 @@ export class BlobReceiver {
     arrival.waiting++;
     arrival.lastAt = performance.now();
     const current = arrival;
-    arrival.work = arrival.work.then(() => this.#write(key, current, offset, chunk));
+    void arrival.queue(() => this.#write(key, current, offset, chunk));
   }
 
   /** Discards the partial blobs of a kernel that leaves this host; their sender may have died. */
@@ -146,7 +147,7 @@ export class BlobReceiver {
   #abandon(key: string, arrival: Arrival): void {
     if (this.#arrivals.get(key) === arrival) this.#arrivals.delete(key);
     arrival.failed = true;
-    arrival.work = arrival.work.then(async () => {
+    void arrival.queue(async () => {
       arrival.hashing?.abandon();
       if (arrival.part !== undefined) await this.#files.discard(arrival.part);
     });
@@ -168,6 +169,6 @@ function begin(from: string, kernel: string, hash: string, total: number): Arriv
     lastAt: performance.now(),
     part: undefined,
     hashing: undefined,
-    work: Promise.resolve(),
+    queue: pLimit(1),
   };
 }

@@ -1,6 +1,7 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 import { OUTPUT_LIMITS, type OutputLimits } from './limits.ts';
@@ -51,7 +52,7 @@ export class KernelOutputs {
   #lostParent: Uint8Array = bytesOf('{}');
   /** Size of the segments in memory that are not being written to a file. */
   #memoryBytes = 0;
-  #writes: Promise<void> = Promise.resolve();
+  readonly #fileQueue = pLimit(1);
   #closed = false;
 
   /**
@@ -140,14 +141,14 @@ export class KernelOutputs {
 
   /** Resolves when pending file writes have finished. */
   async settled(): Promise<void> {
-    await this.#writes;
+    await this.#fileQueue(() => undefined);
   }
 
   async close(): Promise<void> {
     this.#closed = true;
     this.#segments = [];
     this.#memoryBytes = 0;
-    await this.#writes;
+    await this.settled();
     await rm(this.#directory, { recursive: true, force: true }).catch(() => undefined);
   }
 
@@ -171,9 +172,7 @@ export class KernelOutputs {
   #remove(segment: Segment): void {
     if (segment.outputs !== undefined && !segment.writing) this.#memoryBytes -= segment.bytes;
     else
-      this.#writes = this.#writes.then(() =>
-        rm(this.#file(segment), { force: true }).catch(() => undefined),
-      );
+      void this.#fileQueue(() => rm(this.#file(segment), { force: true }).catch(() => undefined));
   }
 
   /** Writes the oldest segments to files until memory use is within the limit. */
@@ -183,7 +182,7 @@ export class KernelOutputs {
       if (segment.outputs === undefined || segment.writing) continue;
       this.#memoryBytes -= segment.bytes;
       segment.writing = true;
-      this.#writes = this.#writes.then(() => this.#write(segment));
+      void this.#fileQueue(() => this.#write(segment));
     }
   }
 

@@ -3,6 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
 import { JOB_SESSION } from '../../job-types.ts';
@@ -100,7 +101,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** The user has called `exit()`. */
   #exits = false;
   #lastHeader: Uint8Array | undefined;
-  #saves: Promise<void> = Promise.resolve();
+  readonly #saveQueue = pLimit(1);
   #pings: Periodic | undefined;
   #setUpError = '';
   /** The last recording error that was shown to the user. */
@@ -325,7 +326,8 @@ export class ProcessRuntime implements KernelRuntime {
       return { delta: NOTHING, helperError: '', captureMs: 0 };
     if (!this.#helper)
       return { delta: null, helperError: this.helperError || 'no helper', captureMs: 0 };
-    await this.#saves;
+    // Earlier saves must be reported before the cell's own record.
+    await this.#saveQueue(() => undefined);
     try {
       const record = await this.#exchange?.recordOfCell(name, text);
       if (record === undefined)
@@ -486,7 +488,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   #saved(message: JupyterMessage): void {
     const name = parseObject(message.content)?.['record'];
-    this.#saves = this.#saves.then(async () => {
+    void this.#saveQueue(async () => {
       try {
         const record = await this.#exchange?.record(name);
         if (record?.delta) this.#options.events.saved(record.delta);

@@ -1,3 +1,4 @@
+import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 
 /** The error for work whose process has ended. */
@@ -10,16 +11,15 @@ export class ProcessEnded extends NbosError {
 /** A FIFO queue of work that needs exclusive use of one process. */
 export class Lane {
   readonly #users = new Set<(ended: ProcessEnded) => void>();
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #queue = pLimit(1);
   #ended: ProcessEnded | undefined;
 
   /** Queues `work`. Rejects ProcessEnded as soon as the process ends, even if `work` is pending. */
   use<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#last.then(() => {
+    const result = this.#queue(() => {
       if (this.#ended !== undefined) throw this.#ended;
       return work();
     });
-    this.#last = result.catch(() => undefined);
     return new Promise<Result>((resolve, reject) => {
       this.#users.add(reject);
       result.then(resolve, reject).finally(() => this.#users.delete(reject));

@@ -1,5 +1,6 @@
 import { randomInt, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import type { AgentLinks } from '../../wire/agent-links.ts';
@@ -67,7 +68,7 @@ export class Leadership {
   #state: KeptState = { ...NO_STATE, sealed: '' };
   /** JSON of the files in #state, once a majority of voters has stored them */
   #text = '';
-  #keeping: Promise<void> = Promise.resolve();
+  readonly #keepQueue = pLimit(1);
   #nextKeep: Promise<void> | undefined;
   #lose: ((why: NbosError) => void) | undefined;
   /** a standby asks for votes until this time, even without a majority */
@@ -140,11 +141,9 @@ export class Leadership {
    * @throws Refusal 503 if no majority stores it
    */
   keep(): Promise<void> {
-    this.#nextKeep ??= this.#keeping.then(() => {
+    this.#nextKeep ??= this.#keepQueue(() => {
       this.#nextKeep = undefined;
-      const kept = this.#keepNow();
-      this.#keeping = kept.catch(() => undefined);
-      return kept;
+      return this.#keepNow();
     });
     return this.#nextKeep;
   }

@@ -3,6 +3,7 @@ import { createReadStream, mkdirSync, rmSync, statSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
@@ -77,7 +78,7 @@ export class Journal {
   #startBytes = 0;
   #events = 0;
   #file: FileHandle | undefined;
-  #writing: Promise<void> = Promise.resolve();
+  readonly #fileQueue = pLimit(1);
   #timer: NodeJS.Timeout | undefined;
   /** after a write error, events are dropped until this time; then a new part begins */
   #brokenUntil = 0;
@@ -129,7 +130,7 @@ export class Journal {
   #next(): void {
     if (this.#brokenUntil === 0) this.#hashLine();
     void this.flush();
-    this.#writing = this.#writing.then(() => this.#close());
+    void this.#fileQueue(() => this.#close());
     this.#brokenUntil = 0;
     const { core, epochMs } = this.#options;
     this.#startedAt = Math.max(this.#startedAt + 1, core.state.now);
@@ -195,8 +196,7 @@ export class Journal {
     const text = this.#pending.join('');
     this.#pending = [];
     const part = this.#part;
-    this.#writing = this.#writing.then(() => this.#write(text, part));
-    return this.#writing;
+    return this.#fileQueue(() => this.#write(text, part));
   }
 
   async #write(text: string, part: string): Promise<void> {
