@@ -1,5 +1,5 @@
 /** Prints the events and allocated bytes per cell of every built-in policy, as JSON. */
-import { GCProfiler, getHeapStatistics } from 'node:v8';
+import { GCProfiler, getHeapSpaceStatistics, type HeapSpaceStatistics } from 'node:v8';
 import { resolveConfig } from '../../core/config/config.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { simulate } from '../../sim/simulate.ts';
@@ -8,10 +8,30 @@ import { clusterFor, dayOf } from './sized-day.ts';
 const SIZES = [30, 300];
 const UNTIL_MS = 3 * 3_600_000;
 
+/** Objects are born in these spaces. The sizes of the others depend on when they are swept. */
+const YOUNG_SPACES = ['new_space', 'new_large_object_space'];
+
+function youngBytes(
+  spaces: readonly Pick<HeapSpaceStatistics, 'spaceName' | 'spaceUsedSize'>[],
+): number {
+  return spaces
+    .filter(({ spaceName }) => YOUNG_SPACES.includes(spaceName))
+    .reduce((sum, { spaceUsedSize }) => sum + spaceUsedSize, 0);
+}
+
+function youngBytesNow(): number {
+  return youngBytes(
+    getHeapSpaceStatistics().map((space) => ({
+      spaceName: space.space_name,
+      spaceUsedSize: space.space_used_size,
+    })),
+  );
+}
+
 const traces = SIZES.map(dayOf);
 const counts: Record<string, number> = {};
 for (const policy of Object.values(POLICIES)) {
-  // The first run is repeated, so that the bytes of compiled code do not count.
+  // The first run is repeated, so that one-time initialisation does not count.
   for (const at of [0, ...SIZES.keys()]) {
     const size = SIZES[at]!;
     const config = resolveConfig(policy.defaults, {
@@ -20,11 +40,11 @@ for (const policy of Object.values(POLICIES)) {
     });
     const profiler = new GCProfiler();
     profiler.start();
-    const before = getHeapStatistics().used_heap_size;
+    const before = youngBytesNow();
     const { events, summary } = await simulate({ trace: traces[at]!, policy, config });
-    let bytes = getHeapStatistics().used_heap_size - before;
+    let bytes = youngBytesNow() - before;
     for (const { beforeGC, afterGC } of profiler.stop().statistics)
-      bytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
+      bytes += youngBytes(beforeGC.heapSpaceStatistics) - youngBytes(afterGC.heapSpaceStatistics);
     const cells = Number(summary['cells']);
     counts[`${policy.name}, ${size} notebooks: events`] = events / cells;
     counts[`${policy.name}, ${size} notebooks: bytes`] = bytes / cells;

@@ -6,7 +6,8 @@ import { assertCountsHold } from '../support/counts.ts';
 
 /**
  * Optimised code allocates less, and a background thread decides when it takes over. Without the
- * compilers and background threads, the same program allocates the same bytes under any load.
+ * compilers, background threads and timed garbage collection, the same program allocates the same
+ * bytes under any load.
  */
 const V8_FLAGS = [
   '--no-opt',
@@ -14,6 +15,10 @@ const V8_FLAGS = [
   '--no-sparkplug',
   '--single-threaded',
   '--no-flush-bytecode',
+  '--no-allocation-site-pretenuring',
+  '--no-incremental-marking',
+  '--predictable',
+  '--predictable-gc-schedule',
 ];
 
 const NAME = 'events and allocated bytes per cell have not risen for any built-in policy';
