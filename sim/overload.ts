@@ -55,8 +55,10 @@ export function overloadWarnings(
     const peak = peakReservedGpus(trace);
     if (peak > gpus) {
       warnings.push(
-        `${policy.name} must hold ${peak} GPUs at the trace's peak, ${gpus} can be had: ` +
-          'sessions will wait for others to close',
+        `open sessions ask for ${peak} GPUs at the trace's peak, ${gpus} can be had: ` +
+          (config.reclamation === 'none'
+            ? 'sessions will wait for others to close'
+            : 'sessions may wait for others to close or be culled'),
       );
     }
   }

@@ -163,7 +163,7 @@ export interface StateEntry {
 export interface HistoryLimits {
   /** Most unnamed states; 0 switches the history off. */
   readonly states: number;
-  /** Most bytes of the blob files that only past states use. */
+  /** Most bytes of the blob files that only unnamed past states use. */
   readonly bytes: number;
 }
 

@@ -8,6 +8,7 @@ import {
   type StateLabel,
   type StoredHistory,
 } from './history-format.ts';
+import { HISTORY_TABLE_BYTES, Room } from './history-room.ts';
 import { pinFields } from './pins.ts';
 
 /** An earlier state of a kernel's variables. */
@@ -18,8 +19,6 @@ export interface PastState {
   readonly back: Map<string, Unit | undefined>;
 }
 
-/** Snapshots hold the history's inline blobs and lists of files, and are written in one piece. */
-export const HISTORY_TABLE_BYTES = 8 * 2 ** 20;
 export const CHANGED_NAMES = 6;
 const CODE_CHARS = 40;
 const CELL_ID_CHARS = 64;
@@ -63,7 +62,7 @@ export class History {
 
   /** `count`: the last cell whose changes are in the table. Zero states delete named ones too. */
   setLimits(limits: HistoryLimits, count: number): void {
-    if (this.limits.states === 0) this.head = { ...EMPTY, count };
+    if (this.limits.states === 0) this.head = this.units.size === 0 ? EMPTY : { ...EMPTY, count };
     this.limits = limits;
     if (limits.states === 0) this.drop(() => true);
   }
@@ -87,22 +86,44 @@ export class History {
     this.states.push({ label, condition, back: new Map() });
   }
 
-  /** Updates the table, and evicts the oldest unnamed states until the history fits its limits. */
+  /** Updates the table, and evicts unnamed states until the history fits its limits. */
   change({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
-    const names = [...units, ...dropped.map((id) => this.units.get(id))]
-      .flatMap((unit) => unit?.names ?? [])
-      .filter(isVariable);
+    const before = [...dropped, ...units.map(({ id }) => id)].flatMap(
+      (id) => this.units.get(id) ?? [],
+    );
+    const { gone, written } = changedNames(before, units);
+    const names = [...gone, ...written];
     const changed = [...new Set([...this.head.changed, ...names])].slice(0, CHANGED_NAMES);
     this.head = { ...this.head, changed };
     for (const id of dropped) this.#set(id, undefined);
     for (const unit of units) this.#set(unit.id, unit);
-    const unnamed = this.states.filter(({ label }) => label.name === undefined);
-    while (unnamed.length > this.limits.states || (unnamed.length > 0 && this.#isTooLarge))
-      this.#remove(unnamed.shift()!);
+    if (this.bytes > this.limits.bytes || this.#counts.pastTableBytes > HISTORY_TABLE_BYTES)
+      this.#evictBySize();
+    this.#evictByNumber();
   }
 
-  get #isTooLarge(): boolean {
-    return this.bytes > this.limits.bytes || this.#counts.pastTableBytes > HISTORY_TABLE_BYTES;
+  get #unnamed(): PastState[] {
+    return this.states.filter(({ label }) => label.name === undefined);
+  }
+
+  /** Newer states get room first. One that does not fit takes no smaller, older state with it. */
+  #evictBySize(): void {
+    const room = new Room(this.limits, [
+      this.units,
+      ...this.named.map((state) => this.tableOf(state)),
+    ]);
+    for (const state of this.#unnamed.reverse())
+      if (!room.admits(this.tableOf(state))) this.#remove(state);
+  }
+
+  /** The oldest go first, after those between two cells that both changed no variable. */
+  #evictByNumber(): void {
+    const all = this.#unnamed;
+    const isQuiet = (at: number): boolean => all[at]?.label.changed.length === 0;
+    while (all.length > this.limits.states) {
+      const quiet = all.findIndex((_, at) => isQuiet(at) && isQuiet(at + 1));
+      this.#remove(all.splice(Math.max(0, quiet), 1)[0]!);
+    }
   }
 
   #set(id: string, unit: Unit | undefined): void {
@@ -180,6 +201,20 @@ export class History {
       for (const id of back.dropped) this.#remember(this.states.at(-1), id, undefined);
     }
   }
+}
+
+/** The variables to show for replacing these units. A module that is imported again is no change. */
+export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
+  const namesOf = (units: readonly Unit[]): string[] =>
+    units
+      .flatMap(({ names }) => names)
+      .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
+  const [old, now] = [new Set(namesOf(before)), new Set(namesOf(after))];
+  const modules = new Set(namesOf(after.filter(({ kind }) => kind === 'modules')));
+  return {
+    gone: [...old].filter((name) => !now.has(name)),
+    written: [...now].filter((name) => !(modules.has(name) && old.has(name))),
+  };
 }
 
 function present(units: ReadonlyMap<string, Unit | undefined>): Unit[] {

@@ -246,6 +246,8 @@ export class KernelLog {
       if (limits !== undefined) history.setLimits(limits, this.count - 1);
       if (is === 'keep') history.keep(name ?? '', this.count, this.condition);
       else history.drop(({ label }) => name === undefined || label.name === name);
+      // Blobs that a named state has held may now count against the unnamed states.
+      history.change({ units: [], dropped: [] });
       this.changedAt = this.applied;
     }
   }

@@ -23,6 +23,7 @@ export interface Widget {
 
 export interface Kernel {
   readonly clientId: string;
+  readonly status: string;
   readonly connectionStatus: string;
   readonly info: Promise<{ supported_features?: string[] }>;
   readonly iopubMessage: Signal<Message>;

@@ -4,6 +4,7 @@ import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 /** The actions "Restore variables to before this cell" and "Duplicate with variables". */
 
 const RESTORE = 'notebookos:restore-variables';
+const BUSY = 'Restoring waits for the running and queued cells, and takes back their changes too.';
 const FORCE_HINT = /\n.*--force$/;
 
 /** `kernelOf` gives a notebook's kernel if it is one of ours. */
@@ -16,9 +17,15 @@ export function addRestoreCommand(
   commands.addCommand(RESTORE, {
     label: 'Restore variables to before this cell',
     isVisible: () => kernelOf(shell.currentWidget) !== undefined,
-    execute: () => {
+    execute: async () => {
       const panel = shell.currentWidget!;
-      return restore(lab, kernelOf(panel)!, `%undo --before ${panel.content.activeCell.model.id}`);
+      const kernel = kernelOf(panel)!;
+      const code = `%undo --before ${panel.content.activeCell.model.id}`;
+      if (
+        kernel.status !== 'busy' ||
+        (await dialog(lab, 'A cell is running', BUSY, 'Restore afterwards'))
+      )
+        await restore(lab, kernel, code);
     },
   });
   contextMenu.addItem({ command: RESTORE, selector: '.jp-Notebook .jp-CodeCell', rank: 11 });

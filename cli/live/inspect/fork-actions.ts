@@ -11,7 +11,14 @@ type Discard = () => Promise<unknown>;
 
 /** `nbos fork`: copies a notebook, and gives the copy a kernel with the same variables. */
 export async function forkNotebook(given: Arguments): Promise<void> {
-  const { client, kernel } = await connectToKernel(given);
+  const { client, kernel } = await connectToKernel(given).catch((error) => {
+    if (error.code !== 'kernel-unknown') throw error;
+    throw new NbosError(
+      error.code,
+      error.message,
+      `${error.hint} If the notebook is closed, open it first.`,
+    );
+  });
   const [word, to] = [demandedText(given, 'kernel'), demandedText(given, 'to')];
   const local = [isAbsolute(kernel.path) ? kernel.path : '', word].find(
     (path) => path.endsWith('.ipynb') && existsSync(path),

@@ -136,6 +136,8 @@ export interface StateUpdate extends Partial<ShownDevices> {
   units: readonly Unit[];
   dropped: readonly string[];
   lost?: readonly LostUnit[];
+  /** No cell has run in another process, so the variables of `nbos.exclude` are not stale. */
+  keepsExcluded?: boolean;
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
   /** Latest execution count. */

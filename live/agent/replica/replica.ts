@@ -309,7 +309,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
     if (isCommitted && entry.command?.is === 'undo') {
       if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });
-      else if (isOwn) this.#process.changed(0);
+      else if (isOwn) this.#process.loadUndo();
     }
     if (isCommitted) this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
   }

@@ -79,6 +79,7 @@ export class KernelProcess {
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
   #oneByOne = false;
+  #undoRevision = -1;
   /** false until a process was made whose runtime can describe and compare units */
   canVerify = false;
   /** When to load pending changes, or 0 if no load is scheduled. */
@@ -236,6 +237,12 @@ export class KernelProcess {
     else if (this.#syncAt === 0) this.#syncAt = this.#of.now() + waitMs;
   }
 
+  /** Loads an undo into the executor's process, whose excluded variables are still valid. */
+  loadUndo(): void {
+    this.#undoRevision = this.#of.table.log.revision;
+    this.#sync();
+  }
+
   /** Records a change that this process made itself, and so need not load. */
   took(delta: Delta): void {
     this.#units.took(delta);
@@ -319,6 +326,7 @@ export class KernelProcess {
     const result = await runtime.apply({
       ...update,
       ...(gpus && devices.shown(gpus)),
+      ...(table.log.revision === this.#undoRevision && { keepsExcluded: true }),
       hungImports: this.#units.hungImports,
     });
     if (life !== this.#life) return;

@@ -1,8 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf, inlineBytes } from '../../log/delta.ts';
-import type { Unit } from '../../log/entries.ts';
-import { HISTORY_TABLE_BYTES } from '../../log/history.ts';
+import type { HistoryLimits, Unit } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
+import { Room } from '../../log/history-room.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import type { CommandResult } from '../supervisor/events.ts';
 import type { Saving } from '../supervisor/tasks.ts';
@@ -11,7 +10,8 @@ import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } fro
 import { statesText, USAGE, undoneText } from './texts.ts';
 
 export interface CommandDependencies {
-  readonly table: { readonly log: KernelLog };
+  /** `historyLimits` are those that the command's entry will set; the log may have older ones. */
+  readonly table: { readonly log: KernelLog; readonly historyLimits: HistoryLimits };
   readonly saving: Saving;
   /** Why this kernel has no history, or ''. */
   readonly whyOff: string;
@@ -63,11 +63,14 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
   if (words.length !== 1 || !NAME.test(name))
     throw refusal('Expected one name that begins with a letter, as in "%keep baseline".');
   await parts.saving.flushAndVerify();
-  const { log } = parts.table;
-  const { named, limits } = log.history;
+  const { log, historyLimits: limits } = parts.table;
+  const { named } = log.history;
   const others = named.filter(({ label }) => label.name !== name);
-  const tables = others.map((state) => log.history.tableOf(state));
-  if (others.length > 0 && (others.length >= limits.states || !fits(log, tables, log.units)))
+  const room = new Room(limits, [log.units]);
+  if (
+    others.length >= limits.states ||
+    !others.every((state) => room.admits(log.history.tableOf(state)))
+  )
     throw refusal(
       `Named states fill the history, which has room for ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`,
       `Drop one first, as with "%states drop ${others[0]!.label.name}".`,
@@ -99,14 +102,13 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   const planned = planNow();
   const plan = { ...planned, losses: [...unsaved, ...planned.losses] };
   const named = log.history.named.map((state) => log.history.tableOf(state));
-  const isNamed = log.history.named.some(({ label }) => label.last >= log.history.head.count);
-  const isFinal = !isNamed && !fits(log, [log.units, ...named], target.units);
+  const isFinal = !new Room(table.historyLimits, [target.units, ...named]).admits(log.units);
   const reasons = [
     plan.losses.length > 0 && `This would be lost: ${listText(plan.losses, '; ')}.`,
     plan.gaps.length > 0 &&
       `The state ${target.when} was not saved whole: ${listText(plan.gaps, '; ')}.`,
     isFinal &&
-      `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(log.history.limits.bytes)}).`,
+      `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`,
   ].filter((reason) => reason !== false);
   if (reasons.length > 0 && !isForced)
     throw refusal(
@@ -125,17 +127,4 @@ function targetOf(log: KernelLog, words: readonly string[]): Target {
   const { count } = log.history.head;
   if (word === undefined && count === 0) throw refusal('There is no cell to undo.');
   return findTarget(log, word ?? `${count - 1}`);
-}
-
-type Table = ReadonlyMap<string, Unit>;
-
-/** Whether the history has room for the tables `past` while `current` is the kernel's state. */
-function fits({ history }: KernelLog, past: readonly Table[], current: Table): boolean {
-  const units = [...new Set(past.flatMap((table) => [...table.values()]))].filter(
-    (unit) => current.get(unit.id) !== unit,
-  );
-  const shared = new Set(filesOf([...current.values()]).map(({ hash }) => hash));
-  const own = filesOf(units).filter(({ hash }) => !shared.has(hash));
-  const bytes = own.reduce((sum, file) => sum + file.bytes, 0);
-  return bytes <= history.limits.bytes && inlineBytes({ units }) <= HISTORY_TABLE_BYTES;
 }

@@ -1,5 +1,6 @@
 import { isUnnamed, isVariable } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
+import { changedNames } from '../../log/history.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import { pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import { IMPORTS } from '../supervisor/spare.ts';
@@ -14,6 +15,8 @@ export interface UndoPlan {
   readonly removed: readonly string[];
   /** Variables that cannot be saved, and that stay in the process as they are now. */
   readonly untouched: readonly string[];
+  /** Threads, child processes and widgets that continue. */
+  readonly running: readonly string[];
   /** What exists only in the process, and would end. */
   readonly losses: readonly string[];
   /** Why the target is incomplete. */
@@ -35,20 +38,24 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   const absent = current.filter(({ id }) => !target.units.has(id));
   const replaced = current.filter((unit) => !isSame(unit, target.units.get(unit.id)));
   const unsaved = unsavedValues(log);
-  const inTable = namesOf(current);
+  const excluded = log.unreplicated.filter(({ reason }) => reason.startsWith('excluded by '));
+  const tracked = new Set([...namesOf(current), ...excluded.map(({ name }) => name)]);
   const replacesProcesses =
     !isReusable ||
-    pinsOf(log).some(({ kind }) => kind !== 'value' && kind !== 'graph') ||
-    unsaved.some(({ name }) => !inTable.has(name)) ||
+    pinsOf(log).some(({ kind }) => ['lag', 'unrecorded', 'unverified'].includes(kind)) ||
+    unsaved.some(({ name }) => !tracked.has(name)) ||
     absent.some(({ id, kind }) => kind === 'ambient' && id !== IMPORTS) ||
     ![...changed, ...replaced].every(loadsInPlace);
   const reloaded = namesOf(replaced);
   const stays = (name: string): boolean => !replacesProcesses && !reloaded.has(name);
   const untouched = unsaved.map(({ name }) => name).filter(stays);
   const loaded = loadedCondition(target.condition);
-  const staying = log.unreplicated.filter(({ name }) => inTable.has(name) && stays(name));
+  const staying = log.unreplicated.filter(({ name }) => tracked.has(name) && stays(name));
   const version = unusedVersion(log);
-  const inTarget = namesOf(wanted);
+  const { gone, written } = changedNames(replaced, changed);
+  const running = pinsOf(log).flatMap(({ kind, reason }) =>
+    kind === 'activity' || kind === 'widget' ? [reason] : [],
+  );
   return {
     delta: {
       units: changed.map((unit) => ({ ...unit, version })),
@@ -60,15 +67,11 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,
-    restored: [...namesOf(changed)].filter(isVariable),
-    removed: [...reloaded].filter((name) => isVariable(name) && !inTarget.has(name)),
+    restored: [...changed, ...absent].some(isSetting) ? [...written, 'seeds or settings'] : written,
+    removed: gone,
     untouched,
-    losses: [
-      ...pinsOf(log).flatMap(({ kind, reason }) =>
-        kind === 'activity' || kind === 'widget' ? [reason] : [],
-      ),
-      ...gapsOf(log, untouched),
-    ],
+    running: replacesProcesses ? [] : running,
+    losses: [...(replacesProcesses ? running : []), ...gapsOf(log, untouched)],
     gaps: gapsOf(target.condition, untouched),
   };
 }
@@ -77,6 +80,11 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
 function loadsInPlace({ id, kind, names }: Unit): boolean {
   if (kind === 'ambient') return OVERWRITTEN.test(id);
   return names.every((name) => isVariable(name) || isUnnamed(name) || name === 'last error');
+}
+
+function isSetting(unit: Unit): boolean {
+  if (unit.kind !== 'ambient') return !loadsInPlace(unit);
+  return !/:(imports|last-outputs|verification)$/.test(unit.id);
 }
 
 function isSame(a: Unit, b: Unit | undefined): boolean {

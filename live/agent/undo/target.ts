@@ -58,8 +58,11 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
 }
 
 function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
-  const most = `The history has room for ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`;
-  return new NbosError('request-refused', `${what} is no longer kept.`, `${most} ${LISTS}`);
+  const why =
+    limits.states === 0
+      ? 'The history of this kernel begins with its next cell.'
+      : `It is from before a fork or "%states clear", or did not fit into ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`;
+  return new NbosError('request-refused', `${what} is not kept.`, `${why} ${LISTS}`);
 }
 
 /** The values that exist only in the process, apart from the autograd graphs of saved tensors. */

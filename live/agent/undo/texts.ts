@@ -61,10 +61,14 @@ export function undoneText(
     ...line('Removed', removed),
     ...(restored.length + removed.length === 0 ? [unchangedText(log, target)] : []),
     ...line('Left as they are, because they cannot be saved', untouched),
+    ...line('Not stopped, and still using the objects from before the undo', plan.running, '; '),
     ...line('Lost', losses, '; '),
     ...line('Missing from that state', gaps, '; '),
     ...line('Without their autograd graph', graphs),
-    ...line('Open for writing again, with their present content', writtenFiles(delta.units)),
+    ...line(
+      'Open again at their old position, so writing may overwrite newer content',
+      writtenFiles(delta.units),
+    ),
     ...(replacesProcesses ? ['A new process loads them, so the next cell waits for imports.'] : []),
     'Files, installed packages and network effects are not taken back.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),

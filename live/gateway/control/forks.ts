@@ -1,8 +1,9 @@
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { ForkedState } from '../../wire/messages.ts';
 import type { Proposals } from '../cells/proposals.ts';
+import { FORKED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { User } from '../kernels/service.ts';
@@ -45,6 +46,7 @@ export async function forkKernel(
       limits.restoreMs,
     )) as ForkedState;
     await commit(parts, fork, state);
+    fork.notice = `${FORKED} ${basename(source.meta.path)}, with the variables as they were ${state.when}.\n`;
     await kernels.giveToNotebook(fork, user, path);
     return { kernel: fork.id, path, when: state.when, notes: state.notes };
   } catch (error) {

@@ -10,7 +10,7 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import { formerKernels, keptBeyond, kernelToReopen, REOPENED } from '../kernels/kept.ts';
+import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { Locate } from '../kernels/notebook.ts';
@@ -70,7 +70,6 @@ export interface KernelsOptions
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
-const DETACH_ADVICE = 'Cells that begin with "# nbos: detach" continue after a shutdown.';
 /** How long an interrupt of a detachable cell waits for a shutdown that cancels it. */
 const SHUTDOWN_FOLLOWS_MS = 1_500;
 const MOST_INHERITANCES = 1_000;
@@ -153,6 +152,10 @@ export class Kernels implements KernelService {
       type: 'notebook',
       id: '',
     });
+    // An earlier fork to this path that nobody has used would otherwise stay for ever.
+    const former = kernelToReopen(this.#options.table, kernel.meta, { file: '', isBlank: false });
+    if (former?.executor === 0) await this.remove(former.id);
+    kernel.lastActivityMs = Date.now();
     kernel.claimedUntil = 0;
     await this.#note(kernel, { kind: 'annotated', fields: { file: notebook?.file ?? '' } });
   }
@@ -213,12 +216,7 @@ export class Kernels implements KernelService {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.claimedUntil = performance.now() + CLAIM_MS;
     kernel.lastActivityMs = Date.now();
-    const { loss } = kernel.meta;
-    kernel.notice = loss
-      ? `${REOPENED}. ${loss} ${DETACH_ADVICE}\n`
-      : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
-    if (kernel.history.hasNamedStates && (kernel.restarting || kernel.count === 0))
-      kernel.notice = '';
+    kernel.notice = reopeningNotice(kernel);
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });

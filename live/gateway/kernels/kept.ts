@@ -5,6 +5,7 @@ import type { KernelTable } from './table.ts';
 
 /** How the notice for a reopened notebook begins. */
 export const REOPENED = 'NotebookOS: this notebook has the kernel back that it had before';
+export const FORKED = 'NotebookOS: this kernel is a fork of';
 
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts
@@ -27,6 +28,15 @@ function isFree(kernel: LiveKernel): boolean {
   if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isClaimed = links.size > 0 || claimedUntil > performance.now();
   return everReady && !isClaimed && meta.jupyterSession === '';
+}
+
+/** The notice for the first cell after a notebook has claimed an existing kernel. */
+export function reopeningNotice({ notice, meta, history, restarting, count }: LiveKernel): string {
+  if (history.hasNamedStates && (restarting || count === 0)) return '';
+  if (notice.startsWith(FORKED)) return notice;
+  return meta.loss
+    ? `${REOPENED}. ${meta.loss} Cells that begin with "# nbos: detach" continue after a shutdown.\n`
+    : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
 }
 
 /** Retained kernels that the same notebook had before. They must not come back after a restart. */

@@ -84,7 +84,7 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
   assert.match(await run('%states'), /6 \(now\).*a\.append.* late/);
   assert.match(
     await run('%undo'),
-    /after \[5\]\.\nRestored: a, both\.\nRemoved: late\.\nLeft .*: stream/,
+    /after \[5\]\.\nRestored: a, both, seeds or settings\.\nRemoved: late\.\nLeft .*: stream/,
   );
   assert.is(
     await run(
@@ -106,6 +106,13 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
     '28 False [1, 2]',
   );
   assert.match(await run('x = 1\n%undo'), /UsageError/);
+
+  await run(
+    'import nbos, subprocess; board = subprocess.Popen(["sleep", "900"]); cache = [1]; nbos.exclude("cache")',
+  );
+  await run('x = 2');
+  assert.match(await run('%undo'), /Not stopped.*sleep 900/);
+  assert.is(await run('print(x, cache, board.poll()); board.kill()'), '1 [1] None');
 });
 
 check('the history is bounded, and survives archiving; named states outlast restarts', async () => {
@@ -113,8 +120,8 @@ check('the history is bounded, and survives archiving; named states outlast rest
   await run('data = bytes([0]) * 2**20');
   await run('%keep first');
   for (let n = 3; n <= 7; n++) await run(`data = bytes([${n}]) * 2**20`);
-  assert.match(await run('%undo 3'), /no longer kept.*3 MB/s);
-  await system.until('evicted blobs are gone', async () => inodesOf(id).size === 3);
+  assert.match(await run('%undo 3'), /is not kept.*3 MB/s);
+  await system.until('evicted blobs are gone', async () => inodesOf(id).size === 4);
   const [usage] = await system.json<{ stateMb: { used: number } }[]>('/nbos/users');
   assert.ok(usage!.stateMb.used >= 3, 'the history counts against the quota');
   await archive(id, client);
@@ -156,13 +163,14 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   assert.equal([...inodesOf(copy.id)], [...inodesOf(id)]);
 
   await archive(id, client);
-  await fork('c.ipynb');
+  assert.is((await fork('c.ipynb')).stderr, '');
   await system.json(`/api/kernels/${id}?final`, { method: 'DELETE' });
   await archive(copy.id, copy.client);
   const again = cellsOf(await system.client(copy.id));
   await again('%undo');
   assert.is(await again('print(rate, len(data))'), '[1] 1048576');
-  assert.match(await (await open('c.ipynb')).run('print(rate)'), /\[1, 2\]$/);
+  const seen = await (await open('c.ipynb')).run('print(rate)');
+assert.match(seen, /^\[1, 2\]$/m, seen);
 });
 
 test.run();

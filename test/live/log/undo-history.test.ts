@@ -27,7 +27,13 @@ async function command(log: KernelLog, code: string, history = ROOMY) {
   const end = beginCell(log, { code });
   const done = async () => undefined;
   const saving = { flush: done, flushAndVerify: done, finishSave: done };
-  const parts = { table: { log }, saving, whyOff: '', usesGpus: () => false, ensure: done };
+  const parts = {
+    table: { log, historyLimits: history },
+    saving,
+    whyOff: '',
+    usesGpus: () => false,
+    ensure: done,
+  };
   const result = await runCommand(parts, historyCommandOf(code)!);
   end({ command: result.change, delta: result.delta ?? NO_CHANGE, history });
   return result;
@@ -51,7 +57,7 @@ async function randomLife(seed: number): Promise<number> {
       now = Object.fromEntries(Object.entries(now).filter(([key]) => key !== id));
     } else if (action < 12) {
       const word = draw(3) === 0 ? name : `${Math.max(0, log.count - draw(5))}`;
-      const before = log.history.head.count;
+      const before = log.count;
       if (await succeeds(`%undo ${word}`)) {
         assert.equal(valuesOf(findTarget(log, `${before}`).units), now, 'an undo can be undone');
         now = copies.get(word)!;
@@ -77,7 +83,10 @@ async function randomLife(seed: number): Promise<number> {
     assert.equal(new Set(filesOf(allUnits(log.state())).map(({ hash }) => Number(hash))), needed);
     assert.is(bytes, 10 * (needed.size - new Set(Object.values(now)).size));
     assert.ok(states.length - named.length <= history.states);
-    assert.ok(bytes <= history.bytes || states.length === named.length);
+    const free = new Set(
+      [now, ...named.map(({ label }) => copies.get(label.name!)!)].flatMap(Object.values),
+    );
+    assert.ok(10 * (needed.size - free.size) <= history.bytes);
   }
   return undos;
 }
@@ -104,6 +113,19 @@ test('late changes belong to the previous cell, and saves within a cell to that 
   assert.equal(valuesOf(log.units), { a: 1, late: 2 });
   await command(log, '%undo --before c0');
   assert.equal(valuesOf(log.units), {});
+});
+
+test('a state that is too large, or cells that change nothing, evict no useful state', async () => {
+  const log = new KernelLog();
+  const history = { states: 5, bytes: 15 };
+  const large = { ...NO_CHANGE, units: [...set('b', 2).units, ...set('c', 3).units] };
+  for (const delta of [set('a', 1), large, { ...NO_CHANGE, dropped: ['a', 'b', 'c'] }])
+    beginCell(log)({ delta, history });
+  for (let cell = 0; cell < 9; cell++) beginCell(log)({ history });
+  assert.match((await command(log, '%undo 2', history)).text, /is not kept/);
+  await command(log, '%undo 1', history);
+  assert.equal(valuesOf(log.units), { a: 1 });
+  assert.match((await command(log, '%undo', { ...history, bytes: 5 })).text, /could not return/);
 });
 
 test('a state whose saving was put off needs --force', async () => {

@@ -343,6 +343,7 @@ testWithPart(
     await run(0);
     await run(1);
     await cell(1).getByText('cleared 0').waitFor(WAIT);
+    await page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]:visible').waitFor(WAIT);
     await cell(1).locator('.jp-InputPrompt').click({ button: 'right' });
     await page.getByText('Restore variables to before this cell').click();
     await page.locator('.jp-Dialog').getByText('Restored: rows.').waitFor(WAIT);

@@ -283,7 +283,7 @@ def apply_update(update):
         result = apply_failed(update, result)
         LastOutputs.give(AMBIENT.values.get('last-outputs') or {})
         failed += result['failed']
-        for name in HELPER.excluded:
+        for name in () if update.get('keepsExcluded') else HELPER.excluded:
             # What this process has of it is older than what the executor had.
             HELPER.shell.user_ns.pop(name, None)
         failed += apply_ambient(units, early=False)
