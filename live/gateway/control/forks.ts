@@ -32,13 +32,17 @@ export async function forkKernel(
   const refusal = whyNot(source, user);
   if (refusal !== '') throw new NbosError('request-refused', refusal);
   const path = join(dirname(source.meta.path), name);
-  const holder = await holderOf(parts, source);
   const fork = await kernels.startCopy(source, path);
+  // An archived kernel is restored from the store, and must then stay on its hosts.
+  const holds = Number(source.life.log.is !== 'on-hosts');
+  source.waitingForks += holds;
+  source.lastOpenMs = Date.now();
   try {
+    if (holds > 0) lifecycle.step(source, { kind: 'needed' });
+    const { host, member } = await holderOf(parts, source);
     const hasLogs = (): boolean => fork.reachable(isUp).every(({ founders }) => !founders);
     await lifecycle.until(fork, hasLogs, limits.startMs);
     const hosts = [...fork.members.values()].filter((each) => each.joined).map(({ host }) => host);
-    const { host, member } = holder;
     const request = { t: 'fork-replica' as const, kernel: source.id, member, to: fork.id, hosts };
     const state = (await links.request(
       host,
@@ -52,6 +56,8 @@ export async function forkKernel(
   } catch (error) {
     await kernels.remove(fork.id, true);
     throw error;
+  } finally {
+    source.waitingForks -= holds;
   }
 }
 
@@ -63,21 +69,22 @@ function whyNot({ meta, visits }: LiveKernel, user: User): string {
   return '';
 }
 
-/** The replica with the latest variables. An archived kernel is first restored from the store. */
+/** The replica with the latest variables. After a restore or a failure, one must first be elected. */
 async function holderOf(parts: ForkDependencies, source: LiveKernel): Promise<Member> {
   const { lifecycle, limits, isUp } = parts;
-  if (source.life.log.is !== 'on-hosts') {
-    source.waitingForks++;
-    source.lastActivityMs = Date.now();
-    lifecycle.step(source, { kind: 'needed' });
-    await lifecycle.until(source, () => source.front() !== undefined, limits.restoreMs);
-    source.waitingForks--;
-  }
-  const replicas = source.restoring || source.restarting ? [] : source.reachable(isUp);
-  const holder =
-    replicas.find(({ member }) => member === source.executor) ??
-    replicas.find(({ position }) => position?.role === 'leader') ??
-    (replicas.length === 1 && !source.lostQuorum ? replicas[0] : undefined);
+  const find = (): Member | undefined => {
+    const replicas = source.restoring || source.restarting ? [] : source.reachable(isUp);
+    return (
+      replicas.find(({ member }) => member === source.executor) ??
+      replicas.find(({ position }) => position?.role === 'leader')
+    );
+  };
+  await lifecycle.until(
+    source,
+    () => find() !== undefined,
+    source.restoring ? limits.restoreMs : limits.startMs,
+  );
+  const holder = find();
   if (holder !== undefined) return holder;
   throw new NbosError(
     'request-refused',

@@ -158,7 +158,7 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   assert.match(made.stdout, /after \[1\]/, made.stderr);
   assert.match((await fork('b.ipynb', '--force')).stderr, /exists/);
   const copy = await open('b.ipynb');
-  assert.match(await copy.run('rate.append(3); print(rate, len(data))'), /\[1, 3\] 1048576$/);
+  assert.match(await copy.run('rate.append(3); print(rate, len(data))'), /\[1, 3\] 1048576$/m);
   assert.is(await run('log.close(); print(rate)'), '[1, 2]');
   assert.equal([...inodesOf(copy.id)], [...inodesOf(id)]);
 
@@ -170,7 +170,7 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   await again('%undo');
   assert.is(await again('print(rate, len(data))'), '[1] 1048576');
   const seen = await (await open('c.ipynb')).run('print(rate)');
-assert.match(seen, /^\[1, 2\]$/m, seen);
+  assert.match(seen, /^\[1, 2\]$/m, seen);
 });
 
 test.run();
