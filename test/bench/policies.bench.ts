@@ -5,9 +5,9 @@ import { clusterFor, dayOf } from '../sim/sized-day.ts';
 import type { BenchResult } from './bench.ts';
 import { engineTimes, inScratch } from './processes.ts';
 
-/** The small run is repeated more often, so that its process becomes as warm as the large one's. */
-const SMALL = { notebooks: 200, runs: 10 };
-const LARGE = { notebooks: 2000, runs: 2 };
+/** With fewer runs, the CPU time of V8's compiler would outweigh that of the quick policies. */
+const SMALL = { notebooks: 200, runs: 30 };
+const LARGE = { notebooks: 2000, runs: 6 };
 const UNTIL_MS = 12 * 3_600_000;
 
 /** The CPU time for a cell under each policy in its fastest run, in µs. */
