@@ -103,12 +103,12 @@ export interface Execute {
    * how the scheduler expects the host to free the cell's GPUs; undefined if the GPU memory of idle
    * processes is not tracked
    */
-  cards: CardPlan | undefined;
+  cards: GpuPlan | undefined;
 }
-export interface CardPlan {
+export interface GpuPlan {
   /**
-   * The cell's process is `new` to GPUs, has `kept` its cards, is `restored` from host memory, is
-   * `rebuilt` on other cards, or was ended for a neighbour and gets its state `reloaded`.
+   * The cell's process is `new` to GPUs, has `kept` its GPUs, is `restored` from host memory, is
+   * `rebuilt` on other GPUs, or was ended for a neighbour and gets its state `reloaded`.
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
   /** sessions whose idle processes are parked or restarted to free the GPUs */
@@ -152,7 +152,7 @@ export interface ResumeExecution {
   cell: number;
   gpuMillis: number;
   rate: number;
-  cards: CardPlan | undefined;
+  cards: GpuPlan | undefined;
 }
 /** The execution under this ticket is void: its executor is lost. No outcome. */
 export interface Abort {

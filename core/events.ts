@@ -1,6 +1,6 @@
 import type { JobFacts } from './books/execution-book.ts';
 import type { ResourceVector } from './books/resources.ts';
-import type { CardWork, KeptCards, ProcessFacts } from './cards/kept.ts';
+import type { GpuWork, KeptGpus, ProcessFacts } from './cards/kept.ts';
 
 /**
  * Input to the scheduler: client requests, outcomes of effects, timers and host changes. Every
@@ -35,7 +35,7 @@ export type Event =
   | MoveRequested
   | SessionPinned
   | SessionLimited
-  | CardsKept
+  | GpusKept
   | KernelStored
   | PrewarmedTaken
   | ExecutionYielded
@@ -278,12 +278,12 @@ export interface SessionPinned {
   stays?: 'preferred' | 'required';
 }
 /** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
-export interface CardsKept {
+export interface GpusKept {
   kind: 'cards-kept';
   at: number;
   container: number;
   /** omitted if the process has not initialized CUDA */
-  kept?: KeptCards | undefined;
+  kept?: KeptGpus | undefined;
 }
 /**
  * The driver has saved an idle session's kernel to the store, so its containers stop. New ones
@@ -324,7 +324,7 @@ export interface ExecutionReleased {
   deviceUnloadMs: number;
   stateCommitMs: number;
   /** left out when no process was parked, restored or rebuilt for the cell */
-  cards?: CardWork | undefined;
+  cards?: GpuWork | undefined;
   /** facts about the process, which stays on its GPUs; live hosts send `cards-kept` instead */
   keeps?: ProcessFacts | undefined;
 }
@@ -379,7 +379,7 @@ export interface ExecutionResumed {
   at: number;
   execution: number;
   ticket: number;
-  cards?: CardWork | undefined;
+  cards?: GpuWork | undefined;
 }
 /** The user has interrupted the session's cell. A suspended cell needs its GPUs back to stop. */
 export interface CellInterrupted {

@@ -216,7 +216,7 @@ export class Core {
     if (more) return state.effects;
     settle(state);
     armPolicyTimer(state);
-    if (state.takesTurns) armTurnTimer(state);
+    if (state.isFairShare) armTurnTimer(state);
     return state.effects;
   }
 

@@ -26,11 +26,11 @@ export function settle(state: State): void {
     // Hold back the cells that would exceed their user's limit on GPUs, and release the others.
     if (state.hasQuotas) applyQuotas(state);
     // With fair sharing, order the waiting cells by their users' recent GPU usage.
-    if (state.takesTurns) rankCells(state);
+    if (state.isFairShare) rankCells(state);
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
     // Suspend running cells for waiting cells that outrank them.
-    if (state.takesTurns) makeWay(state);
+    if (state.isFairShare) makeWay(state);
     // Prewarmed containers that were taken are replaced.
     fillPools(state);
     // Move replicas off draining hosts, and release the hosts that are empty.

@@ -1,4 +1,4 @@
-import type { KeptCards } from '../core/cards/kept.ts';
+import type { KeptGpus } from '../core/cards/kept.ts';
 import type { PinKind } from './log/pins.ts';
 import type { SavingStatus } from './saving-status.ts';
 import type { ProcessState } from './wire/messages.ts';
@@ -114,7 +114,7 @@ export interface ReplicaStatus {
   applied: number;
   process: ProcessState;
   /** what the process holds on its host's GPUs; omitted until it has initialized CUDA */
-  kept?: KeptCards;
+  kept?: KeptGpus;
 }
 
 /** POST /nbos/workspace {mark}: whether a host that is up sees the gateway's workspace. */

@@ -5,7 +5,7 @@ import pLimit from 'p-limit';
  * Limits concurrent syncs of large files. Each blocks a libuv pool thread for seconds, and Raft's
  * writes need those threads too.
  */
-export const inDiskTurn = pLimit(2);
+export const diskQueue = pLimit(2);
 
 /**
  * Most unsynced bytes of a large file. Syncing any other file, such as Raft's log, can take as long
@@ -21,6 +21,6 @@ export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> 
     unsynced += piece.byteLength;
     if (unsynced < MOST_UNSYNCED_BYTES) return;
     unsynced = 0;
-    await inDiskTurn(() => file.datasync());
+    await diskQueue(() => file.datasync());
   };
 }

@@ -16,7 +16,7 @@ export const OR_ZERO: Bounds = { min: 0 };
 /** For a duration that is never passed to a timer, and so may exceed MOST_TIMER_MS. */
 export const NO_TIMER: Bounds = { max: MOST };
 /** For heartbeat intervals: hosts treat a second of silence as a network failure. */
-export const BEAT: Bounds = { max: 500 };
+export const HEARTBEAT_BOUNDS: Bounds = { max: 500 };
 
 /** The default of `hostAnswerMs`. */
 export const HOST_ANSWER_MS = 10_000;

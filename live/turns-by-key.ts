@@ -1,9 +1,9 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 
 /** One queue of work for each key, such as a kernel or a user. An empty queue takes no memory. */
-export class TurnsByKey<Key> {
+export class KeyedQueue<Key> {
   readonly #atOnce: number;
-  readonly #queues = new Map<Key, { inTurn: LimitFunction; open: Set<Promise<unknown>> }>();
+  readonly #queues = new Map<Key, { limit: LimitFunction; open: Set<Promise<unknown>> }>();
 
   constructor(atOnce = 1) {
     this.#atOnce = atOnce;
@@ -11,9 +11,9 @@ export class TurnsByKey<Key> {
 
   /** Runs `work` after the earlier work of this key, whether that succeeded or failed. */
   run<Result>(key: Key, work: () => Promise<Result>): Promise<Result> {
-    const queue = this.#queues.get(key) ?? { inTurn: pLimit(this.#atOnce), open: new Set() };
+    const queue = this.#queues.get(key) ?? { limit: pLimit(this.#atOnce), open: new Set() };
     this.#queues.set(key, queue);
-    const result = queue.inTurn(work);
+    const result = queue.limit(work);
     const end = (): void => {
       queue.open.delete(result);
       if (queue.open.size === 0) this.#queues.delete(key);

@@ -1,6 +1,6 @@
-import type { CardWork, ProcessFacts } from '../core/cards/kept.ts';
+import type { GpuWork, ProcessFacts } from '../core/cards/kept.ts';
 import type { Config } from '../core/config/options.ts';
-import type { CardPlan, Execute } from '../core/effects.ts';
+import type { Execute, GpuPlan } from '../core/effects.ts';
 import type { Latencies } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import type { Run } from './run.ts';
@@ -12,7 +12,7 @@ const BYTES_PER_MB = 1e6;
  * has already decided which processes give up their GPUs. Assumes that every GPU cell changes its
  * whole model.
  */
-export class CardCosts {
+export class GpuCosts {
   readonly #config: Config;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
@@ -37,8 +37,8 @@ export class CardCosts {
     this.#creditMs = new Float64Array(sessions);
   }
 
-  /** From `now` until the cell's model is on its cards. */
-  loadMs({ session, cell, container }: Execute, plan: CardPlan, now: number): number {
+  /** From `now` until the cell's model is on its GPUs. */
+  loadMs({ session, cell, container }: Execute, plan: GpuPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
     let ms = this.#clearMs(plan, now);
@@ -56,7 +56,7 @@ export class CardCosts {
   }
 
   /** Time until the other processes have freed the GPUs. They do so in parallel. */
-  #clearMs({ parked, restarted }: CardPlan, now: number): number {
+  #clearMs({ parked, restarted }: GpuPlan, now: number): number {
     let ms = 0;
     for (const other of parked) ms = Math.max(ms, this.#parkMs(other, now));
     for (const other of restarted)
@@ -77,7 +77,7 @@ export class CardCosts {
     return Math.round(this.#config.parkMs + this.runningMb(run) / this.#config.parkGbPerS);
   }
 
-  resumeMs(run: Run, plan: CardPlan | undefined, now: number): number {
+  resumeMs(run: Run, plan: GpuPlan | undefined, now: number): number {
     const { unparkMs, unparkGbPerS } = this.#config;
     const clearMs = plan === undefined ? 0 : this.#clearMs(plan, now);
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
@@ -145,8 +145,8 @@ export class CardCosts {
   }
 }
 
-/** The `CardWork` that an agent would report for this plan; undefined if there was no work. */
-export function workOf({ start, parked, restarted }: CardPlan): CardWork | undefined {
+/** The `GpuWork` that an agent would report for this plan; undefined if there was no work. */
+export function workOf({ start, parked, restarted }: GpuPlan): GpuWork | undefined {
   const process = start === 'reloaded' ? 'rebuilt' : start === 'new' ? 'kept' : start;
   if (process === 'kept' && parked.length + restarted.length === 0) return undefined;
   return { process, parkings: parked.length, restarts: restarted.length };

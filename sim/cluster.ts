@@ -10,7 +10,7 @@ import type {
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { CardCosts, workOf } from './cards.ts';
+import { GpuCosts, workOf } from './cards.ts';
 import type { FaultPlan } from './chance/faults.ts';
 import { type Latencies, POOL } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
@@ -35,7 +35,7 @@ export class SimCluster {
   private readonly latencies: Latencies;
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
-  private readonly cards: CardCosts;
+  private readonly cards: GpuCosts;
   /** work done before a suspension, per session, ms at rate 1 */
   private readonly workDone: Float64Array;
   /** last cell whose run ended, per session; -1 before the first */
@@ -70,7 +70,7 @@ export class SimCluster {
     this.latencies = latencies;
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies);
-    this.cards = new CardCosts(config, trace.sessions.count, latencies, this.traits);
+    this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits);
     this.workDone = new Float64Array(trace.sessions.count);
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
     this.lastExecutor = new Int32Array(trace.sessions.count).fill(-1);
@@ -261,7 +261,7 @@ export class SimCluster {
 
   private chargeDevices(effect: Execute, run: Run, at: number): void {
     const plan = effect.gpuMillis > 0 ? effect.cards : undefined;
-    run.staysOnCards = plan !== undefined;
+    run.staysOnGpus = plan !== undefined;
     run.cards = plan && workOf(plan);
     if (plan !== undefined) {
       run.deviceLoadMs = this.cards.loadMs(effect, plan, at);
@@ -333,7 +333,7 @@ export class SimCluster {
     const { session, cell, attempt } = run;
     this.lastCell[session] = cell;
     this.isUnsaved[session] = Number(run.writeState === 'none');
-    run.keeps = run.staysOnCards ? this.cards.released(run, now) : undefined;
+    run.keeps = run.staysOnGpus ? this.cards.released(run, now) : undefined;
     if (this.renews) this.leftAt.set(run.container, now);
     run.commitMs = this.config.releaseAfter === 'commit' ? 0 : this.smallCommitMs(run);
     if (run.writeState === 'background' && this.config.replyAfter === 'write') {
@@ -377,32 +377,32 @@ export class SimCluster {
     this.push(now + run.deviceUnloadMs + writeMs, KIND.suspended, execution, ticket);
   }
 
-  /** The cell's code stops at once, and its cards are free once its process is parked. */
+  /** The cell's code stops at once, and its GPUs are free once its process is parked. */
   private park({ execution, ticket, mostMb }: ParkExecution, now: number): void {
     const run = this.runs[execution]!;
     const usedMb = this.cards.runningMb(run);
     const kind = 'suspension-refused';
     let ms = 0;
-    if (now < run.startAt || now >= run.endAt) run.turn = { kind, why: 'busy' };
-    else if (!this.cards.canPark(run.session)) run.turn = { kind, why: 'unparkable' };
-    else if (usedMb > mostMb) run.turn = { kind, why: 'large', usedMb };
+    if (now < run.startAt || now >= run.endAt) run.suspension = { kind, why: 'busy' };
+    else if (!this.cards.canPark(run.session)) run.suspension = { kind, why: 'unparkable' };
+    else if (usedMb > mostMb) run.suspension = { kind, why: 'large', usedMb };
     else {
       run.doneMs += (now - run.rateSince) * run.rate;
       run.rateSince = now;
       run.endAt = Number.POSITIVE_INFINITY;
       run.releaseAt = -1;
-      run.turn = { kind: 'execution-parked', usedMb };
+      run.suspension = { kind: 'execution-parked', usedMb };
       ms = this.cards.suspendMs(run);
     }
-    this.push(now + ms, KIND.turn, execution, ticket);
+    this.push(now + ms, KIND.suspension, execution, ticket);
   }
 
   private resume({ execution, ticket, rate, cards }: ResumeExecution, now: number): void {
     const run = this.runs[execution]!;
     run.rate = rate;
     run.rateSince = now + this.cards.resumeMs(run, cards, now);
-    run.turn = { kind: 'execution-resumed', cards: cards && workOf(cards) };
-    this.push(run.rateSince, KIND.turn, execution, ticket);
+    run.suspension = { kind: 'execution-resumed', cards: cards && workOf(cards) };
+    this.push(run.rateSince, KIND.suspension, execution, ticket);
     this.scheduleEnd(execution, run);
   }
 

@@ -175,9 +175,9 @@ export class Engine {
       case KIND.suspended:
         this.suspended(a, b, at);
         break;
-      case KIND.turn: {
-        const { ticket, turn } = this.cluster.runs[a]!;
-        if (ticket === b) this.dispatch({ ...turn!, at, execution: a, ticket });
+      case KIND.suspension: {
+        const { ticket, suspension } = this.cluster.runs[a]!;
+        if (ticket === b) this.dispatch({ ...suspension!, at, execution: a, ticket });
         break;
       }
       case KIND.hibernated:

@@ -19,7 +19,7 @@ export const KIND = {
   sessionClose: 12, // a: session
   cell: 13, // a: session, b: cell
   hibernated: 14, // a: session
-  turn: 15, // a: execution, b: ticket
+  suspension: 15, // a: execution, b: ticket
   fault: 16, // a: index in the fault plan
   // Random faults and their recoveries must come last: the engine tests `kind > KIND.fault`.
   hostLoss: 17, // a: host

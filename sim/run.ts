@@ -1,4 +1,4 @@
-import type { CardWork, ProcessFacts } from '../core/cards/kept.ts';
+import type { GpuWork, ProcessFacts } from '../core/cards/kept.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../core/events.ts';
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
@@ -15,9 +15,9 @@ export interface Run {
   voters: number;
   writeState: 'none' | 'background' | 'critical';
   /** the process stays on its GPUs after the run; `keeps` then describes it */
-  staysOnCards: boolean;
+  staysOnGpus: boolean;
   keeps: ProcessFacts | undefined;
-  cards: CardWork | undefined;
+  cards: GpuWork | undefined;
   executedAt: number;
   stateReadMs: number;
   electionMs: number;
@@ -40,7 +40,7 @@ export interface Run {
   commitMs: number;
   replyMs: number;
   /** the outcome to deliver for the suspension or resumption in progress */
-  turn: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
+  suspension: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
 }
 
 export function newRun(): Run {
@@ -53,7 +53,7 @@ export function newRun(): Run {
     host: -1,
     voters: 0,
     writeState: 'none',
-    staysOnCards: false,
+    staysOnGpus: false,
     keeps: undefined,
     cards: undefined,
     executedAt: 0,
@@ -71,6 +71,6 @@ export function newRun(): Run {
     releaseAt: -1,
     commitMs: 0,
     replyMs: 0,
-    turn: undefined,
+    suspension: undefined,
   };
 }

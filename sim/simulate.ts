@@ -180,7 +180,7 @@ async function drive(
     moved = engine.replies + engine.workload.submitted;
     if (moved === movedBefore && until === Number.POSITIVE_INFINITY && isStuck(engine)) return;
     if (explain !== undefined && isAnswered(engine, recorder, explain)) return;
-    // A turn of the event loop, so that signals are seen.
+    // Yield to the event loop, so that signals are seen.
     await new Promise((resolve) => setImmediate(resolve));
     if (options.signal?.aborted) {
       throw new NbosError('interrupted', 'the run was interrupted', 'Start it again.');

@@ -8,10 +8,10 @@ import { HostGpus } from '../live/agent/gpu/host-gpus.ts';
 import type { Observer } from '../sim/engine.ts';
 
 /**
- * Gives every run of a simulation to the book that a host's agent keeps. That book must grant the
- * cell its devices, and park and restart as many processes as the scheduler has assumed.
+ * Gives every run of a simulation to the ledger that a host's agent keeps. That ledger must grant
+ * the cell its devices, and park and restart as many processes as the scheduler has assumed.
  */
-export class AgentBooks implements Observer {
+export class AgentLedgers implements Observer {
   #state: State | undefined;
   readonly #config: Config;
   readonly #hosts = new Map<number, HostGpus>();
@@ -33,11 +33,12 @@ export class AgentBooks implements Observer {
     if (event.kind === 'execution-released') this.#released(event);
     for (const effect of effects)
       if (effect.kind === 'execute') this.#execute(effect);
-      else if (effect.kind === 'stop-container') this.#of(effect).forget(`${effect.container}`);
+      else if (effect.kind === 'stop-container')
+        this.#ledgerOf(effect).forget(`${effect.container}`);
       else if (effect.kind === 'reply') assert.is(effect.status, 'completed');
   }
 
-  #of({ host }: { host: number }): HostGpus {
+  #ledgerOf({ host }: { host: number }): HostGpus {
     const { gpusPerHost, gpuContextMb: contextMb, parkedMb, parkedMoves: moves } = this.#config;
     const memory = { memoryMb: [], contextMb, parkedMb, moves };
     if (!this.#hosts.has(host)) this.#hosts.set(host, new HostGpus(gpusPerHost, memory));
@@ -45,11 +46,11 @@ export class AgentBooks implements Observer {
   }
 
   #execute(run: Execute): void {
-    const gpus = this.#of(run);
+    const gpus = this.#ledgerOf(run);
     const kernel = `${run.container}`;
     const name = `session ${run.session} cell ${run.cell}`;
-    const booked = devicesIn(run.devices);
-    // A real agent does not know of cards that are set aside for a move, and may use them.
+    const allocated = devicesIn(run.devices);
+    // A real agent does not know of GPUs that are set aside for a move, and may use them.
     const awaited = this.#state!.executions.slots.filter(
       ({ state, host }) => state === 'container-wait' && host === run.host,
     );
@@ -57,13 +58,14 @@ export class AgentBooks implements Observer {
       awaited.flatMap(({ devices }) => devicesIn(devices)),
       [],
     );
-    let taken = gpus.take(kernel, run.cell, booked);
-    for (; typeof taken === 'string'; taken = gpus.take(kernel, run.cell, booked)) {
+    let taken = gpus.take(kernel, run.cell, allocated);
+    for (; typeof taken === 'string'; taken = gpus.take(kernel, run.cell, allocated)) {
       if (taken === 'restart-process') gpus.unbind(kernel);
       else this.#giveWay(gpus, kernel, name);
     }
-    assert.equal(taken.toSorted(), booked, `${name}: the agent chose other cards`);
-    if (booked.length > 0 && gpus.keptBy(kernel)?.state === 'parked') gpus.restored(kernel, taken);
+    assert.equal(taken.toSorted(), allocated, `${name}: the agent chose other cards`);
+    if (allocated.length > 0 && gpus.keptBy(kernel)?.state === 'parked')
+      gpus.restored(kernel, taken);
     const { parkings, restarts } = gpus.workFor(kernel);
     const assumed = [run.cards!.parked.length, run.cards!.restarted.length];
     assert.equal([parkings, restarts], assumed, `${name}: parkings and restarts`);
@@ -84,14 +86,14 @@ export class AgentBooks implements Observer {
 
   #released({ execution, keeps }: ExecutionReleased): void {
     const run = this.#runs.get(execution)!;
-    const gpus = this.#of(run);
+    const gpus = this.#ledgerOf(run);
     const kernel = `${run.container}`;
     this.#runs.delete(execution);
     if (keeps !== undefined) gpus.describe(kernel, keeps);
     gpus.release(kernel, run.cell);
     const last = this.#last.get(run.session) ?? run;
     if (last.container !== run.container)
-      this.#of(last).describe(`${last.container}`, { canRestart: true });
+      this.#ledgerOf(last).describe(`${last.container}`, { canRestart: true });
     this.#last.set(run.session, run);
   }
 }

@@ -16,7 +16,7 @@ import { FIRST_SEED, seedCount } from './seeds.ts';
 
 const HOUR_MS = 3_600_000;
 const COUNT = seedCount(15);
-/** Invariants cost a pass over all books: they are checked between slices of so many events. */
+/** Invariants cost a pass over all state: they are checked between slices of so many events. */
 const SLICE = 400;
 
 /** Half a day of 40 notebooks on hosts that fail often, with an operator who moves and drains. */

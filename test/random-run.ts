@@ -62,21 +62,23 @@ export function randomRun(seed: number): RandomRun {
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
     ...(faulty ? randomFaults(dice) : {}),
-    ...randomCards(new Dice(seed ^ 0x5eed)),
+    ...randomGpus(new Dice(seed ^ 0x5eed)),
     seed,
   });
   const trace = randomTrace(dice, hostTypes, config);
   return { trace: fitToHosts(trace, hostTypes, 'clip', new NoteList()), policy, config };
 }
 
-/** Kernels that crowd the cards of a few hosts without faults; many are pinned or cannot be parked. */
-export function randomCardRun(seed: number): RandomRun {
+/**
+ * Kernels that crowd the GPUs of a few hosts without faults; many are pinned or cannot be parked.
+ */
+export function randomGpuRun(seed: number): RandomRun {
   const dice = new Dice(seed);
   const policy = POLICIES['notebookos']!;
   const replicas = dice.of([1, 3]);
   const gpusPerHost = dice.of([2, 4, 8]);
   const config = configFor(policy, {
-    ...randomCards(dice),
+    ...randomGpus(dice),
     gpuMemory: 'kept',
     // Where memory suffices for some only, scheduler and agent may end different processes.
     parkedMb: dice.of([0, 100_000, 100_000]),
@@ -92,7 +94,7 @@ export function randomCardRun(seed: number): RandomRun {
     const times = Array.from({ length: dice.between(1, 8) }, () => dice.between(0, 10 * MINUTE_MS));
     const session = builder.addSession({ id: `s${count}`, startMs: 0, endMs: 20 * MINUTE_MS });
     for (const submitMs of times.sort((a, b) => a - b)) {
-      // The first cell is the largest: a pinned process cannot get more cards.
+      // The first cell is the largest: a pinned process cannot get more GPUs.
       const shape = vectorForGpus(1000 * (submitMs === times[0] ? gpus : dice.between(0, gpus)));
       builder.addCell({ session, submitMs, durationMs: dice.between(1, MINUTE_MS), shape });
     }
@@ -101,7 +103,7 @@ export function randomCardRun(seed: number): RandomRun {
 }
 
 /** Users who crowd a few hosts and take turns, with short slices and all faults. */
-export function randomTurnRun(seed: number): RandomRun {
+export function randomFairShareRun(seed: number): RandomRun {
   const dice = new Dice(seed);
   const policy = dice.of([fair, fair, fair, RESTLESS]);
   const replicas = dice.of([1, 3]);
@@ -112,7 +114,7 @@ export function randomTurnRun(seed: number): RandomRun {
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
     ...(dice.chance(50) ? randomFaults(dice) : {}),
-    ...(dice.chance(50) ? randomCards(dice) : {}),
+    ...(dice.chance(50) ? randomGpus(dice) : {}),
     ...{ hosts: replicas + dice.between(0, 1), fixed: dice.chance(80), replicas, gpusPerHost },
     queueOrder: 'fair',
     strictOrder: false,
@@ -284,7 +286,7 @@ function randomScheduling(dice: Dice, policy: Policy): PartialConfig {
   return options;
 }
 
-function randomCards(dice: Dice): PartialConfig {
+function randomGpus(dice: Dice): PartialConfig {
   return {
     gpuMemory: dice.of(['kept', 'kept', 'kept', 'reloaded']),
     parking: dice.chance(80),

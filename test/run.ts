@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { whyNoCard } from './gpu/card.ts';
+import { whyNoGpu } from './gpu/card.ts';
 import { bundleProgram } from './program.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
@@ -313,7 +313,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const)
   });
 try {
   const options = readOptions(process.argv.slice(2));
-  const missing = options.kinds.includes('gpu') ? await whyNoCard() : '';
+  const missing = options.kinds.includes('gpu') ? await whyNoGpu() : '';
   if (missing === '') process.exitCode = (await runAll(options)) ? 0 : 1;
   else {
     process.stderr.write(`no GPU test was run: ${missing}\n`);

@@ -46,7 +46,7 @@ export function runScenario(text: string): string {
     for (const command of commands.split('\n')) {
       if (command.startsWith('#') || command === '') continue;
       if (command.startsWith('core ')) core = newCore(command);
-      else if (command === 'books') lines.push(...books(core!));
+      else if (command === 'books') lines.push(...coreState(core!));
       else lines.push(...step(core!, command));
     }
     const isComment = commands.split('\n').every((line) => line.startsWith('#'));
@@ -278,7 +278,7 @@ function outcome({ reason, immediate, attempt, steps }: Readonly<Execution>): st
   return `${reason}${immediate ? ' (immediate)' : ''}${tries}${spent.join('')}`;
 }
 
-function books({ state }: Core): string[] {
+function coreState({ state }: Core): string[] {
   const hosts = state.hosts.map(({ id, state: place, idle, allocated, subscribed, ...host }) => {
     const gpus = [idle, allocated, subscribed].map((part) => part.gpuMillis / 1000).join('/');
     const reserved = host.reservedFor === -1 ? '' : `, reserved for ${host.reservedFor}`;

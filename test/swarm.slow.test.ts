@@ -8,14 +8,14 @@ import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { tctOf } from '../core/record/cell-row.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
-import { AgentBooks } from './agent-books.ts';
+import { AgentLedgers } from './agent-books.ts';
 import {
   Dice,
   type RandomRun,
-  randomCardRun,
+  randomFairShareRun,
   randomGangRun,
+  randomGpuRun,
   randomRun,
-  randomTurnRun,
 } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 import { markBackground } from './sim/turns-kit.ts';
@@ -55,9 +55,9 @@ function run({ trace, policy, config }: RandomRun): void {
   assert.is(client.answered.size, trace.cells.count, 'a cell was never answered');
 }
 
-/** No cell is rejected, and the agents' books would do as the scheduler has assumed. */
+/** No cell is rejected, and the agents' ledgers would do as the scheduler has assumed. */
 function runWithAgents({ trace, policy, config }: RandomRun): void {
-  const agents = new AgentBooks(config);
+  const agents = new AgentLedgers(config);
   const engine = new Engine(trace, policy, config, agents, { check: true });
   agents.watch(engine.core.state);
   assert.not.ok(engine.advance(MOST_EVENTS, Number.POSITIVE_INFINITY), 'the run does not end');
@@ -65,7 +65,7 @@ function runWithAgents({ trace, policy, config }: RandomRun): void {
 }
 
 /** Some cells are background ones, and users interrupt and drain. No work is lost or done twice. */
-function runWithTurns({ trace, policy, config }: RandomRun): void {
+function runWithFairShare({ trace, policy, config }: RandomRun): void {
   const client = new Client();
   const after = (event: Event, effects: readonly Effect[]): void => {
     client.after(event, effects);
@@ -137,8 +137,8 @@ function checkDrained(state: State): void {
 for (const [kind, draw, play, count] of [
   ['runs', randomRun, run, seedCount(500)],
   ['runs with jobs over several hosts', randomGangRun, run, seedCount(200)],
-  ['runs with pinned kernels on crowded cards', randomCardRun, runWithAgents, seedCount(200)],
-  ['runs in which users take turns', randomTurnRun, runWithTurns, seedCount(200)],
+  ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, seedCount(200)],
+  ['runs in which users take turns', randomFairShareRun, runWithFairShare, seedCount(200)],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];

@@ -48,17 +48,17 @@ export interface NotebookRow {
 const NATURAL = new Intl.Collator('en', { numeric: true });
 
 export function hostRows(view: View | undefined, status: SystemStatus | undefined): HostRow[] {
-  const booked = new Map(view?.hosts.map((host) => [host.id, host]));
+  const allocated = new Map(view?.hosts.map((host) => [host.id, host]));
   const told = view?.isPast ? [] : (status?.hosts ?? []);
   const rows = told.map((host) => {
-    const seen = booked.get(host.id);
-    booked.delete(host.id);
+    const seen = allocated.get(host.id);
+    allocated.delete(host.id);
     return liveHost(host, seen);
   });
   // The scheduler requests a replacement for each lost host. Do not list it as an extra host.
   let missing = rows.filter(({ state }) => state === 'lost').length;
-  const others = [...booked.values()]
-    .map(bookedHost)
+  const others = [...allocated.values()]
+    .map(scheduledHost)
     .filter(({ state }) => state !== 'coming' || missing-- <= 0);
   return [...rows, ...others].sort((a, b) => NATURAL.compare(a.id, b.id));
 }
@@ -79,18 +79,18 @@ function stateOf(host: HostStatus, seen: HostView | undefined): HostRowState {
   if (host.state === 'draining') return 'draining';
   if (host.isSuspect === true) return 'suspect';
   if (host.isReserved === true) return 'reserved';
-  return seen === undefined ? 'coming' : bookedState(seen);
+  return seen === undefined ? 'coming' : scheduledState(seen);
 }
 
-function bookedState({ state, isSuspect }: HostView): HostRowState {
+function scheduledState({ state, isSuspect }: HostView): HostRowState {
   if (state === 'coming') return 'coming';
   if (state !== 'up') return 'draining';
   return isSuspect ? 'suspect' : 'up';
 }
 
-function bookedHost(host: HostView): HostRow {
+function scheduledHost(host: HostView): HostRow {
   const { id, gpus, replicas } = host;
-  return { id, note: '', gpus, replicas, state: bookedState(host) };
+  return { id, note: '', gpus, replicas, state: scheduledState(host) };
 }
 
 export function notebookRows(
@@ -99,11 +99,11 @@ export function notebookRows(
 ): NotebookRow[] {
   const kernels = new Map(view?.isPast ? [] : status?.kernels.map((each) => [each.id, each]));
   const known = view?.notebooks.filter(({ isKnown }) => isKnown) ?? [];
-  const rows = known.map((booked): NotebookRow => {
-    const kernel = kernels.get(booked.id);
+  const rows = known.map((allocated): NotebookRow => {
+    const kernel = kernels.get(allocated.id);
     // The scheduler counts a cell as running while its process still loads the variables.
-    const isLoading = booked.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
-    const notebook: NotebookView = isLoading ? { ...booked, state: 'waiting' } : booked;
+    const isLoading = allocated.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
+    const notebook: NotebookView = isLoading ? { ...allocated, state: 'waiting' } : allocated;
     kernels.delete(notebook.id);
     const { id, user, host, cell, replicas } = notebook;
     // The scheduler does not know what `%gpus` has chosen for the next cells.

@@ -22,12 +22,12 @@ export async function examineHost(given: Arguments): Promise<void> {
   const tell = (finding: Finding): void => {
     if (!isSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
-  const findings = await lookedAt(given, tell);
+  const findings = await runChecks(given, tell);
   printResult(given, verdictText(findings), findings);
   if (findings.some(({ level }) => level === 'problem')) process.exitCode = 1;
 }
 
-async function lookedAt(given: Arguments, tell: (finding: Finding) => void): Promise<Finding[]> {
+async function runChecks(given: Arguments, tell: (finding: Finding) => void): Promise<Finding[]> {
   const host = hostSettings(storedArguments(given) ?? given);
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   if (kernel === undefined && container === undefined) return examine(described(given, host), tell);

@@ -33,7 +33,7 @@ import { importRequest, windowRequest } from '../trace/flags.ts';
 import { comparison, simulatedUsage } from './replay-simulated.ts';
 
 /** How long a cell may take beyond its duration in the trace. It may wait long for GPUs. */
-const PATIENCE_MS = 600_000;
+const REPLY_TIMEOUT_MS = 600_000;
 
 /** A workload that is being played. */
 interface Played {
@@ -210,7 +210,7 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
   if (unopened === 0) clock.start();
   const player = {
     ...{ signal, clock },
-    patienceMs: PATIENCE_MS,
+    replyTimeoutMs: REPLY_TIMEOUT_MS,
     open: async (session: PlayedSession, listener: KernelListener) => {
       const path = `replay/${reporter.name}/${session.id}.ipynb`;
       const env = { KERNEL_GPUS: String(session.gpus), JPY_SESSION_NAME: path };

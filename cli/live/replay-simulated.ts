@@ -1,4 +1,4 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { vector } from '../../core/books/resources.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import {
@@ -16,7 +16,7 @@ import { interruption } from '../arguments.ts';
 
 const SLICE = 20_000;
 /** Timeout for the preview simulation, which delays the start of the workload. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const SEEDS = 5;
 
 /**
@@ -45,10 +45,10 @@ export async function simulatedUsage(
     { endsWithUsers: true },
   );
   ({ totals } = engine.core.state);
-  const late = performance.now() + PATIENCE_MS;
+  const late = performance.now() + TIMEOUT_MS;
   while (engine.advance(SLICE, endMs)) {
     if (performance.now() > late || interruption.signal.aborted) return [];
-    await turn();
+    await yieldToLoop();
   }
   usage.set(endMs, 0);
   return usage.values();

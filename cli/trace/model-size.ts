@@ -12,8 +12,8 @@ export function modelSizeWarning(chosen: PartialConfig, site?: Site): string {
   const given = (chosen.hostTypes ?? []).map(({ vramMb, gpus }) => gpus && vramMb / gpus / 1000);
   const knownGb = Math.max(0, ...named) || Math.max(0, ...given);
   if (modelGb <= (knownGb || ASSUMED_GB)) return '';
-  const card = knownGb ? `the largest GPU (${knownGb} GB)` : `a GPU of ${ASSUMED_GB} GB (assumed)`;
-  return `a model of ${modelGb} GB does not fit ${card}, but is simulated as if it did. Check --model-gb, unless models span several GPUs.`;
+  const gpu = knownGb ? `the largest GPU (${knownGb} GB)` : `a GPU of ${ASSUMED_GB} GB (assumed)`;
+  return `a model of ${modelGb} GB does not fit ${gpu}, but is simulated as if it did. Check --model-gb, unless models span several GPUs.`;
 }
 
 export function warnOfModelSize(

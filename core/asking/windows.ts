@@ -1,5 +1,5 @@
 import { freeShares, type Host } from '../books/host-book.ts';
-import { type BookedKeeper, keeperOf } from '../books/keeper-book.ts';
+import { keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
 import { ZERO } from '../books/resources.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
@@ -18,12 +18,12 @@ export class HostWindow implements ExecutorView {
   /** These two are set for each call of `executor`. */
   isLast = false;
   startMs = 0;
-  private readonly books: State;
+  private readonly schedulerState: State;
   private readonly host: Host;
 
   constructor(state: State, host: Host) {
     this.id = host.id;
-    this.books = state;
+    this.schedulerState = state;
     this.host = host;
   }
 
@@ -32,7 +32,7 @@ export class HostWindow implements ExecutorView {
     return state === 'up' ? 'up' : state === 'pending' ? 'starting' : 'draining';
   }
   get type(): HostType {
-    return this.books.hostTypes[this.host.type]!;
+    return this.schedulerState.hostTypes[this.host.type]!;
   }
   get gpuType(): string {
     return this.host.gpuType;
@@ -45,7 +45,7 @@ export class HostWindow implements ExecutorView {
     return host.idle.gpuMillis - (host.state === 'pending' ? host.nominated.gpuMillis : 0);
   }
   get freeGpuMillis(): number[] {
-    return this.books.config.deviceIds ? freeShares(this.host) : [];
+    return this.schedulerState.config.deviceIds ? freeShares(this.host) : [];
   }
   get idleCpuMillis(): number {
     return this.host.idle.cpuMillis;
@@ -57,7 +57,7 @@ export class HostWindow implements ExecutorView {
     return this.host.idle.vramMb;
   }
   get subscriptionRatio(): number {
-    return ratioWith(this.books, this.host, ZERO);
+    return ratioWith(this.schedulerState, this.host, ZERO);
   }
   get replicas(): number {
     return this.host.containers.length;
@@ -67,7 +67,7 @@ export class HostWindow implements ExecutorView {
   }
   get busySinceMs(): number {
     let since = -1;
-    for (const { state, executedAt } of this.books.runs!.on(this.id))
+    for (const { state, executedAt } of this.schedulerState.runs!.on(this.id))
       if (state === 'running' && (since === -1 || executedAt < since)) since = executedAt;
     return since;
   }
@@ -81,12 +81,12 @@ export class HostWindow implements ExecutorView {
 
 export class NotebookWindow implements NotebookView {
   readonly session: number;
-  private readonly books: State;
+  private readonly schedulerState: State;
   private readonly record: Session;
 
   constructor(state: State, session: Session) {
     this.session = session.id;
-    this.books = state;
+    this.schedulerState = state;
     this.record = session;
   }
 
@@ -98,7 +98,7 @@ export class NotebookWindow implements NotebookView {
     if (active !== -1) return 'busy';
     for (let at = 0; at < replicas.length; at++)
       if (replicas[at]!.state !== 'recovering') return 'idle';
-    return this.books.keepsKernels ? 'hibernated' : 'idle';
+    return this.schedulerState.keepsKernels ? 'hibernated' : 'idle';
   }
   get idleSinceMs(): number {
     return this.record.lastActiveAt;
@@ -111,7 +111,7 @@ export class NotebookWindow implements NotebookView {
   }
   get modelMb(): number {
     const { keeper } = this;
-    return keeper === undefined ? 0 : usedMbOf(this.books, keeper);
+    return keeper === undefined ? 0 : usedMbOf(this.schedulerState, keeper);
   }
   get isPinned(): boolean {
     return this.record.pinned || this.keeper?.canRestart === false;
@@ -127,9 +127,11 @@ export class NotebookWindow implements NotebookView {
     const { lastReplica, replicas } = this.record;
     return lastReplica === -1 ? -1 : (replicas[lastReplica]?.host ?? -1);
   }
-  private get keeper(): BookedKeeper | undefined {
-    const { executor, books, record } = this;
-    return executor === -1 ? undefined : keeperOf(books.hosts[executor]!, record.lastContainer);
+  private get keeper(): TrackedKeeper | undefined {
+    const { executor, schedulerState, record } = this;
+    return executor === -1
+      ? undefined
+      : keeperOf(schedulerState.hosts[executor]!, record.lastContainer);
   }
 }
 

@@ -57,7 +57,7 @@ export const NO_JOB_FACTS: JobFacts = { model: '', user: '', priority: 0, deadli
 
 /** One execution of a cell. Plain data; records are reused once replied. */
 export interface Execution extends Lease {
-  /** index in `ExecutionBook.slots`; effects and events call this number `execution` */
+  /** index in `ExecutionTable.slots`; effects and events call this number `execution` */
   readonly slot: number;
   /** grows with arrival; the tie-break of queue orders */
   id: number;
@@ -189,29 +189,29 @@ function newExecution(slot: number): Execution {
 }
 
 /** All executions under way, by slot. */
-export interface ExecutionBook {
+export interface ExecutionTable {
   readonly slots: Execution[];
   readonly free: number[];
   nextId: number;
   nextTicket: number;
 }
 
-export function newExecutionBook(): ExecutionBook {
+export function newExecutionTable(): ExecutionTable {
   return { slots: [], free: [], nextId: 0, nextTicket: 1 };
 }
 
 /** A fresh record; the caller sets need, session and cell. */
-export function allocateExecution(book: ExecutionBook): Execution {
-  const slot = book.free.pop();
+export function allocateExecution(table: ExecutionTable): Execution {
+  const slot = table.free.pop();
   let execution: Execution;
   if (slot === undefined) {
-    execution = newExecution(book.slots.length);
-    book.slots.push(execution);
+    execution = newExecution(table.slots.length);
+    table.slots.push(execution);
   } else {
-    execution = book.slots[slot]!;
+    execution = table.slots[slot]!;
     execution.steps.fill(0);
   }
-  execution.id = book.nextId++;
+  execution.id = table.nextId++;
   execution.state = 'new';
   execution.attempt = 1;
   execution.suspensions = 0;
@@ -241,11 +241,11 @@ export function allocateExecution(book: ExecutionBook): Execution {
   return execution;
 }
 
-export function freeExecution(book: ExecutionBook, execution: Execution): void {
+export function freeExecution(table: ExecutionTable, execution: Execution): void {
   assert(execution.host === -1 && execution.devices === 0, 'an execution ended with GPUs bound');
   execution.state = 'done';
   execution.ticket = 0;
-  book.free.push(execution.slot);
+  table.free.push(execution.slot);
 }
 
 /** Closes the current step at `at` and charges what follows to `step`. */

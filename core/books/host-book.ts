@@ -1,6 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
-import type { BookedKeeper } from './keeper-book.ts';
+import type { TrackedKeeper } from './keeper-book.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
 /** Most devices that a bit set of leases can name. */
@@ -33,7 +33,7 @@ export interface Host {
   /** bit d: no cell leases device d, but a process holds it and cannot free it */
   heldDevices: number;
   /** processes of replicas that have had GPUs here */
-  readonly keepers: BookedKeeper[];
+  readonly keepers: TrackedKeeper[];
   /** count of leases so far; the source of `Keeper.turn` */
   turns: number;
   /** GPU-millis of each device that are in use by shares; 0 where it is whole or idle */

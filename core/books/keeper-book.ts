@@ -4,7 +4,7 @@ import type { Keeper } from '../cards/giving-way.ts';
  * The scheduler's record of a replica's process that has used GPUs. The scheduler predicts what the
  * host's agent will do, and the agent's heartbeats correct the record. Plain data.
  */
-export interface BookedKeeper extends Keeper {
+export interface TrackedKeeper extends Keeper {
   readonly container: number;
   readonly session: number;
   /** `cards` as a bit set */
@@ -36,9 +36,9 @@ export function bitsOf(devices: readonly number[], count = devices.length): numb
 }
 
 export function keeperOf(
-  { keepers }: { readonly keepers: readonly BookedKeeper[] },
+  { keepers }: { readonly keepers: readonly TrackedKeeper[] },
   container: number,
-): BookedKeeper | undefined {
+): TrackedKeeper | undefined {
   for (let at = 0; at < keepers.length; at++)
     if (keepers[at]!.container === container) return keepers[at];
   return undefined;

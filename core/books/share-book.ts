@@ -46,7 +46,7 @@ export interface Turn {
   overheadMs: number;
   /** the cell's GPU memory without CUDA contexts, as last reported by its host */
   usedMb: number;
-  /** the cards that its process returns to, as a bit set */
+  /** the GPUs that its process returns to, as a bit set */
   devices: number;
   /** no suspension or resumption before this moment: set after a refusal and after adoption */
   refusedUntil: number;
@@ -83,7 +83,7 @@ export function newTurn(isBackground: boolean, isJob = false): Turn {
   return turn;
 }
 
-interface Books {
+interface ShareContext {
   readonly config: Config;
   readonly now: number;
   readonly shares: Map<number, Share>;
@@ -101,7 +101,7 @@ export function userOf({ id, user }: { readonly id: number; readonly user: numbe
  * A copy of the user's share, with its averages as of now. The stored share stays as it is: the
  * decay is approximate, so storing it would make usage depend on how often it is read.
  */
-export function shareOf({ config, now, shares }: Books, user: number): Readonly<Share> {
+export function shareOf({ config, now, shares }: ShareContext, user: number): Readonly<Share> {
   const share = shares.get(user);
   if (share === undefined)
     return { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
@@ -113,9 +113,9 @@ export function shareOf({ config, now, shares }: Books, user: number): Readonly<
 }
 
 /** Stores the user's share as of now, and returns it for the caller to change. */
-export function shareToChange(books: Books, user: number): Share {
-  const share = shareOf(books, user);
-  books.shares.set(user, share);
+export function shareToChange(state: ShareContext, user: number): Share {
+  const share = shareOf(state, user);
+  state.shares.set(user, share);
   return share;
 }
 

@@ -45,7 +45,7 @@ export interface Snapshot {
   readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
 }
 
-/** A deep copy of the books; later steps do not change it. */
+/** A deep copy of the state; later steps do not change it. */
 export function takeSnapshot(state: State): Snapshot {
   const snapshot: Snapshot = {
     version: SNAPSHOT_VERSION,
@@ -70,7 +70,7 @@ export function takeSnapshot(state: State): Snapshot {
     inBatch: state.inBatch,
     policyState: state.policyState,
     reservations: state.reservations,
-    ...(state.takesTurns && {
+    ...(state.isFairShare && {
       turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
     }),
   };

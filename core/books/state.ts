@@ -8,9 +8,9 @@ import type { Container } from './container-book.ts';
 import { Contenders } from './contenders.ts';
 import {
   type Execution,
-  type ExecutionBook,
+  type ExecutionTable,
   NO_JOB_FACTS,
-  newExecutionBook,
+  newExecutionTable,
 } from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import { HostIndex } from './host-index.ts';
@@ -21,8 +21,8 @@ import type { Session } from './session-book.ts';
 import type { Share } from './share-book.ts';
 import {
   byExpectedTime,
+  byFairShare,
   bySubmission,
-  byTurn,
   type ExecutionComparator,
   WaitQueue,
 } from './wait-queue.ts';
@@ -76,11 +76,11 @@ export interface State {
   readonly keepsKernels: boolean;
   readonly reserves: boolean;
   /** whether the scheduler tracks the GPU memory that idle processes keep */
-  readonly keepsCards: boolean;
+  readonly keepsGpus: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
   /** whether waiting cells are ordered by their users' shares, and may suspend running ones */
-  readonly takesTurns: boolean;
+  readonly isFairShare: boolean;
 
   now: number;
   effects: Effect[];
@@ -98,7 +98,7 @@ export interface State {
   readonly openSessions: number[];
   /** grows whenever `openSessions` changes */
   openSessionsVersion: number;
-  readonly executions: ExecutionBook;
+  readonly executions: ExecutionTable;
   readonly totals: Totals;
   readonly scaling: Scaling;
   readonly pool: PoolEstimate;
@@ -147,7 +147,7 @@ export function newState(
     Object.keys(HOST_ORDERS).map((name) => [name, used.indexOf(name as HostOrder)]),
   ) as Record<HostOrder, number>;
   const hostTypes = hostTypesOf(config);
-  const takesTurns = config.queueOrder === 'fair';
+  const isFairShare = config.queueOrder === 'fair';
   const shares = new Map<number, Share>();
   return {
     config,
@@ -161,9 +161,9 @@ export function newState(
     explain: options.explain ?? null,
     keepsKernels: policy.container === 'session',
     reserves: policy.container === 'session' && policy.commit === 'placement',
-    keepsCards: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
+    keepsGpus: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
     spreads: policy.container !== 'session' && options.spreads === true,
-    takesTurns,
+    isFairShare,
     now: 0,
     effects: [],
     hosts: [],
@@ -176,7 +176,7 @@ export function newState(
     sessions: [],
     openSessions: [],
     openSessionsVersion: 0,
-    executions: newExecutionBook(),
+    executions: newExecutionTable(),
     totals: newTotals(),
     scaling: {
       samples: [],
@@ -208,8 +208,8 @@ export function newState(
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
-    runs: takesTurns || seesCluster(policy) ? new RunIndex() : undefined,
-    contenders: takesTurns ? new Contenders(shares) : undefined,
+    runs: isFairShare || seesCluster(policy) ? new RunIndex() : undefined,
+    contenders: isFairShare ? new Contenders(shares) : undefined,
     reservations: 0,
   };
 }
@@ -231,7 +231,7 @@ function queueComparator(
 ): ExecutionComparator {
   const { order } = policy;
   if (config.queueOrder === 'sjf') return byExpectedTime;
-  if (config.queueOrder === 'fair') return byTurn;
+  if (config.queueOrder === 'fair') return byFairShare;
   if (config.queueOrder !== 'policy' || order === undefined) return bySubmission;
   return (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
 }
@@ -273,8 +273,8 @@ export function seesCluster({ onTimer, executor, target, place, hosts }: Policy)
 }
 
 /** Whether a decision could depend on which sessions belong to one user. */
-export function knowsUsers({ takesTurns, policy }: State): boolean {
-  return takesTurns || seesCluster(policy);
+export function knowsUsers({ isFairShare, policy }: State): boolean {
+  return isFairShare || seesCluster(policy);
 }
 
 /** Registers a session that was opened or adopted. */

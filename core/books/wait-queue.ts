@@ -205,7 +205,7 @@ export function byExpectedTime(a: Execution, b: Execution): number {
  * Fair order: interrupted cells, then starved cells, then ordinary cells, then background cells.
  * Within each group: by priority, new cells first, then by least recent usage, and jobs last.
  */
-export function byTurn(a: Execution, b: Execution): number {
+export function byFairShare(a: Execution, b: Execution): number {
   const [left, right] = [a.turn!, b.turn!];
   const isOrdinary = (urgency: number) => urgency === URGENCY.fresh || urgency === URGENCY.none;
   const byUrgency = left.urgency - right.urgency;

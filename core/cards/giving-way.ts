@@ -8,7 +8,7 @@ export interface Keeper {
   /** the process's GPUs, in the order in which it sees them */
   cards: readonly number[];
   isParked: boolean;
-  /** GPU memory on all its cards, contexts included */
+  /** memory on all its GPUs, contexts included */
   keptMb: number;
   canPark: boolean;
   canRestart: boolean;
@@ -16,7 +16,7 @@ export interface Keeper {
   turn: number;
 }
 
-/** How a process frees its cards, or its host memory, for another kernel. */
+/** How a process frees its GPUs, or its host memory, for another kernel. */
 export type WayOut = 'park' | 'restart';
 
 /** The cost of freeing a GPU, cheapest first. */
@@ -71,21 +71,21 @@ export interface Survey {
  * @param wayOf how a process would free the GPU; 'stays' if it need not
  */
 export function survey<K extends Keeper>(
-  cards: number,
+  gpus: number,
   keepers: Iterable<K>,
-  wayOf: (keeper: K, card: number) => WayOut | 'stays' | undefined,
+  wayOf: (keeper: K, gpu: number) => WayOut | 'stays' | undefined,
 ): Survey {
-  const effort: number[] = new Array(cards).fill(EFFORT.none);
-  const turn: number[] = new Array(cards).fill(0);
+  const effort: number[] = new Array(gpus).fill(EFFORT.none);
+  const turn: number[] = new Array(gpus).fill(0);
   for (const keeper of keepers)
-    for (const card of keeper.cards) {
-      const way = keeper.isParked ? 'stays' : wayOf(keeper, card);
+    for (const gpu of keeper.cards) {
+      const way = keeper.isParked ? 'stays' : wayOf(keeper, gpu);
       const own = way === 'stays' ? EFFORT.none : EFFORT[way ?? 'impossible'];
-      const wasEmpty = effort[card] === EFFORT.none;
+      const wasEmpty = effort[gpu] === EFFORT.none;
       if (own === EFFORT.none && !wasEmpty) continue;
       const isFirstInTheWay = own !== EFFORT.none && wasEmpty;
-      turn[card] = isFirstInTheWay ? keeper.turn : Math.max(turn[card]!, keeper.turn);
-      effort[card] = Math.max(effort[card]!, own);
+      turn[gpu] = isFirstInTheWay ? keeper.turn : Math.max(turn[gpu]!, keeper.turn);
+      effort[gpu] = Math.max(effort[gpu]!, own);
     }
   return { effort, turn };
 }

@@ -1,58 +1,61 @@
 import { type Execution, isUnderWay } from '../books/execution-book.ts';
 import { countBits, devicesOf, type Host } from '../books/host-book.ts';
-import { type BookedKeeper, bitsOf, devicesIn, keeperOf } from '../books/keeper-book.ts';
+import { bitsOf, devicesIn, keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
 import { holdDevices } from '../books/ledger.ts';
 import { markCell, markHost } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
-import type { CardPlan } from '../effects.ts';
+import type { GpuPlan } from '../effects.ts';
 import { displacedBy, survey, wayOut } from './giving-way.ts';
-import type { KeptCards, ProcessFacts } from './kept.ts';
+import type { KeptGpus, ProcessFacts } from './kept.ts';
 
 /**
  * The scheduler's model of the GPU memory that replicas keep, and of how a cell's start changes it.
  */
 
 const NOBODY: readonly number[] = [];
-const AS_IT_IS: CardPlan = { start: 'kept', parked: NOBODY, restarted: NOBODY };
+const AS_IT_IS: GpuPlan = { start: 'kept', parked: NOBODY, restarted: NOBODY };
 
 function parkedBudgetMb({ config }: State, host: Host): number {
   return config.parkedMb === -1 ? host.spec.memoryMb / 4 : config.parkedMb;
 }
 
-function displaced(state: State, host: Host, keeper: BookedKeeper): BookedKeeper[] | undefined {
+function displaced(state: State, host: Host, keeper: TrackedKeeper): TrackedKeeper[] | undefined {
   const parked = host.keepers.filter((each) => each.isParked && each !== keeper);
   return displacedBy(keeper, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
 }
 
 /** The number of GPUs that a cell needs. A fraction of a GPU counts as one. */
-export function cardsFor(gpuMillis: number): number {
+export function gpusFor(gpuMillis: number): number {
   return Math.ceil(gpuMillis / 1000);
 }
 
 /** The process's GPU memory for tensors and caches, without its CUDA contexts. */
-export function usedMbOf({ config }: State, { keptMb, cards }: BookedKeeper): number {
+export function usedMbOf({ config }: State, { keptMb, cards }: TrackedKeeper): number {
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
 
-/** Whether a cell of this size can run in the process, which cannot get more cards than it has. */
-export function suits(keeper: BookedKeeper | undefined, gpuMillis: number): keeper is BookedKeeper {
-  return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= cardsFor(gpuMillis);
+/** Whether a cell of this size can run in the process, which cannot get more GPUs than it has. */
+export function suits(
+  keeper: TrackedKeeper | undefined,
+  gpuMillis: number,
+): keeper is TrackedKeeper {
+  return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= gpusFor(gpuMillis);
 }
 
 /** The process's own GPUs that a cell needs but others occupy, as a bit set. Requires `suits`. */
-export function takenCards(host: Host, keeper: BookedKeeper, gpuMillis: number): number {
+export function takenGpus(host: Host, keeper: TrackedKeeper, gpuMillis: number): number {
   const usable = host.freeDevices | host.heldDevices;
-  // A parked process returns to all its cards, also when the cell asks for fewer.
-  const needed = keeper.isParked ? keeper.devices : bitsOf(keeper.cards, cardsFor(gpuMillis));
+  // A parked process returns to all its GPUs, also when the cell asks for fewer.
+  const needed = keeper.isParked ? keeper.devices : bitsOf(keeper.cards, gpusFor(gpuMillis));
   const used = gpuMillis < 1000 ? (host.sharedMillis[keeper.cards[0]!] ?? 0) : 0;
   const sharable = used > 0 && used + gpuMillis <= 1000 ? 1 << keeper.cards[0]! : 0;
   return needed & ~(usable | sharable);
 }
 
-/** Whether the parked process can be restored on any cards of its host. */
-export function isMovable({ config }: State, keeper: BookedKeeper, gpuMillis: number): boolean {
-  return config.parkedMoves && keeper.isParked && keeper.cards.length === cardsFor(gpuMillis);
+/** Whether the parked process can be restored on any GPUs of its host. */
+export function isMovable({ config }: State, keeper: TrackedKeeper, gpuMillis: number): boolean {
+  return config.parkedMoves && keeper.isParked && keeper.cards.length === gpusFor(gpuMillis);
 }
 
 /**
@@ -60,8 +63,8 @@ export function isMovable({ config }: State, keeper: BookedKeeper, gpuMillis: nu
  * ones, else those whose processes have been idle longest. Returns 0 to let `allocateOn` choose.
  * Also releases the GPUs held for this process, so that the cell can lease them.
  */
-export function chooseCards(state: State, host: Host, container: number, gpuMillis: number) {
-  if (!state.keepsCards || gpuMillis === 0) return 0;
+export function chooseGpus(state: State, host: Host, container: number, gpuMillis: number) {
+  if (!state.keepsGpus || gpuMillis === 0) return 0;
   const own = keeperOf(host, container);
   if (own !== undefined && own.held !== 0) {
     // Also release a GPU that this process shares with other stuck processes.
@@ -69,10 +72,10 @@ export function chooseCards(state: State, host: Host, container: number, gpuMill
     holdDevices(state, host, host.heldDevices & ~held);
     markHost(state, host.id);
   }
-  const count = cardsFor(gpuMillis);
-  if (suits(own, gpuMillis) && takenCards(host, own, gpuMillis) === 0) {
-    const cards = bitsOf(own.cards, count);
-    if (((own.isParked ? own.devices : cards) & host.heldDevices) === 0) return cards;
+  const count = gpusFor(gpuMillis);
+  if (suits(own, gpuMillis) && takenGpus(host, own, gpuMillis) === 0) {
+    const gpus = bitsOf(own.cards, count);
+    if (((own.isParked ? own.devices : gpus) & host.heldDevices) === 0) return gpus;
   }
   if (gpuMillis < 1000 && host.sharedMillis.some((used) => used > 0 && used + gpuMillis <= 1000))
     return 0;
@@ -82,8 +85,8 @@ export function chooseCards(state: State, host: Host, container: number, gpuMill
     return keeper.isBusy ? undefined : wayOut(keeper, displaced(state, host, keeper) !== undefined);
   });
   const free = devicesIn(host.freeDevices);
-  const awaited = state.takesTurns ? awaitedCards(state, host) : 0;
-  const isAwaited = (card: number): number => (awaited >>> card) & 1;
+  const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
+  const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
   free.sort(
     (a, b) =>
       isAwaited(a) - isAwaited(b) || effort[a]! - effort[b]! || turn[a]! - turn[b]! || a - b,
@@ -91,8 +94,8 @@ export function chooseCards(state: State, host: Host, container: number, gpuMill
   return bitsOf(free, count);
 }
 
-/** The host's cards that suspended cells wait for, as a bit set. */
-export function awaitedCards(state: State, host: Host): number {
+/** The host's GPUs that suspended cells wait for, as a bit set. */
+export function awaitedGpus(state: State, host: Host): number {
   let awaited = 0;
   for (const { isBusy, session } of host.keepers) {
     const active = isBusy ? state.executions.slots[state.sessions[session]!.active] : undefined;
@@ -117,7 +120,7 @@ export function parkSuspended(state: State, host: Host, execution: Execution, us
   const keeper = keeperOf(host, execution.container);
   if (keeper === undefined) return;
   const { devices } = execution.turn!;
-  if ((keeper.devices & devices) !== devices) setCards(keeper, devicesIn(devices));
+  if ((keeper.devices & devices) !== devices) setGpus(keeper, devicesIn(devices));
   noteProcess(state, host, keeper.container, { usedMb, canPark: true, canRestart: false });
   for (const each of displaced(state, host, keeper) ?? []) {
     endProcess(each);
@@ -133,9 +136,9 @@ export function parkSuspended(state: State, host: Host, execution: Execution, us
  * false if a busy or stuck process occupies the chosen GPUs.
  */
 export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
-  if (!state.keepsCards || execution.devices === 0) return true;
+  if (!state.keepsGpus || execution.devices === 0) return true;
   host.freeDevices |= execution.devices;
-  execution.devices = chooseCards(state, host, execution.container, execution.need.gpuMillis);
+  execution.devices = chooseGpus(state, host, execution.container, execution.need.gpuMillis);
   host.freeDevices &= ~execution.devices;
   markHost(state, host.id);
   return !host.keepers.some(
@@ -148,14 +151,14 @@ export function chooseAgain(state: State, host: Host, execution: Execution): boo
  * Records that a run begins on its devices. Returns which other processes are parked or restarted,
  * and how the cell's own process starts.
  */
-export function takeCards(state: State, host: Host, execution: Execution): CardPlan {
+export function takeGpus(state: State, host: Host, execution: Execution): GpuPlan {
   const own = keeperOf(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
   // Update the held GPUs now, because the next cell may start in the same pass. Parking has used up
   // host memory, so a process that cannot restart may have become stuck.
   if (hasMore || plan.parked !== NOBODY) {
-    holdCards(state, host);
+    holdGpus(state, host);
     markHost(state, host.id);
   }
   return plan;
@@ -164,9 +167,9 @@ export function takeCards(state: State, host: Host, execution: Execution): CardP
 function enterRun(
   state: State,
   host: Host,
-  known: BookedKeeper | undefined,
+  known: TrackedKeeper | undefined,
   execution: Execution,
-): CardPlan {
+): GpuPlan {
   const { container, session, need } = execution;
   let own = known;
   const leased = devicesOf(execution);
@@ -177,32 +180,32 @@ function enterRun(
     own.isBusy = true;
     host.keepers.push(own);
   }
-  const isHome = bitsOf(own.cards, cardsFor(need.gpuMillis)) === leased;
+  const isHome = bitsOf(own.cards, gpusFor(need.gpuMillis)) === leased;
   const stays = isHome && (!own.isParked || (own.devices & ~leased & ~host.freeDevices) === 0);
-  let start: CardPlan['start'] = own.isParked ? 'restored' : 'kept';
+  let start: GpuPlan['start'] = own.isParked ? 'restored' : 'kept';
   if (!own.isKnown) start = own.hasEnded ? 'reloaded' : 'new';
   else if (!stays && !isMovable(state, own, need.gpuMillis)) start = 'rebuilt';
   if (start === 'rebuilt') endProcess(own);
-  if (!stays || start === 'new') setCards(own, devicesIn(leased));
+  if (!stays || start === 'new') setGpus(own, devicesIn(leased));
   own.hasEnded = false;
   own.turn = ++host.turns;
   // A fractional cell evicts nobody here: the host's agent checks whether its memory fits.
-  const plan = need.gpuMillis < 1000 ? undefined : clearCards(state, host, own);
+  const plan = need.gpuMillis < 1000 ? undefined : clearGpus(state, host, own);
   own.isParked = false;
   if (plan !== undefined) return { start, ...plan };
   return start === 'kept' ? AS_IT_IS : { start, parked: NOBODY, restarted: NOBODY };
 }
 
-/** Parks or ends the other processes on the cards of `own`; undefined when there are none. */
-function clearCards(state: State, host: Host, own: BookedKeeper) {
-  let inTheWay: BookedKeeper[] | undefined;
+/** Parks or ends the other processes on the GPUs of `own`; undefined when there are none. */
+function clearGpus(state: State, host: Host, own: TrackedKeeper) {
+  let inTheWay: TrackedKeeper[] | undefined;
   for (const other of host.keepers)
     if ((other.devices & own.devices) !== 0 && other !== own && other.isKnown && !other.isParked)
       (inTheWay ??= []).push(other);
   if (inTheWay === undefined) return undefined;
   const plan = { parked: [] as number[], restarted: [] as number[] };
-  const firstCard = ({ devices }: BookedKeeper) => devicesIn(devices & own.devices)[0]!;
-  for (const other of inTheWay.sort((a, b) => firstCard(a) - firstCard(b))) {
+  const firstGpu = ({ devices }: TrackedKeeper) => devicesIn(devices & own.devices)[0]!;
+  for (const other of inTheWay.sort((a, b) => firstGpu(a) - firstGpu(b))) {
     const ending = displaced(state, host, other);
     other.isParked = wayOut(other, ending !== undefined) === 'park';
     if (other.isParked) plan.parked.push(other.session);
@@ -215,7 +218,7 @@ function clearCards(state: State, host: Host, own: BookedKeeper) {
   return plan;
 }
 
-function newKeeper(container: number, session: number): BookedKeeper {
+function newKeeper(container: number, session: number): TrackedKeeper {
   return {
     container,
     session,
@@ -234,14 +237,14 @@ function newKeeper(container: number, session: number): BookedKeeper {
   };
 }
 
-function setCards(keeper: BookedKeeper, cards: readonly number[]): void {
-  keeper.cards = cards;
-  keeper.devices = bitsOf(cards);
+function setGpus(keeper: TrackedKeeper, gpus: readonly number[]): void {
+  keeper.cards = gpus;
+  keeper.devices = bitsOf(gpus);
 }
 
-export function endProcess(keeper: BookedKeeper): void {
+export function endProcess(keeper: TrackedKeeper): void {
   keeper.keptMb = 0;
-  setCards(keeper, NOBODY);
+  setGpus(keeper, NOBODY);
   keeper.isKnown = false;
   keeper.isParked = false;
   keeper.isStuck = false;
@@ -259,8 +262,8 @@ export function noteProcess(state: State, host: Host, container: number, facts: 
 }
 
 /** Applies a host's report on a process's GPUs. `kept` is undefined if CUDA has not started. */
-export function noteKept(state: State, container: number, kept: KeptCards | undefined): void {
-  if (agreesWithBooks(state, container, kept)) return;
+export function noteKept(state: State, container: number, kept: KeptGpus | undefined): void {
+  if (agreesWithState(state, container, kept)) return;
   const { host: id, session } = state.containers.get(container)!;
   const host = state.hosts[id]!;
   let keeper = keeperOf(host, container);
@@ -275,7 +278,7 @@ export function noteKept(state: State, container: number, kept: KeptCards | unde
     endProcess(keeper);
     return;
   }
-  setCards(keeper, kept.cards);
+  setGpus(keeper, kept.cards);
   keeper.isKnown = true;
   keeper.isParked = kept.state === 'parked';
   keeper.isStuck = kept.state === 'stuck';
@@ -285,13 +288,13 @@ export function noteKept(state: State, container: number, kept: KeptCards | unde
 }
 
 /** Whether a report would change nothing. A report that names GPUs the host lacks is ignored. */
-export function agreesWithBooks(state: State, container: number, kept: KeptCards | undefined) {
+export function agreesWithState(state: State, container: number, kept: KeptGpus | undefined) {
   const known = state.containers.get(container);
-  if (!state.keepsCards || known?.role !== 'replica') return true;
+  if (!state.keepsGpus || known?.role !== 'replica') return true;
   const host = state.hosts[known.host]!;
   const keeper = keeperOf(host, container);
   if (kept === undefined) return keeper?.isKnown !== true;
-  if (kept.cards.some((card) => !(card >= 0 && card * 1000 < host.spec.gpuMillis))) return true;
+  if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
   return (
     keeper?.isKnown === true &&
     keeper.isParked === (kept.state === 'parked') &&
@@ -300,7 +303,7 @@ export function agreesWithBooks(state: State, container: number, kept: KeptCards
     keeper.canPark === kept.canPark &&
     keeper.canRestart === kept.canRestart &&
     keeper.cards.length === kept.cards.length &&
-    keeper.cards.every((card, at) => card === kept.cards[at])
+    keeper.cards.every((gpu, at) => gpu === kept.cards[at])
   );
 }
 
@@ -327,10 +330,10 @@ export function restartLastExecutor(state: State, { replicas, lastReplica }: Ses
 }
 
 /**
- * Allocates the cards that processes cannot give up: those of a stuck one, and those that a process
+ * Allocates the GPUs that processes cannot give up: those of a stuck one, and those that a process
  * has beyond the lease of its running cell.
  */
-export function holdCards(state: State, host: Host): void {
+export function holdGpus(state: State, host: Host): void {
   if (host.heldDevices === 0 && !mayHold(host)) return;
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
@@ -352,8 +355,8 @@ export function holdCards(state: State, host: Host): void {
     keeper.held = keeper.devices & usable;
     held |= keeper.held;
     if (keeper.isBusy) continue;
-    for (const card of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
-      if ((host.sharedMillis[card] ?? 0) === 0) misbooked++;
+    for (const gpu of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
+      if ((host.sharedMillis[gpu] ?? 0) === 0) misbooked++;
     // Mark this process's waiting cell: the queue checks only idle GPUs, and would skip it.
     const active = state.executions.slots[state.sessions[keeper.session]!.active];
     if (active?.state === 'gpu-wait') markCell(state, active.slot);

@@ -1,11 +1,11 @@
 import type { Execution } from '../books/execution-book.ts';
 import { countBits, devicesOf, type Host } from '../books/host-book.ts';
-import { type BookedKeeper, keeperOf } from '../books/keeper-book.ts';
+import { keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
 import { canAllocate } from '../books/ledger.ts';
 import { fitsIn } from '../books/resources.ts';
 import type { Replica, Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
-import { cardsFor, isMovable, suits, takenCards, usedMbOf } from './keeping.ts';
+import { gpusFor, isMovable, suits, takenGpus, usedMbOf } from './keeping.ts';
 
 /**
  * A CUDA process is bound to its GPUs. These functions decide whether a cell can have its process's
@@ -19,7 +19,7 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
   const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
   const keeper = host.heldDevices === 0 ? undefined : keeperOf(host, replica.container);
   if (keeper === undefined || keeper.held === 0) return canAllocate(state, host, need, id, isOpen);
-  const lacking = Math.max(0, cardsFor(need.gpuMillis) - countBits(keeper.held));
+  const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(keeper.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
   if (lacking > 0) return canAllocate(state, host, rest, id, isOpen);
   // Ignore reservations: the cell that reserved the host may be waiting for this kernel to finish.
@@ -39,7 +39,7 @@ function blocksDrain(state: State, { session }: Execution, replica: Replica): bo
  */
 export function homeOf(state: State, session: Session, execution: Execution) {
   const { lastReplica, replicas, migrations } = session;
-  if (!state.keepsCards || lastReplica === -1 || state.policy.executor !== undefined) return;
+  if (!state.keepsGpus || lastReplica === -1 || state.policy.executor !== undefined) return;
   const replica = replicas[lastReplica]!;
   if (replica.state !== 'ready' || migrations.length > 0) return;
   if (execution.moves || execution.yielded !== 0) return;
@@ -52,16 +52,16 @@ export function homeOf(state: State, session: Session, execution: Execution) {
   return fits && canAllocate(state, host, need, id) ? keeper : undefined;
 }
 
-/** The replica's process, if others have cards that it needs for this cell. */
+/** The replica's process, if others have GPUs that it needs for this cell. */
 export function shutOut(state: State, replica: Replica, gpuMillis: number) {
   const host = state.hosts[replica.host]!;
   const keeper = keeperOf(host, replica.container);
   if (!suits(keeper, gpuMillis) || !keeper.isKnown || isMovable(state, keeper, gpuMillis)) return;
-  const taken = takenCards(host, keeper, gpuMillis) | (keeper.held === 0 ? held(host, keeper) : 0);
+  const taken = takenGpus(host, keeper, gpuMillis) | (keeper.held === 0 ? held(host, keeper) : 0);
   return taken === 0 ? undefined : keeper;
 }
 
-function held(host: Host, keeper: BookedKeeper): number {
+function held(host: Host, keeper: TrackedKeeper): number {
   return host.heldDevices & keeper.devices;
 }
 
@@ -72,7 +72,7 @@ function loadEstimateMs({ config }: State, usedMb: number): number {
 
 /** About how long a cell would take to start on this replica, for a policy that chooses one. */
 export function startEstimateMs(state: State, session: Session, index: number, gpuMillis: number) {
-  if (!state.keepsCards || gpuMillis === 0) return 0;
+  if (!state.keepsGpus || gpuMillis === 0) return 0;
   const { config } = state;
   const replica = session.replicas[index]!;
   const host = state.hosts[replica.host]!;
@@ -92,7 +92,7 @@ export function startEstimateMs(state: State, session: Session, index: number, g
     kept |= wanted;
     parkMs = Math.max(parkMs, config.parkMs + usedMbOf(state, other) / config.parkGbPerS);
   }
-  const hasEmpty = !isHome && countBits(host.freeDevices & ~kept) >= cardsFor(gpuMillis);
+  const hasEmpty = !isHome && countBits(host.freeDevices & ~kept) >= gpusFor(gpuMillis);
   return Math.round(ms + (hasEmpty ? 0 : parkMs));
 }
 
@@ -100,7 +100,7 @@ export function startEstimateMs(state: State, session: Session, index: number, g
  * Estimates the time saved by running in the kernel's own process, compared with rebuilding it or
  * loading the state into a standby.
  */
-function savedMs(state: State, session: Session, execution: Execution, keeper: BookedKeeper) {
+function savedMs(state: State, session: Session, execution: Execution, keeper: TrackedKeeper) {
   const { config } = state;
   const usedMb = usedMbOf(state, keeper);
   const loadMs = loadEstimateMs(state, usedMb);
@@ -115,10 +115,10 @@ function savedMs(state: State, session: Session, execution: Execution, keeper: B
   return Math.max(0, Math.round(loadMs - config.unparkMs - usedMb / config.unparkGbPerS));
 }
 
-/** How long the cell may wait for the cards of the last executor; 0 when it should not. */
-export function ownCardWaitMs(state: State, session: Session, execution: Execution): number {
+/** How long the cell may wait for the GPUs of the last executor; 0 when it should not. */
+export function ownGpuWaitMs(state: State, session: Session, execution: Execution): number {
   const replica = session.replicas[session.lastReplica];
-  if (!state.keepsCards || replica?.state !== 'ready') return 0;
+  if (!state.keepsGpus || replica?.state !== 'ready') return 0;
   const keeper = shutOut(state, replica, execution.need.gpuMillis);
   const host = state.hosts[replica.host]!;
   if (keeper === undefined || host.state !== 'up' || host.isSuspect) return 0;
@@ -131,7 +131,7 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
   const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
   // A suspended neighbour could not move to idle GPUs, so this cell moves there instead.
-  const claimsOwn = state.takesTurns && !state.index.mayFit(execution.need);
+  const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);
   return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
 }
 
@@ -140,7 +140,7 @@ export function ownCardWaitMs(state: State, session: Session, execution: Executi
  * the cell. If suspending a neighbour is much faster, the cell spends this time claiming its own
  * GPUs; otherwise the result is 0.
  */
-function unsavedMs(state: State, { idleMs }: Execution, keeper: BookedKeeper): number {
+function unsavedMs(state: State, { idleMs }: Execution, keeper: TrackedKeeper): number {
   const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
   const usedMb = usedMbOf(state, keeper);
   const leftMs = Math.round((1000 * usedMb) / storeWriteMbPerS - Math.max(0, idleMs));
@@ -152,7 +152,7 @@ function unsavedMs(state: State, { idleMs }: Execution, keeper: BookedKeeper): n
  * Whether the process's GPUs are unlikely to be free soon: a stuck process holds them, or a cell
  * that began before `since`. The longer a cell has run, the longer it is expected to go on.
  */
-function isTakenForLong(state: State, host: Host, own: BookedKeeper, since: number): boolean {
+function isTakenForLong(state: State, host: Host, own: TrackedKeeper, since: number): boolean {
   for (const other of host.keepers) {
     if (other === own || (other.devices & own.devices) === 0) continue;
     if (!other.isBusy && other.held !== 0) return true;
@@ -163,8 +163,8 @@ function isTakenForLong(state: State, host: Host, own: BookedKeeper, since: numb
   return false;
 }
 
-/** Whether the cell is still within its time to wait for the cards of the last executor. */
-export function awaitsOwnCard(state: State, session: Session, execution: Execution): boolean {
+/** Whether the cell is still within its time to wait for the GPUs of the last executor. */
+export function awaitsOwnGpu(state: State, session: Session, execution: Execution): boolean {
   const waitedMs = execution.waitingSince === -1 ? 0 : state.now - execution.waitingSince;
-  return waitedMs < ownCardWaitMs(state, session, execution);
+  return waitedMs < ownGpuWaitMs(state, session, execution);
 }

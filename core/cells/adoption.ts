@@ -79,7 +79,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const need = state.policy.dynamicRequests ? event.need : session!.need;
   const allocates = !state.reserves;
   if (allocates && host!.heldDevices !== 0) {
-    // The cell is already running, so release all held GPUs. `holdCards` recomputes them later.
+    // The cell is already running, so release all held GPUs. `holdGpus` recomputes them later.
     holdDevices(state, host!, 0);
     markHost(state, host!.id);
   }
@@ -105,7 +105,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.stepSince = event.at;
   session!.active = execution.slot;
   state.contenders?.add(session!, execution);
-  if (state.takesTurns || isSuspended)
+  if (state.isFairShare || isSuspended)
     execution.turn = newTurn(event.background === true, event.isJob);
   if (isSuspended) {
     adoptSuspended(state, execution, event, container);

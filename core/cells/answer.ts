@@ -44,10 +44,10 @@ export function answer(
     execution,
   });
   freeExecution(state.executions, execution);
-  if (session.active === execution.slot) turnToNext(state, session);
+  if (session.active === execution.slot) activateNext(state, session);
 }
 
-function turnToNext(state: State, session: Session): void {
+function activateNext(state: State, session: Session): void {
   session.lastActiveAt = state.now;
   state.contenders?.remove(session, state.executions.slots[session.active]!);
   session.active = session.queue.shift() ?? -1;

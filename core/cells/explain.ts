@@ -24,13 +24,13 @@ export function explainRefusals(state: State, execution: Execution): void {
     const asMigration = keepsKernels && !holds;
     if (asMigration && !state.policy.migrates) continue;
     const refusal =
-      refusalOf(state, host, session, asked, asMigration) ?? refusalOfCards(state, replica, asked);
+      refusalOf(state, host, session, asked, asMigration) ?? refusalOfGpus(state, replica, asked);
     const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
     fact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }
 }
 
-function refusalOfCards(
+function refusalOfGpus(
   state: State,
   replica: Replica | undefined,
   { need }: Execution,

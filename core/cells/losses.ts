@@ -15,7 +15,7 @@ import { migrationOf, moveFailed } from '../kernels/moves.ts';
 import { replicaLost, startFailed } from '../kernels/replicas.ts';
 import { noteReason, retry } from './answer.ts';
 import { runAgain } from './run.ts';
-import { cardsToResume } from './suspension.ts';
+import { gpusToResume } from './suspension.ts';
 
 /** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 
@@ -90,9 +90,9 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   if (device < 0 || device >= devices || (host.excludedDevices & bit) !== 0) return;
   if (!state.config.deviceIds) return;
   holdDevices(state, host, host.heldDevices & ~bit);
-  // A suspended cell can go on only on its own cards.
+  // A suspended cell can go on only on its own GPUs.
   for (const each of state.executions.slots)
-    if (each.state === 'suspended' && each.ranOn === id && (cardsToResume(state, each) & bit) !== 0)
+    if (each.state === 'suspended' && each.ranOn === id && (gpusToResume(state, each) & bit) !== 0)
       runAgain(state, each);
   for (const keeper of host.keepers) {
     if ((keeper.devices & bit) === 0) continue;

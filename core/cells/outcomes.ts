@@ -51,7 +51,7 @@ export function released(state: State, event: ExecutionReleased): void {
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   const host = endRun(state, session, execution);
-  countCardWork(state, execution, event);
+  countGpuWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
   if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
   execution.state = 'replying';
@@ -61,7 +61,7 @@ export function released(state: State, event: ExecutionReleased): void {
   returnContainers(state, execution);
 }
 
-function countCardWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {
+function countGpuWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {
   if (execution.awaitedOwnCard) totals.ownCardWaits++;
   if (cards === undefined) return;
   const { process: how, parkings, restarts } = cards;

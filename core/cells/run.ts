@@ -7,7 +7,7 @@ import { markHost } from '../books/marks.ts';
 import type { Session } from '../books/session-book.ts';
 import { newTurn } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
-import { takeCards } from '../cards/keeping.ts';
+import { takeGpus } from '../cards/keeping.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import { answer, noteReason, retry } from './answer.ts';
@@ -90,7 +90,7 @@ function pushExecute(
     writeState: policy.stateWrite,
     servedMs: execution.servedMs,
     rate: execution.rate,
-    cards: state.keepsCards ? takeCards(state, state.hosts[execution.host]!, execution) : undefined,
+    cards: state.keepsGpus ? takeGpus(state, state.hosts[execution.host]!, execution) : undefined,
   });
 }
 
@@ -102,7 +102,7 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
   if (keeper !== undefined) keeper.isBusy = false;
   if (state.policy.replicated) state.totals.standbyReplicas++;
   session.lastActiveAt = state.now;
-  if (execution.turn !== undefined) leaveTurns(state, execution);
+  if (execution.turn !== undefined) leaveFairShare(state, execution);
   if (execution.state === 'suspended') return host;
   const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
   for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
@@ -119,7 +119,7 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
 }
 
 /** Ends the cell's fair-share accounting and resets it, so that a rerun starts afresh. */
-function leaveTurns(state: State, execution: Execution): void {
+function leaveFairShare(state: State, execution: Execution): void {
   if (execution.state === 'suspended') {
     stopWaiting(state, execution);
     markHost(state, execution.ranOn);

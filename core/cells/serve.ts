@@ -6,8 +6,8 @@ import { fitsIn } from '../books/resources.ts';
 import { isUsable, type Session } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
 import type { Served, WaitClass } from '../books/wait-queue.ts';
-import { chooseCards } from '../cards/keeping.ts';
-import { awaitsOwnCard, homeOf } from '../cards/own-card.ts';
+import { chooseGpus } from '../cards/keeping.ts';
+import { awaitsOwnGpu, homeOf } from '../cards/own-card.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
@@ -55,7 +55,7 @@ export function serve(
     );
     return 'served';
   }
-  if (awaitsOwnCard(state, session, execution)) return 'blocked-self';
+  if (awaitsOwnGpu(state, session, execution)) return 'blocked-self';
   if (awaitsPinned(state, session, execution)) return 'blocked-self';
   const index = chooseExecutor(state, session, execution);
   if (index === -1) {
@@ -66,7 +66,7 @@ export function serve(
   const replica = session.replicas[index]!;
   const host = state.hosts[replica.host]!;
   const { gpuMillis } = execution.need;
-  allocate(state, execution, host, chooseCards(state, host, replica.container, gpuMillis));
+  allocate(state, execution, host, chooseGpus(state, host, replica.container, gpuMillis));
   beginRun(state, session, execution, index, state.containers.get(replica.container)!);
   return 'served';
 }
@@ -103,7 +103,7 @@ function migrate(
   }
   const target = askTarget(state, session, 'cell', accept) ?? found;
   const replica = replicaToMove(state, session);
-  allocate(state, execution, target, chooseCards(state, target, -1, need.gpuMillis));
+  allocate(state, execution, target, chooseGpus(state, target, -1, need.gpuMillis));
   enterStep(execution, STEP.container_start, state.now);
   execution.state = 'container-wait';
   execution.container = -1;

@@ -6,7 +6,7 @@ import { fitsIn } from '../books/resources.ts';
 import { isUsable, type Session } from '../books/session-book.ts';
 import type { State } from '../books/state.ts';
 import type { WaitClass } from '../books/wait-queue.ts';
-import { chooseAgain, holdCards } from '../cards/keeping.ts';
+import { chooseAgain, holdGpus } from '../cards/keeping.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
@@ -33,13 +33,13 @@ import {
 export function startCells(state: State): void {
   const { marks } = state;
   const { hosts, cells } = marks;
-  for (let at = 0; state.keepsCards && at < hosts.length; at++) {
-    holdCards(state, state.hosts[hosts[at]!]!);
-    if (!state.takesTurns) endVainReservation(state, state.hosts[hosts[at]!]!);
+  for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
+    holdGpus(state, state.hosts[hosts[at]!]!);
+    if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
-  if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
+  if (hasRoom && !state.isFairShare) reserveForOldest(state, hosts);
   const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
@@ -78,11 +78,11 @@ function resumeOnDraining(state: State): void {
 
 function startNext(state: State, execution: Execution, hasRoom: boolean, only: Host | null): void {
   if (hasRoom) serveQueue(state, only, execution);
-  look(state, execution);
+  examine(state, execution);
 }
 
 /** Examines a marked execution: starts it if possible, or updates what it is waiting for. */
-function look(state: State, execution: Execution): void {
+function examine(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   const { state: at } = execution;
   if (at === 'container-wait') {
@@ -108,7 +108,7 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
     beginRun(state, session, execution, execution.replica, container);
   } else {
     release(state, execution);
-    holdCards(state, state.hosts[container.host]!);
+    holdGpus(state, state.hosts[container.host]!);
     execution.container = -1;
     execution.state = 'new';
     markCell(state, execution.slot);
@@ -166,12 +166,12 @@ function startOrWait(state: State, execution: Execution): void {
     awaitQuota(state, execution);
     return;
   }
-  // Before the attempt, which may change the books by moving a replica.
+  // Before the attempt, which may change the state by moving a replica.
   if (state.explain !== null) explainRefusals(state, execution);
   const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
   if (isServed && waits) stopWaiting(state, execution);
   else if (!isServed && !waits) startWaiting(state, execution);
-  else if (!isServed && state.keepsCards) keepWaiting(state, execution);
+  else if (!isServed && state.keepsGpus) keepWaiting(state, execution);
 }
 
 /**

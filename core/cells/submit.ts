@@ -32,7 +32,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
-  if (state.takesTurns) execution.turn = newTurn(event.background === true, event.isJob);
+  if (state.isFairShare) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;

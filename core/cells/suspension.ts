@@ -7,14 +7,14 @@ import { fitsIn } from '../books/resources.ts';
 import { earlyOf, shareToChange, URGENCY, userOf } from '../books/share-book.ts';
 import { fact, type State } from '../books/state.ts';
 import type { Served } from '../books/wait-queue.ts';
-import { parkSuspended, takeCards } from '../cards/keeping.ts';
+import { parkSuspended, takeGpus } from '../cards/keeping.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
 
 /**
  * Suspension in place: a running cell gives its GPUs back, waits in the queue, and goes on in the
- * same process and on the same cards. It keeps its ticket throughout.
+ * same process and on the same GPUs. It keeps its ticket throughout.
  */
 
 /** Backoff after a refusal that may pass, as when the cell's code has not begun. */
@@ -144,13 +144,13 @@ function countRunning(state: State, host: Host, { need }: Execution, sign: 1 | -
   state.totals.runningGpuMillis += sign * need.gpuMillis;
 }
 
-/** All cards that a suspended cell needs back: its process may have more than the cell leases. */
-export function cardsToResume(state: State, { turn, ranOn, container }: Execution): number {
+/** All GPUs that a suspended cell needs back: its process may have more than the cell leases. */
+export function gpusToResume(state: State, { turn, ranOn, container }: Execution): number {
   const keeper = keeperOf(state.hosts[ranOn]!, container);
   return keeper?.isKnown ? keeper.devices | turn!.devices : turn!.devices;
 }
 
-/** Gives a suspended cell its cards back if they are free, also on a host that is being drained. */
+/** Gives a suspended cell its GPUs back if they are free, also on a host that is being drained. */
 export function resume(state: State, execution: Execution): Served {
   const { need, slot, ticket, session, cell, container, id } = execution;
   const turn = execution.turn!;
@@ -166,14 +166,14 @@ export function resume(state: State, execution: Execution): Served {
   const lacks =
     !fitsIn(need, host.idle) ||
     !devicesAreFree(host, need.gpuMillis, turn.devices) ||
-    (cardsToResume(state, execution) & ~turn.devices & ~host.freeDevices) !== 0;
+    (gpusToResume(state, execution) & ~turn.devices & ~host.freeDevices) !== 0;
   if (lacks) return 'blocked-self';
   allocate(state, execution, host, turn.devices);
   execution.state = 'running';
   countRunning(state, host, execution, 1);
   beginTurn(state, execution);
   execution.rate = rateOf(state, execution);
-  const cards = state.keepsCards ? takeCards(state, host, execution) : undefined;
+  const cards = state.keepsGpus ? takeGpus(state, host, execution) : undefined;
   const about = { execution: slot, ticket, session, cell, gpuMillis: need.gpuMillis };
   state.effects.push({ kind: 'resume-execution', ...about, rate: execution.rate, cards });
   fact(state, 'resume', host.id, session, cell, need.gpuMillis, '');

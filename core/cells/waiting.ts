@@ -4,7 +4,7 @@ import { markFleet } from '../books/marks.ts';
 import { fitsIn } from '../books/resources.ts';
 import { fact, type State } from '../books/state.ts';
 import { stuckGpus } from '../cards/keeping.ts';
-import { awaitsOwnCard, ownCardWaitMs } from '../cards/own-card.ts';
+import { awaitsOwnGpu, ownGpuWaitMs } from '../cards/own-card.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {
@@ -29,11 +29,11 @@ export function startWaiting(state: State, execution: Execution): void {
   execution.waitingSince = state.now;
   state.queue.add(execution);
   const session = state.sessions[execution.session]!;
-  const cardMs = ownCardWaitMs(state, session, execution);
-  noteReason(execution, cardMs > 0 ? 'waited-for-own-card' : 'waited-for-gpus');
-  if (cardMs > 0) {
+  const gpuMs = ownGpuWaitMs(state, session, execution);
+  noteReason(execution, gpuMs > 0 ? 'waited-for-own-card' : 'waited-for-gpus');
+  if (gpuMs > 0) {
     execution.awaitedOwnCard = true;
-    const at = state.now + cardMs;
+    const at = state.now + gpuMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
   if (session.pinned) {
@@ -53,7 +53,7 @@ export function startWaiting(state: State, execution: Execution): void {
  */
 export function keepWaiting(state: State, execution: Execution): void {
   const at =
-    execution.waitingSince + ownCardWaitMs(state, state.sessions[execution.session]!, execution);
+    execution.waitingSince + ownGpuWaitMs(state, state.sessions[execution.session]!, execution);
   if (at > state.now) {
     execution.awaitedOwnCard = true;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
@@ -66,7 +66,7 @@ function countOnHosts(state: State, execution: Execution): void {
   // A new host cannot help a cell that waits for its own GPUs, and background cells never scale
   // out.
   const session = state.sessions[execution.session]!;
-  if (!awaitsOwnCard(state, session, execution) && execution.turn?.isBackground !== true)
+  if (!awaitsOwnGpu(state, session, execution) && execution.turn?.isBackground !== true)
     nominate(state, execution);
   // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
   // agent has joined yet.

@@ -1,10 +1,10 @@
 import { inGroup } from './option.ts';
 
 /**
- * What idle kernels keep on their GPUs, and what it takes to free a card. No default here was
- * measured on a card; `nbos doctor --gpu` prints the values of a real host.
+ * What idle kernels keep on their GPUs, and what it takes to free a GPU. No default here was
+ * measured on a real GPU; `nbos doctor --gpu` prints the values of a real host.
  */
-export const CARD_OPTIONS = inGroup('cards', {
+export const GPU_OPTIONS = inGroup('cards', {
   gpuMemory: {
     default: 'kept',
     choices: ['kept', 'reloaded'],

@@ -1,6 +1,6 @@
-import { CARD_OPTIONS } from './card-options.ts';
+import { GPU_OPTIONS } from './card-options.ts';
 import { inGroup, type ValueOf } from './option.ts';
-import { TURN_OPTIONS } from './turn-options.ts';
+import { FAIR_SHARE_OPTIONS } from './turn-options.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -327,8 +327,8 @@ export const OPTIONS = {
         'GPUs are free after the run, or, as in the live system, once its small state is on a quorum',
     },
   }),
-  ...CARD_OPTIONS,
-  ...TURN_OPTIONS,
+  ...GPU_OPTIONS,
+  ...FAIR_SHARE_OPTIONS,
   ...inGroup('prewarm', {
     prewarmPool: {
       default: 'none',

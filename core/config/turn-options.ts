@@ -4,7 +4,7 @@ import { inGroup } from './option.ts';
  * Options for fair sharing of a full cluster. They need `queueOrder=fair`, which policy `fair`
  * sets.
  */
-export const TURN_OPTIONS = inGroup('turns', {
+export const FAIR_SHARE_OPTIONS = inGroup('turns', {
   timeSliceMs: {
     default: 60_000,
     max: 2_592_000_000,

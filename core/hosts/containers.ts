@@ -7,7 +7,7 @@ import { forgetKeeper } from '../cards/keeping.ts';
 
 /** Creates, places and stops containers: updates the state and emits the effects. */
 
-/** A new container in the book, not yet on its host's lists. */
+/** A new container in the state, not yet on its host's lists. */
 export function createContainer(state: State, host: Host, role: Container['role']): Container {
   const container = newContainer(state.nextContainer++, host.id, role);
   state.containers.set(container.id, container);
@@ -56,7 +56,7 @@ export function stopOtherParts(state: State, { parts = [] }: Execution, gone: nu
     if (id !== gone) stopContainer(state, state.containers.get(id)!);
 }
 
-/** Takes a container out of the books, whether stopped or lost. */
+/** Takes a container out of the state, whether stopped or lost. */
 export function forgetContainer(state: State, container: Container): void {
   state.containers.delete(container.id);
   forgetKeeper(state, state.hosts[container.host]!, container.id);

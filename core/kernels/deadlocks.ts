@@ -40,8 +40,8 @@ export function waiveLimit(state: State): void {
  * cell runs and no host is pending, treats the first such process as ended: its cell needs a new
  * process anyway.
  */
-export function freeStuckCards(state: State): void {
-  if (!state.keepsCards || state.queue.size === 0) return;
+export function freeStuckGpus(state: State): void {
+  if (!state.keepsGpus || state.queue.size === 0) return;
   if (state.totals.running > 0 || state.pending.length > 0) return;
   for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
     if (state.now - waitingSince < state.config.pinnedCardWaitMs) continue;

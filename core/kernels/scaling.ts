@@ -7,7 +7,7 @@ import { provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
-import { freeStuckCards, waiveLimit } from './deadlocks.ts';
+import { freeStuckGpus, waiveLimit } from './deadlocks.ts';
 import { drainWhole } from './drains.ts';
 
 /**
@@ -62,7 +62,7 @@ export function beginRound(state: State): void {
     markFleet(state);
   }
   waiveLimit(state);
-  freeStuckCards(state);
+  freeStuckGpus(state);
   markRound(state);
 }
 

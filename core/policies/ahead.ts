@@ -329,8 +329,11 @@ export const ahead = {
     const expected = expectedHosts(view, learnt, leadMs);
     const slowness = slownessOf(leadMs);
     // A shorter target than the default buys more idle hosts from the start.
-    const patience = Math.max(0.1, Math.min(1, view.options['targetDelayMs']! / TARGET_DELAY_MS));
-    const price = PRICE * Math.exp(learnt.logPrice) * slowness * patience;
+    const delayTolerance = Math.max(
+      0.1,
+      Math.min(1, view.options['targetDelayMs']! / TARGET_DELAY_MS),
+    );
+    const price = PRICE * Math.exp(learnt.logPrice) * slowness * delayTolerance;
     const keptPrice = (price * KEPT_PRICE_SHARE) / Math.sqrt(slowness);
     let used = 0;
     let subscribed = 0;

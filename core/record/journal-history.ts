@@ -18,7 +18,7 @@ import { RunMatcher } from './run-matcher.ts';
  * The members of a scheduler's snapshot that are read here. Stored journals hold them in this form.
  * When `Snapshot` stops fitting this type, read both forms.
  */
-interface StoredBooks {
+interface StoredState {
   readonly now: number;
   readonly hosts: readonly {
     readonly id: number;
@@ -104,14 +104,14 @@ class PartReader {
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);
       else if (line.t === 'host') this.#hostNames.set(line.host, line.id);
-    const books: StoredBooks | undefined = start.snapshot;
-    const { slots = [], free = [] } = books?.executions ?? {};
+    const state: StoredState | undefined = start.snapshot;
+    const { slots = [], free = [] } = state?.executions ?? {};
     this.#matcher = start.hasDecisions ? undefined : new RunMatcher(slots.length, free);
-    this.#at = books?.now ?? 0;
-    if (books !== undefined) this.#restore(books);
+    this.#at = state?.now ?? 0;
+    if (state !== undefined) this.#restore(state);
   }
 
-  #restore({ hosts, sessions, executions }: StoredBooks): void {
+  #restore({ hosts, sessions, executions }: StoredState): void {
     for (const { id, type, requestedAt, upAt, endAt, missingDevices = 0 } of hosts) {
       if (endAt !== -1) continue;
       const host = this.#addHost(id, type, requestedAt);

@@ -12,9 +12,9 @@ import { copyVector, fitsIn } from '../books/resources.ts';
 import { isBeingMoved, isUsable } from '../books/session-book.ts';
 import { URGENCY } from '../books/share-book.ts';
 import { fact, type State } from '../books/state.ts';
-import { awaitedCards, isMovable, suits } from '../cards/keeping.ts';
-import { awaitsOwnCard } from '../cards/own-card.ts';
-import { cardsToResume, suspend } from '../cells/suspension.ts';
+import { awaitedGpus, isMovable, suits } from '../cards/keeping.ts';
+import { awaitsOwnGpu } from '../cards/own-card.ts';
+import { gpusToResume, suspend } from '../cells/suspension.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
@@ -76,7 +76,7 @@ export function makeWay(state: State): void {
       victims[0]!.need.gpuMillis >= 1000
     )
       continue;
-    if (!isDue && !(mayAwait && isImpatient(state, execution))) continue;
+    if (!isDue && !(mayAwait && hasWaitedTooLong(state, execution))) continue;
     // A reserved host would let a job overtake its user's other work.
     if (!isDue && isJobInLine(execution))
       if (waiting.find((each) => haveSameUser(state, each, execution)) !== execution) continue;
@@ -88,7 +88,7 @@ export function makeWay(state: State): void {
   reserve(state, waiting, claimants);
 }
 
-function isImpatient({ now, config }: State, { turn, waitingSince }: Execution): boolean {
+function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {
   return turn!.urgency <= URGENCY.starved || now - waitingSince >= config.timeSliceMs;
 }
 
@@ -111,7 +111,7 @@ function runningOn({ runs }: State, host: number): Execution[] {
 function placesOf(state: State, execution: Execution): Place[] {
   const isOpen = ({ host }: Place): boolean => host.state === 'up' && !host.isSuspect;
   if (execution.state === 'suspended') {
-    const cards = cardsToResume(state, execution);
+    const cards = gpusToResume(state, execution);
     return [{ host: state.hosts[execution.ranOn]!, cards, effort: 0 as const }].filter(isOpen);
   }
   const session = state.sessions[execution.session]!;
@@ -128,7 +128,7 @@ function placesOf(state: State, execution: Execution): Place[] {
       suits(keeper, gpuMillis) && keeper.isKnown && !isMovable(state, keeper, gpuMillis);
     const home: Place = { host, cards: isBound ? keeper.devices : 0, effort: isLast ? 0 : 1 };
     const isPinned = session.pinned || (isBound && !keeper.canRestart);
-    if (isLast && isOpen(home) && (isPinned || awaitsOwnCard(state, session, execution)))
+    if (isLast && isOpen(home) && (isPinned || awaitsOwnGpu(state, session, execution)))
       return [home];
     places.push(home);
     if (isBound && keeper.canRestart) places.push({ host, cards: 0, effort: 1 });
@@ -177,7 +177,7 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
     1e300,
   );
   const harm = ordinary.reduce((sum, each) => sum + harmOf(state, each), 0);
-  const isCrowded = claimant.state !== 'suspended' && awaitedCards(state, host) !== 0;
+  const isCrowded = claimant.state !== 'suspended' && awaitedGpus(state, host) !== 0;
   return [
     Number(!isDue),
     Number(victims.length > 0),

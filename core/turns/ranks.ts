@@ -18,7 +18,7 @@ const JOB_EARLY_SHARE = EARLY_SHARE / 2;
  * Suspended cells fill host memory, so a user with this many cannot jump the queue with another.
  */
 const MOST_SUSPENDED = 2;
-const LOOKS_A_SLICE = 8;
+const RANKINGS_PER_SLICE = 8;
 const LEAST_PERIOD_MS = 100;
 const MOST_PERIOD_MS = 5_000;
 
@@ -26,7 +26,7 @@ export function setShare(state: State, event: UserShared): void {
   const { user, weight, priority, latelyGpuMillis } = event;
   if (!(weight > 0 && Number.isFinite(weight) && Number.isFinite(priority)))
     throw new NbosError('event-invalid', `user ${user} has weight ${weight}, priority ${priority}`);
-  if (!state.takesTurns) return;
+  if (!state.isFairShare) return;
   state.contenders!.changeWeight(user, weight);
   const share = Object.assign(shareToChange(state, user), { weight, priority });
   share.lately = latelyGpuMillis ?? share.lately;
@@ -91,7 +91,7 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
 export function armTurnTimer(state: State): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;
-  const wanted = Math.floor(state.config.timeSliceMs / LOOKS_A_SLICE) || MOST_PERIOD_MS;
+  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MOST_PERIOD_MS;
   const at = state.now + Math.max(LEAST_PERIOD_MS, Math.min(MOST_PERIOD_MS, wanted));
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
 }

@@ -2,7 +2,7 @@ import type { Execution } from '../books/execution-book.ts';
 import { keeperOf } from '../books/keeper-book.ts';
 import { URGENCY } from '../books/share-book.ts';
 import type { State } from '../books/state.ts';
-import { cardsFor, roomToSuspendMb } from '../cards/keeping.ts';
+import { gpusFor, roomToSuspendMb } from '../cards/keeping.ts';
 import { stoodStillMs } from '../cells/suspension.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
 import { priorityOf, shareOfCell, standingOf } from './ranks.ts';
@@ -73,7 +73,7 @@ function worthMb(state: State, victim: Execution): number {
 function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
   const own = claimant.state === 'suspended' ? keeperOf(host, claimant.container) : undefined;
-  const contextsMb = cardsFor(victim.need.gpuMillis) * state.config.gpuContextMb;
+  const contextsMb = gpusFor(victim.need.gpuMillis) * state.config.gpuContextMb;
   // At least 1, so that the host is asked once: only it knows whether the cell has GPU memory.
   return Math.max(1, Math.floor(roomToSuspendMb(state, host) + (own?.keptMb ?? 0) - contextsMb));
 }

@@ -24,7 +24,7 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
     ...table('stateWriteMs', samples.stateWrite),
     ...starts(samples),
     ...hostStarts(samples.hostStart),
-    ...cardTimes(samples),
+    ...gpuTimes(samples),
     deviceStartMs: Number.isNaN(deviceStartMs) ? 0 : deviceStartMs,
     modelSizesMb: {},
     datasetSizesMb: {},
@@ -80,7 +80,7 @@ function hostStarts(samples: readonly number[]): PartialConfig {
  * Median times to park, restore, end and rebuild a process. The simulated models have no size, so
  * no transfer time is added.
  */
-function cardTimes(samples: StepSamples): PartialConfig {
+function gpuTimes(samples: StepSamples): PartialConfig {
   const median = (list: readonly number[]): number | undefined =>
     list.length === 0 ? undefined : quantileSorted(sortedCopy(Float64Array.from(list)), 0.5);
   const both = median(samples.parkAndRestore);

@@ -1,4 +1,4 @@
-import type { CardWork } from '../../core/cards/kept.ts';
+import type { GpuWork } from '../../core/cards/kept.ts';
 import type { Effect, Execute, JoinReplica, StartContainer } from '../../core/effects.ts';
 import type {
   Event,
@@ -52,11 +52,11 @@ export interface StepSamples {
   readonly stateWrite: number[];
 }
 
-function cardStep(cards: CardWork | undefined): keyof StepSamples {
-  if (cards === undefined) return 'deviceLoad';
-  if (cards.process === 'rebuilt') return 'rebuild';
-  if (cards.process === 'restored') return cards.parkings > 0 ? 'parkAndRestore' : 'restore';
-  return cards.parkings > 0 ? 'park' : 'processEnd';
+function gpuStep(gpus: GpuWork | undefined): keyof StepSamples {
+  if (gpus === undefined) return 'deviceLoad';
+  if (gpus.process === 'rebuilt') return 'rebuild';
+  if (gpus.process === 'restored') return gpus.parkings > 0 ? 'parkAndRestore' : 'restore';
+  return gpus.parkings > 0 ? 'park' : 'processEnd';
 }
 
 export function noSamples(): StepSamples {
@@ -256,7 +256,7 @@ class Collector {
     const { effect, changes } = run;
     const { session, voters, container } = effect;
     this.#add('replyHop', session, event.replyMs);
-    if (effect.gpuMillis > 0) this.#add(cardStep(released.cards), session, released.deviceLoadMs);
+    if (effect.gpuMillis > 0) this.#add(gpuStep(released.cards), session, released.deviceLoadMs);
     let { stateReadMs, electionMs } = released;
     const join = this.#joins.get(container);
     if (join?.effect.readState && join.effect.cell === effect.cell) {

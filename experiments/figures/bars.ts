@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot';
 import type { Interval } from '../report/statistics.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
-import type { Looks } from './drawing/looks.ts';
+import type { SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
 import { INK } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
@@ -37,11 +37,12 @@ export function barsFigure(
   measures: readonly BarMeasure[],
 ): Figure {
   const policies = measures.flatMap(({ values }) => values.map(({ policy }) => policy));
-  const draw = (looks: Looks) => measures.map((measure) => barPanel(title, measure, looks));
+  const draw = (styles: SeriesStyles) =>
+    measures.map((measure) => barPanel(title, measure, styles));
   return { name, title, caption, policies, draw };
 }
 
-function barPanel(title: string, measure: BarMeasure, looks: Looks): string {
+function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): string {
   const policies = [...new Set(measure.values.map(({ policy }) => policy))];
   const groups = [...new Set(measure.values.map(({ group }) => group))];
   const heads: { group: string; y: number }[] = [];
@@ -52,7 +53,7 @@ function barPanel(title: string, measure: BarMeasure, looks: Looks): string {
     y += GROUP_TITLE;
     for (const { policy, value } of measure.values.filter((each) => each.group === group)) {
       if (Number.isFinite(value.mean))
-        bars.push({ color: looks.get(policy)!.color, top: y, value });
+        bars.push({ color: styles.get(policy)!.color, top: y, value });
       y += BAR;
     }
   }
@@ -62,7 +63,7 @@ function barPanel(title: string, measure: BarMeasure, looks: Looks): string {
   return drawPanel({
     title: `${title}: ${measure.title}`,
     words: groups.map((group) => wordsOf(measure, group)).join(' '),
-    legend: policies.map((label) => ({ label, look: { ...looks.get(label)!, dash: '' } })),
+    legend: policies.map((label) => ({ label, style: { ...styles.get(label)!, dash: '' } })),
     axes: [
       {
         title: measure.title,

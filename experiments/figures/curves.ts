@@ -1,6 +1,6 @@
 import type { Interval } from '../report/statistics.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import type { Looks } from './drawing/looks.ts';
+import type { SeriesStyles } from './drawing/looks.ts';
 import { shortNumber, spacedTicks } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
@@ -37,7 +37,7 @@ export function curvesFigure(
     tickFormat: (tick: number) => shortNumber(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
     inset: 8,
   };
-  const panel = (measure: CurveMeasure, looks: Looks) =>
+  const panel = (measure: CurveMeasure, styles: SeriesStyles) =>
     linesPanel({
       title,
       heading: measure.title,
@@ -49,7 +49,7 @@ export function curvesFigure(
           .sort((a, b) => a.x - b.x);
         return {
           label: policy,
-          look: looks.get(policy)!,
+          style: styles.get(policy)!,
           points: values.map((each) => ({ x: place(each.x), y: each.value.mean })),
           measured: values
             .filter(({ value }) => Number.isFinite(value.low))
@@ -58,6 +58,6 @@ export function curvesFigure(
       }),
     });
   const policies = measures.flatMap(({ values }) => values.map(({ policy }) => policy));
-  const draw = (looks: Looks) => measures.map((measure) => panel(measure, looks));
+  const draw = (styles: SeriesStyles) => measures.map((measure) => panel(measure, styles));
   return { name, title, caption, policies, draw };
 }

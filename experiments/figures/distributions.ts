@@ -3,7 +3,7 @@ import { quantileSorted } from '../../traces/inspect/quantiles.ts';
 import { thinCdf } from '../report/statistics.ts';
 import type { RunColumns } from './data.ts';
 import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
-import type { Looks } from './drawing/looks.ts';
+import type { SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
@@ -48,7 +48,7 @@ function distribution(
   return {
     ...words,
     policies: runs.map(({ label }) => label),
-    draw: (looks) => [curvesPanel(words.title, axis, runs, values, looks)],
+    draw: (styles) => [curvesPanel(words.title, axis, runs, values, styles)],
   };
 }
 
@@ -57,12 +57,12 @@ function curvesPanel(
   axis: string,
   runs: readonly RunColumns[],
   values: Values,
-  looks: Looks,
+  styles: SeriesStyles,
 ): string {
   // A logarithmic axis has no zero: times below 1 ms are drawn at 1 ms.
   // The axis is linear in the exponent, because Plot drops some labels of a logarithmic scale.
   const curves = runs.map((run) => ({
-    look: looks.get(run.label)!,
+    style: styles.get(run.label)!,
     points: thinCdf(values(run), 160).map((p) => ({
       x: Math.log10(Math.max(1, p.x) / 1000),
       y: p.y * 100,
@@ -82,7 +82,7 @@ function curvesPanel(
         (run) => `${run.label}: half within ${shown(run, 0.5)}, 95 % within ${shown(run, 0.95)}.`,
       )
       .join(' '),
-    legend: curves.map(({ look }, i) => ({ label: runs[i]!.label, look })),
+    legend: curves.map(({ style }, i) => ({ label: runs[i]!.label, style })),
     axes: [
       {
         height: 270,
@@ -101,7 +101,7 @@ function curvesPanel(
           marks: [
             ...backdrop('both', ticks),
             Plot.ruleY([0]),
-            ...curves.map(({ look, points }) => seriesLine(points, look, 'step-after')),
+            ...curves.map(({ style, points }) => seriesLine(points, style, 'step-after')),
           ],
         },
       },

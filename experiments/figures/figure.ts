@@ -1,4 +1,4 @@
-import { type Looks, looksOf, type Names, withNames } from './drawing/looks.ts';
+import { type Names, type SeriesStyles, seriesStylesOf, withNames } from './drawing/looks.ts';
 
 /** One figure of a report: a title, a caption, and one or more panels side by side. */
 export interface Figure {
@@ -10,7 +10,7 @@ export interface Figure {
   /** names of the series (usually policies) that get their own colour and dashes */
   readonly policies: readonly string[];
   /** each panel is a complete SVG document, without any external resource */
-  readonly draw: (looks: Looks) => readonly string[];
+  readonly draw: (styles: SeriesStyles) => readonly string[];
 }
 
 export interface DrawnFigure extends Pick<Figure, 'name' | 'title' | 'caption'> {
@@ -19,14 +19,14 @@ export interface DrawnFigure extends Pick<Figure, 'name' | 'title' | 'caption'> 
 
 export interface DrawnFigures {
   readonly figures: readonly DrawnFigure[];
-  readonly looks: Looks;
+  readonly styles: SeriesStyles;
 }
 
 /** Draws the figures of one report, so that a policy looks the same in all of them. */
 export function drawFigures(figures: readonly Figure[], names: Names = {}): DrawnFigures {
-  const looks = withNames(looksOf(figures.flatMap(({ policies }) => policies)), names);
+  const styles = withNames(seriesStylesOf(figures.flatMap(({ policies }) => policies)), names);
   const drawn = figures.map(({ name, title, caption, draw }) => {
-    return { name, title, caption, panels: draw(looks) };
+    return { name, title, caption, panels: draw(styles) };
   });
-  return { figures: drawn, looks };
+  return { figures: drawn, styles };
 }

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, type Point, seriesLine } from './drawing/document.ts';
-import { type Looks, ORACLE } from './drawing/looks.ts';
+import { ORACLE, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
 import { GRID, INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
@@ -36,7 +36,7 @@ export function frontierFigure(panels: readonly FrontierPanel[], boundHours: num
     caption:
       "Each dot is one setting of a policy's options, and a ring its defaults. A line joins the settings that no other of that policy beats in both measures. Lower left is better.",
     policies,
-    draw: (looks) => panels.map((panel) => drawFrontier(panel, policies, boundHours, looks)),
+    draw: (styles) => panels.map((panel) => drawFrontier(panel, policies, boundHours, styles)),
   };
 }
 
@@ -48,7 +48,7 @@ function drawFrontier(
   { delay, settings }: FrontierPanel,
   policies: readonly string[],
   boundHours: number,
-  looks: Looks,
+  styles: SeriesStyles,
 ): string {
   // Both axes are linear in the exponent. Delays below 1 ms are drawn at 1 ms.
   const pointOf = ({ delayMs, gpuHours }: Setting): Point => ({
@@ -60,7 +60,7 @@ function drawFrontier(
   const outliers = isFar ? [first!] : [];
   const shown = settings.filter((each) => !outliers.includes(each));
   const outlierText = ({ policy, gpuHours, delayMs }: Setting): string =>
-    `off the scale: ${looks.get(policy)!.name ?? policy}, ${shortNumber(gpuHours / boundHours)}× at ${roughly(delayMs)}`;
+    `off the scale: ${styles.get(policy)!.name ?? policy}, ${shortNumber(gpuHours / boundHours)}× at ${roughly(delayMs)}`;
   const points = shown.map(pointOf);
   const range = (values: number[], pad: number) => [
     Math.min(...values) - pad,
@@ -74,15 +74,15 @@ function drawFrontier(
   const levels = MULTIPLES.map(Math.log10).filter((level) => level <= up[1]!);
   const own = (policy: string) => shown.filter((each) => each.policy === policy);
   const marksOf = (policy: string): Plot.Markish[] => {
-    const look = looks.get(policy)!;
+    const style = styles.get(policy)!;
     const best = unbeaten(own(policy)).map(pointOf);
     const defaults = own(policy).filter(({ isDefault }) => isDefault);
-    const dots = { x: 'x', y: 'y', fill: look.color, r: 3 };
+    const dots = { x: 'x', y: 'y', fill: style.color, r: 3 };
     return [
       Plot.dot(own(policy).map(pointOf), { ...dots, r: 2.5, fillOpacity: 0.35 }),
-      seriesLine(best, look),
+      seriesLine(best, style),
       Plot.dot(best, dots),
-      Plot.dot(defaults.map(pointOf), { ...dots, r: 4.5, fill: PAPER, stroke: look.color }),
+      Plot.dot(defaults.map(pointOf), { ...dots, r: 4.5, fill: PAPER, stroke: style.color }),
     ];
   };
   const wordsOf = (policy: string): string => {
@@ -94,7 +94,7 @@ function drawFrontier(
   return drawPanel({
     title: `GPU-hours against the ${delay} of the delay`,
     words: policies.map(wordsOf).join(' '),
-    legend: policies.map((label) => ({ label, look: looks.get(label)! })),
+    legend: policies.map((label) => ({ label, style: styles.get(label)! })),
     axes: [
       {
         height: 270,

@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot';
 import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } from './data.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import { type Looks, ORACLE, renamed } from './drawing/looks.ts';
+import { ORACLE, renamed, type SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
@@ -14,7 +14,7 @@ export function gpusFigure(runs: readonly RunColumns[]): Figure {
     title,
     caption: 'In full colour the GPUs that run cells, faint those that are up and stand by.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [rowsPanel(title, renamed(runs, looks), looks)],
+    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
   };
 }
 
@@ -26,7 +26,7 @@ interface Sample {
   readonly y: number;
 }
 
-function rowsPanel(title: string, runs: readonly RunColumns[], looks: Looks): string {
+function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
   const { label, perMs } = timeAxis(runs);
   const sampled = (column: 'provisionedGpus' | 'boundGpus') =>
     runs.flatMap((run) =>
@@ -38,7 +38,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], looks: Looks): st
     x: 'x',
     y: 'y',
     fy: 'label',
-    fill: (sample: Sample) => looks.get(sample.label)!.color,
+    fill: (sample: Sample) => styles.get(sample.label)!.color,
     z: 'label',
     curve: 'step-after',
   } as const;
@@ -92,22 +92,27 @@ export function gpuHoursFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'GPUs of all hosts that are up, added up over time. The oracle starts every cell at its submission and holds its GPUs only while it runs: no policy can need fewer.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [sumsPanel(title, runs, looks)],
+    draw: (styles) => [sumsPanel(title, runs, styles)],
   };
 }
 
-function sumsPanel(title: string, runs: readonly RunColumns[], looks: Looks): string {
+function sumsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
   const { label, perMs } = timeAxis(runs);
-  const series = (name: string, look: Series['look'], timeMs: Float64Array, gpus: Float64Array) => {
+  const series = (
+    name: string,
+    style: Series['style'],
+    timeMs: Float64Array,
+    gpus: Float64Array,
+  ) => {
     const hours = integrateHours(timeMs, gpus);
     const points = thinIndexes(hours.length, 120).map((i) => ({
       x: timeMs[i]! * perMs,
       y: hours[i]!,
     }));
-    return { label: name, look, points };
+    return { label: name, style, points };
   };
   const lines = runs.map(({ label: name, timeline }) =>
-    series(name, looks.get(name)!, timeline.timeMs, timeline.provisionedGpus),
+    series(name, styles.get(name)!, timeline.timeMs, timeline.provisionedGpus),
   );
   const { timeMs, oracleGpus, demandedGpus } = runs[0]!.timeline;
   if (!runs.some((run) => run.policy === 'reservation'))
@@ -122,4 +127,4 @@ function sumsPanel(title: string, runs: readonly RunColumns[], looks: Looks): st
 }
 
 /** Style of the sessions' GPU demand, which is drawn if no run uses the reservation policy. */
-const RESERVED: Series['look'] = { ...ORACLE, dash: '10 4' };
+const RESERVED: Series['style'] = { ...ORACLE, dash: '10 4' };

@@ -3,7 +3,7 @@ export { type CurveMeasure, type CurveValue, curvesFigure } from './curves.ts';
 export type { RunColumns, TimelineColumns } from './data.ts';
 export { completionFigure, delayFigure } from './distributions.ts';
 export { escapeText, lineSample, SAMPLE } from './drawing/document.ts';
-export type { Look, Names } from './drawing/looks.ts';
+export type { Names, SeriesStyle } from './drawing/looks.ts';
 export { distinctForm, durationLabel, shortNumber } from './drawing/numbers.ts';
 export { darkRules } from './drawing/theme.ts';
 export { type DrawnFigure, type DrawnFigures, drawFigures, type Figure } from './figure.ts';

@@ -3,7 +3,7 @@ import { integrateHours, numberOf, type RunColumns, thinIndexes, timeAxis } from
 import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
 import { linesPanel } from './drawing/lines.ts';
-import { type Looks, renamed } from './drawing/looks.ts';
+import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
@@ -17,18 +17,18 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'Cost is host time at its price. Users pay for GPUs while cells run and a small rate for standby replicas; under reservation they pay for whole sessions. Margin is (revenue − cost) / revenue.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [totalsPanel(renamed(runs, looks), looks), ...overTime(runs, looks)],
+    draw: (styles) => [totalsPanel(renamed(runs, styles), styles), ...overTime(runs, styles)],
   };
 }
 
 /** Lower limit of the margin axis, in %. */
 const LEAST_MARGIN = -100;
 
-function overTime(runs: readonly RunColumns[], looks: Looks): string[] {
+function overTime(runs: readonly RunColumns[], styles: SeriesStyles): string[] {
   const { label, perMs } = timeAxis(runs);
   const over = runs.map((run) => ({
     label: run.label,
-    look: looks.get(run.label)!,
+    style: styles.get(run.label)!,
     points: moneyOverTime(run, perMs),
   }));
   const lines = (name: 'cost' | 'margin', heading: string, y: Plot.ScaleOptions) =>
@@ -53,7 +53,7 @@ function overTime(runs: readonly RunColumns[], looks: Looks): string[] {
   ];
 }
 
-function totalsPanel(runs: readonly RunColumns[], looks: Looks): string {
+function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string {
   const labels = runs.map((run) => run.label);
   const names = roomOf(labels);
   const left = 8 + names.width;
@@ -82,7 +82,7 @@ function totalsPanel(runs: readonly RunColumns[], looks: Looks): string {
           Plot.barX([...runs], {
             x: value,
             y: 'label',
-            fill: (run: RunColumns) => looks.get(run.label)!.color,
+            fill: (run: RunColumns) => styles.get(run.label)!.color,
           }),
           Plot.text([...runs], {
             x: (run: RunColumns) => Math.max(0, value(run)),

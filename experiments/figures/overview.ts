@@ -3,7 +3,7 @@ import { paidGpuHours } from '../../sim/record/measures.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
-import { type Looks, renamed } from './drawing/looks.ts';
+import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
 import { INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
@@ -20,11 +20,11 @@ export function overviewFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'GPU-hours are those of all hosts that are up or boot; in full colour those that ran cells, faint those that stood by. The delay of a cell lasts from its submission until its code runs.',
     policies: runs.map(({ label }) => label),
-    draw: (looks) => [rowsPanel(title, renamed(runs, looks), looks)],
+    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
   };
 }
 
-function rowsPanel(title: string, runs: readonly RunColumns[], looks: Looks): string {
+function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
   const labels = runs.map(({ label }) => label);
   const names = roomOf(labels);
   const left = 6 + names.width;
@@ -39,8 +39,8 @@ function rowsPanel(title: string, runs: readonly RunColumns[], looks: Looks): st
     title,
     words: runs.map(wordsOf).join(' '),
     axes: [
-      { ...hoursAxes(runs, looks, left, shared), width, height },
-      { ...delayAxes(runs, looks, shared), width: PANEL_WIDTH - 12 - width, height },
+      { ...hoursAxes(runs, styles, left, shared), width, height },
+      { ...delayAxes(runs, styles, shared), width: PANEL_WIDTH - 12 - width, height },
     ],
   });
 }
@@ -49,14 +49,14 @@ type DrawnAxes = Pick<Axes, 'title' | 'note' | 'options'>;
 
 function hoursAxes(
   runs: readonly RunColumns[],
-  looks: Looks,
+  styles: SeriesStyles,
   marginLeft: number,
   shared: Plot.PlotOptions,
 ): DrawnAxes {
   const paid = (run: RunColumns) => paidGpuHours(run.summary);
   const bound = [numberOf(runs[0]!, 'oracle_host_gpu_hours')].filter(Number.isFinite);
   const busy = (run: RunColumns) => numberOf(run, 'busy_gpu_hours');
-  const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => looks.get(run.label)!.color };
+  const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => styles.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
   return {
     title: 'GPU-hours',
@@ -95,7 +95,11 @@ function hoursAxes(
   };
 }
 
-function delayAxes(all: readonly RunColumns[], looks: Looks, shared: Plot.PlotOptions): DrawnAxes {
+function delayAxes(
+  all: readonly RunColumns[],
+  styles: SeriesStyles,
+  shared: Plot.PlotOptions,
+): DrawnAxes {
   const runs = all.filter((run) => Number.isFinite(numberOf(run, 'delay_p50_ms')));
   // A logarithmic axis has no zero: delays below 1 ms are drawn at 1 ms.
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
@@ -103,7 +107,7 @@ function delayAxes(all: readonly RunColumns[], looks: Looks, shared: Plot.PlotOp
   const most = (run: RunColumns) => place(numberOf(run, 'delay_p95_ms'));
   const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(most))];
   const ticks = durationTicks(domain[0]!, domain[1]!, 110);
-  const color = (run: RunColumns) => looks.get(run.label)!.color;
+  const color = (run: RunColumns) => styles.get(run.label)!.color;
   return {
     title: 'Delay until code runs',
     note: 'dot: half of cells, line: 95 %',

@@ -3,7 +3,7 @@ import { DELAY_STEPS, RUN_STEPS } from '../../core/record/columns.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { drawPanel } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
-import { type Looks, renamed } from './drawing/looks.ts';
+import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel } from './drawing/numbers.ts';
 import type { Figure } from './figure.ts';
 
@@ -30,15 +30,15 @@ export function stepsFigure(all: readonly RunColumns[]): Figure {
     caption:
       'Mean time per completed cell in each step between submission and reply, without the run of user code itself. The stronger the colour, the larger the share of that policy.',
     policies: all.map(({ label }) => label),
-    draw: (looks) => {
-      const runs = renamed(all, looks);
+    draw: (styles) => {
+      const runs = renamed(all, styles);
       const { width } = roomOf(runs.map(({ label }) => label));
       const fitting = Math.max(1, Math.floor(WIDTH_OF_RUNS / width));
       const parts = Math.ceil(runs.length / fitting);
       const columns = Math.ceil(runs.length / parts);
       const rows = rowsOf(runs);
       return Array.from({ length: parts }, (_, part) =>
-        stepsPanel(title, runs.slice(part * columns, (part + 1) * columns), rows, looks),
+        stepsPanel(title, runs.slice(part * columns, (part + 1) * columns), rows, styles),
       );
     },
   };
@@ -48,7 +48,7 @@ function stepsPanel(
   title: string,
   runs: readonly RunColumns[],
   rows: readonly string[],
-  looks: Looks,
+  styles: SeriesStyles,
 ): string {
   const cells = runs.flatMap(cellsOf).filter((cell) => rows.includes(cell.step));
   const left = 8 + Math.max(...rows.map((step) => textWidth(step)));
@@ -85,7 +85,7 @@ function stepsPanel(
               {
                 x: 'label',
                 y: 'step',
-                fill: (cell: Cell) => looks.get(cell.label)!.color,
+                fill: (cell: Cell) => styles.get(cell.label)!.color,
                 fillOpacity: (cell: Cell) => 0.06 + 0.5 * cell.share,
               },
             ),

@@ -1,6 +1,6 @@
 import { type RunColumns, thinMeans, timeAxis } from './data.ts';
 import { linesPanel } from './drawing/lines.ts';
-import type { Looks } from './drawing/looks.ts';
+import type { SeriesStyles } from './drawing/looks.ts';
 import type { Figure } from './figure.ts';
 
 /** Subscription ratio of each run over time, with the limit that placements obey. */
@@ -10,7 +10,7 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
   const title = 'Subscription ratio over time';
   const { label, perMs } = timeAxis(runs);
   const panel = (
-    looks: Looks,
+    styles: SeriesStyles,
     heading: string,
     column: 'subscriptionRatio' | 'subscriptionLimit',
   ) =>
@@ -22,7 +22,7 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
       curve: 'step-after',
       series: runs.map((run) => ({
         label: run.label,
-        look: looks.get(run.label)!,
+        style: styles.get(run.label)!,
         points: thinMeans(run.timeline.timeMs, run.timeline[column]).map((point) => ({
           x: point.x * perMs,
           y: point.y,
@@ -35,9 +35,9 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
     caption:
       'GPUs that placed replicas subscribe to, divided by GPUs provisioned × replicas of a kernel. Above 1, hosts have promised more GPUs than they have. The limit is demanded / busy GPUs, smoothed and capped: a placement that would exceed it is refused. Policies whose containers end with each cell are left out.',
     policies: runs.map((run) => run.label),
-    draw: (looks) => [
-      panel(looks, 'Subscription ratio', 'subscriptionRatio'),
-      panel(looks, 'Limit for placements', 'subscriptionLimit'),
+    draw: (styles) => [
+      panel(styles, 'Subscription ratio', 'subscriptionRatio'),
+      panel(styles, 'Limit for placements', 'subscriptionLimit'),
     ],
   };
 }

@@ -54,8 +54,8 @@ export function tornadoFigure(
     title,
     words: ranked.map((effect) => `${effect.label}: ${sidesOf(effect)}.`).join(' '),
     legend: [
-      { label: 'option lowered', look: { color: LOWERED, dash: '' } },
-      { label: 'option raised', look: { color: RAISED, dash: '' } },
+      { label: 'option lowered', style: { color: LOWERED, dash: '' } },
+      { label: 'option raised', style: { color: RAISED, dash: '' } },
     ],
     axes: [
       {

@@ -82,15 +82,15 @@ const SHORT_ROWS = 12;
 const MAIN_ROWS = 40;
 
 /** Renders a report as one self-contained HTML file, without scripts or external resources. */
-export function reportPage(page: Page, { figures, looks }: DrawnFigures): string {
+export function reportPage(page: Page, { figures, styles }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
   const main = page.tables.find((table) => splitRows(table).major.length <= MAIN_ROWS);
   const rest = page.tables.filter((table) => table !== main);
-  const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, looks));
+  const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, styles));
   const body = [
     headerHtml(page),
     `<main><div class="parts">${[first, open[0], ...others, ...open.slice(1)].join('\n')}</div>`,
-    ...rest.filter((table) => !isShort(table)).map((table) => foldedTable(table, looks)),
+    ...rest.filter((table) => !isShort(table)).map((table) => foldedTable(table, styles)),
     settingsHtml(page.settings),
     '<p>Any moment of a run in a browser: <code>npx nbos view FOLDER</code></p>',
     '</main>',
@@ -154,28 +154,28 @@ function isShort(table: Table): boolean {
   return table.rows.length <= SHORT_ROWS;
 }
 
-export function tableHtml(table: Table, looks: DrawnFigures['looks']): string {
+export function tableHtml(table: Table, styles: DrawnFigures['styles']): string {
   const size = table.columns.length > 7 ? 'whole' : 'two';
   const { major, minor } = splitRows(table);
   const more = { ...table, title: `${minor.length} more measures`, rows: minor };
-  const folded = minor.length === 0 ? '' : foldedTable(more, looks);
+  const folded = minor.length === 0 ? '' : foldedTable(more, styles);
   return `<section class="${size}"><h2>${escapeText(table.title)}</h2>
-${gridHtml({ ...table, rows: major }, looks)}${folded}</section>`;
+${gridHtml({ ...table, rows: major }, styles)}${folded}</section>`;
 }
 
-function foldedTable(table: Table, looks: DrawnFigures['looks']): string {
+function foldedTable(table: Table, styles: DrawnFigures['styles']): string {
   const file = table.isForPeople ? '' : `${table.rows.length} rows, also in ${table.name}.csv`;
   return `<details><summary>${escapeText(table.title)} <small>${escapeText(file)}</small></summary>
-${gridHtml(table, looks)}</details>`;
+${gridHtml(table, styles)}</details>`;
 }
 
-function gridHtml(table: Table, looks: DrawnFigures['looks']): string {
+function gridHtml(table: Table, styles: DrawnFigures['styles']): string {
   const isText = table.columns.map((_, c) => table.rows.every((row) => isWord(row[c])));
   const kind = (c: number) => (isText[c] ? ' class="text"' : '');
   const head = table.columns.map((column, c) => {
-    const look = looks.get(column);
-    const sample = look
-      ? `<svg width="${SAMPLE}" height="6" aria-hidden="true">${lineSample(look, 0, 3)}</svg>`
+    const style = styles.get(column);
+    const sample = style
+      ? `<svg width="${SAMPLE}" height="6" aria-hidden="true">${lineSample(style, 0, 3)}</svg>`
       : '';
     return `<th scope="col"${kind(c)}>${sample}${escapeText(column)}</th>`;
   });

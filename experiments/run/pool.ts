@@ -31,7 +31,7 @@ const STDERR_MS = 1_000;
  * A blocked worker uses no CPU, so it also times out after this multiple of the limit in real time.
  */
 const SLOWEST = 30;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 const KILLED = 'The system does that when it lacks memory: give it more, or use fewer --jobs.';
 
 interface Slot<Run> {
@@ -114,13 +114,13 @@ class Pool<Run, Outcome> {
     const { timeoutMs, countsCpuTime } = this.#options;
     const before = countsCpuTime ? cpuMsOf(slot.child?.pid) : undefined;
     const latest = performance.now() + SLOWEST * timeoutMs;
-    const look = (): void => {
+    const poll = (): void => {
       const now = cpuMsOf(slot.child?.pid);
       const leftMs = before === undefined || now === undefined ? 0 : timeoutMs - (now - before);
       if (leftMs <= 0 || performance.now() > latest) this.#expire(slot);
-      else slot.timer = setTimeout(look, Math.max(leftMs, LOOK_MS));
+      else slot.timer = setTimeout(poll, Math.max(leftMs, POLL_MS));
     };
-    slot.timer = setTimeout(look, timeoutMs);
+    slot.timer = setTimeout(poll, timeoutMs);
   }
 
   #fork(slot: Slot<Run>): ChildProcess {

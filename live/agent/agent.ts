@@ -7,7 +7,7 @@ import { Periodic } from '../periodic.ts';
 import { bracketed } from '../wire/addresses.ts';
 import type { Head } from '../wire/codec.ts';
 import { keyProof } from '../wire/key-proof.ts';
-import { turnBegins } from '../wire/loop-turns.ts';
+import { iterationBegins } from '../wire/loop-turns.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
 import { type Agent, type AgentOptions, type HostsKnown, LOOPBACK } from './agent-options.ts';
 import { PeerBlobs } from './blobs/blobs.ts';
@@ -81,7 +81,7 @@ class RunningAgent implements Agent {
   #link: GatewayLink | undefined;
   #dispatcher: Dispatcher | undefined;
   #ticker: Ticker | undefined;
-  #beats: Periodic | undefined;
+  #heartbeats: Periodic | undefined;
   #known: HostsKnown = { hosts: [], revoked: [] };
   readonly #silent = new Set<string>();
   readonly #remembering = pLimit(1);
@@ -162,7 +162,7 @@ class RunningAgent implements Agent {
       isBusy: () => replicas.isBusy || guard.isBusy || saver?.isBusy === true,
     });
     this.#ticker.wake();
-    this.#beats = new Periodic(this.#limits.hostBeatMs, () => this.#beat());
+    this.#heartbeats = new Periodic(this.#limits.hostBeatMs, () => this.#heartbeat());
   }
 
   get peer(): string {
@@ -206,7 +206,7 @@ class RunningAgent implements Agent {
     this.#dispatcher?.close();
     this.#grants?.close();
     this.#ticker?.stop();
-    this.#beats?.stop();
+    this.#heartbeats?.stop();
   }
 
   #cutLinks(): void {
@@ -330,14 +330,14 @@ class RunningAgent implements Agent {
   }
 
   #tick(lateMs: number): void {
-    turnBegins();
+    iterationBegins();
     this.#vitals?.tick(lateMs);
     this.#replicas?.each((replica) => replica.tick());
     this.#saver?.tick();
   }
 
-  #beat(): void {
-    this.#ticker?.beat();
+  #heartbeat(): void {
+    this.#ticker?.heartbeat();
     this.#link?.leaveSilent(this.#limits.gatewayGoneMs);
     const { timeLimitMs, withoutGatewayMs } = this.#limits;
     const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
@@ -352,7 +352,7 @@ class RunningAgent implements Agent {
       ...this.#gpuHealth?.next(),
       ...(this.#isLeaving ? { leaves: true } : {}),
     });
-    if (!this.#isFullByFault) void this.#restarts?.look();
+    if (!this.#isFullByFault) void this.#restarts?.poll();
     this.#watchHosts();
   }
 

@@ -14,7 +14,7 @@ import { PortForwards } from './port-forwards.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
 import { seesMark } from './workspace-sight.ts';
 
-export interface DispatcherOf {
+export interface DispatcherDependencies {
   replicas: Replicas;
   processes: Processes;
   grants?: AskedGrants | undefined;
@@ -37,56 +37,56 @@ const MOST_FAULT_MS = 600_000;
 
 /** Routes the gateway's messages to the agent's parts, and answers each request exactly once. */
 export class Dispatcher {
-  readonly #of: DispatcherOf;
+  readonly #deps: DispatcherDependencies;
   #fullTimer: NodeJS.Timeout | undefined;
   #isMovedFrom = false;
   readonly #forwards = new PortForwards((kernel, port) =>
-    this.#of.replicas.get(kernel).bridge(port),
+    this.#deps.replicas.get(kernel).bridge(port),
   );
 
   readonly #requests: {
     [Kind in RequestKind]: (request: RequestOf<Kind>) => Promise<unknown> | unknown;
   } = {
     'start-replica': (request) =>
-      this.#of.processes.keepFor(request.pooled, this.#of.replicas.start(request)),
+      this.#deps.processes.keepFor(request.pooled, this.#deps.replicas.start(request)),
     'stop-replica': ({ kernel, member, closed }) =>
-      this.#of.replicas.stop(kernel, member, closed === true),
-    'rest-replica': ({ kernel, member, force }) => this.#of.replicas.rest(kernel, member, force),
-    'save-replica': ({ kernel, member }) => this.#of.replicas.get(kernel, member).save(),
-    'flush-replica': ({ kernel, member }) => this.#of.replicas.get(kernel, member).flush(),
-    'fork-replica': (request) => this.#of.replicas.fork(request),
-    propose: ({ kernel, entries }) => this.#of.replicas.get(kernel).propose(entries),
+      this.#deps.replicas.stop(kernel, member, closed === true),
+    'rest-replica': ({ kernel, member, force }) => this.#deps.replicas.rest(kernel, member, force),
+    'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
+    'flush-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).flush(),
+    'fork-replica': (request) => this.#deps.replicas.fork(request),
+    propose: ({ kernel, entries }) => this.#deps.replicas.get(kernel).propose(entries),
     'change-members': ({ kernel, add, remove }) =>
-      this.#of.replicas.get(kernel).changeMembers(add, remove),
+      this.#deps.replicas.get(kernel).changeMembers(add, remove),
     'recover-replica': ({ kernel, member, as }) =>
-      this.#of.replicas.recoverFrom(kernel, member, as),
+      this.#deps.replicas.recoverFrom(kernel, member, as),
     'restore-replica': (request) =>
-      this.#of.processes.keepFor(request.pooled, this.#of.replicas.restore(request)),
-    'stored-kernel': ({ kernel }) => this.#of.replicas.stored(kernel),
-    interrupt: ({ kernel, member }) => this.#of.replicas.get(kernel, member).interrupt(),
+      this.#deps.processes.keepFor(request.pooled, this.#deps.replicas.restore(request)),
+    'stored-kernel': ({ kernel }) => this.#deps.replicas.stored(kernel),
+    interrupt: ({ kernel, member }) => this.#deps.replicas.get(kernel, member).interrupt(),
     'suspend-cell': ({ kernel, member, attempt, mostMb }) =>
-      this.#of.replicas.get(kernel, member).suspend(attempt, mostMb),
+      this.#deps.replicas.get(kernel, member).suspend(attempt, mostMb),
     'resume-cell': ({ kernel, member, attempt }) =>
-      this.#of.replicas.get(kernel, member).resume(attempt),
+      this.#deps.replicas.get(kernel, member).resume(attempt),
     // Answered at once: `pooled-ready` or `pooled-failed` follows.
     'start-pooled': ({ pooled, spec, argv }) => {
-      void this.#of.processes.start(pooled, spec, argv);
+      void this.#deps.processes.start(pooled, spec, argv);
     },
-    'stop-pooled': ({ pooled }) => this.#of.processes.stop(pooled),
-    'resend-outputs': ({ kernel, from }) => this.#of.replicas.get(kernel).resendOutputs(from),
+    'stop-pooled': ({ pooled }) => this.#deps.processes.stop(pooled),
+    'resend-outputs': ({ kernel, from }) => this.#deps.replicas.get(kernel).resendOutputs(from),
     'forward-port': ({ kernel, request }) => this.#forwards.perform(kernel, request),
-    'see-workspace': ({ mark }) => seesMark(this.#of.workspace, mark),
-    report: () => withinSize(this.#of.replicas.reports(), this.#of.reportBytes),
-    follow: (request) => this.#of.following.follow(request),
-    'claim-term': ({ term }) => this.#of.following.claim(term),
-    'keep-state': (state) => this.#of.following.keep(state),
-    'kept-state': () => this.#of.following.kept(),
-    'list-pooled': () => this.#of.processes.names(),
+    'see-workspace': ({ mark }) => seesMark(this.#deps.workspace, mark),
+    report: () => withinSize(this.#deps.replicas.reports(), this.#deps.reportBytes),
+    follow: (request) => this.#deps.following.follow(request),
+    'claim-term': ({ term }) => this.#deps.following.claim(term),
+    'keep-state': (state) => this.#deps.following.keep(state),
+    'kept-state': () => this.#deps.following.kept(),
+    'list-pooled': () => this.#deps.processes.names(),
     fault: ({ fault }) => this.#fault(fault),
   };
 
-  constructor(of: DispatcherOf) {
-    this.#of = of;
+  constructor(deps: DispatcherDependencies) {
+    this.#deps = deps;
   }
 
   /** Whether the gateway is migrating kernels away from this host. */
@@ -110,7 +110,7 @@ export class Dispatcher {
   }
 
   async #request(rq: number, request: GatewayRequest): Promise<void> {
-    const { answer, log } = this.#of;
+    const { answer, log } = this.#deps;
     try {
       const handle = Object.hasOwn(this.#requests, request.t)
         ? this.#requests[request.t]
@@ -127,10 +127,10 @@ export class Dispatcher {
   }
 
   #notice(notice: GatewayNotice, frames: readonly Buffer[]): void {
-    const { replicas, processes, grants, log } = this.#of;
+    const { replicas, processes, grants, log } = this.#deps;
     switch (notice.t) {
       case 'hosts':
-        this.#of.setHosts({ hosts: notice.hosts, revoked: notice.revoked ?? [] });
+        this.#deps.setHosts({ hosts: notice.hosts, revoked: notice.revoked ?? [] });
         grants?.greeted(notice.grants === true);
         return;
       case 'grant':
@@ -162,7 +162,7 @@ export class Dispatcher {
   }
 
   #fault(fault: AgentFault): void {
-    const { replicas, faults, log } = this.#of;
+    const { replicas, faults, log } = this.#deps;
     log.warn({ fault }, 'a fault was asked for');
     switch (fault.kind) {
       case 'disconnect':
@@ -181,7 +181,7 @@ export class Dispatcher {
   }
 
   #diskFull(forMs: number): void {
-    const { setFull, replicas, log } = this.#of;
+    const { setFull, replicas, log } = this.#deps;
     setFull(true);
     clearTimeout(this.#fullTimer);
     this.#fullTimer = setTimeout(() => {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { KernelReport } from '../wire/messages.ts';
 
-const LOOK_MS = 250;
+const POLL_MS = 250;
 
 /**
  * Resolves once all kernels have left this host, or after `limitMs`. Also resolves after `quietMs`
@@ -22,7 +22,7 @@ export async function handedOver(
       quietFrom = performance.now();
     }
     if (performance.now() - quietFrom >= quietMs) return;
-    await sleep(LOOK_MS);
+    await sleep(POLL_MS);
   }
 }
 

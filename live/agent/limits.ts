@@ -1,9 +1,9 @@
-import { CARD_OPTIONS } from '../../core/config/card-options.ts';
-import { BEAT, defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
+import { GPU_OPTIONS } from '../../core/config/card-options.ts';
+import { defaultsOf, HEARTBEAT_BOUNDS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
 
 const HOST = {
-  hostBeatMs: [250, "interval of a host's heartbeats", BEAT],
+  hostBeatMs: [250, "interval of a host's heartbeats", HEARTBEAT_BOUNDS],
   tickMs: [50, 'interval at which a busy host polls its kernels; an idle one uses hostBeatMs'],
   hostGoneMs: [1_750, 'silence after which a peer no longer counts as a Raft leader'],
   gatewayGoneMs: [3_000, 'silence after which a host turns to the other gateway'],
@@ -64,16 +64,16 @@ const HOST = {
 } as const;
 
 /** Options of the scheduler that agents follow too, with their defaults; 1 and 0 for on and off. */
-export const CARD_LIMITS = {
-  gpuContextMb: Number(CARD_OPTIONS.gpuContextMb.default),
-  parking: Number(CARD_OPTIONS.parking.default),
-  parkedMb: Number(CARD_OPTIONS.parkedMb.default),
-  parkedMoves: Number(CARD_OPTIONS.parkedMoves.default),
-  saveShare: Number(CARD_OPTIONS.saveShare.default),
-  saveIdleMs: Number(CARD_OPTIONS.saveIdleMs.default),
+export const GPU_LIMITS = {
+  gpuContextMb: Number(GPU_OPTIONS.gpuContextMb.default),
+  parking: Number(GPU_OPTIONS.parking.default),
+  parkedMb: Number(GPU_OPTIONS.parkedMb.default),
+  parkedMoves: Number(GPU_OPTIONS.parkedMoves.default),
+  saveShare: Number(GPU_OPTIONS.saveShare.default),
+  saveIdleMs: Number(GPU_OPTIONS.saveIdleMs.default),
 };
 
 /** Limits of an agent, with their defaults. */
-export const AGENT_LIMITS = { ...defaultsOf(HOST), ...CARD_LIMITS };
+export const AGENT_LIMITS = { ...defaultsOf(HOST), ...GPU_LIMITS };
 export type AgentLimits = typeof AGENT_LIMITS;
 export const AGENT_OPTIONS = optionsOf('host', HOST);

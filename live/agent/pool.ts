@@ -22,7 +22,7 @@ const REFRESH_MS = 2_000;
  * After this many checks the agent reports its prewarmed processes again. The gateway then ends
  * those whose replica never started, as when the disk was full or the request was lost.
  */
-const LOOKS_A_REMINDER = 10;
+const POLLS_PER_REMINDER = 10;
 
 /** Keeps this host's pool of prewarmed processes, and creates the runtimes of all replicas. */
 export class Processes {
@@ -40,7 +40,7 @@ export class Processes {
   /** Prewarmed processes start one at a time, to leave CPU for kernels and their cells. */
   readonly #startQueue = pLimit(1);
   #folders = 0;
-  #looks = 0;
+  #polls = 0;
   readonly #timer: Periodic;
   /** The user of the last process on this host, who is the most likely to need the next. */
   #user = OPERATOR;
@@ -71,7 +71,7 @@ export class Processes {
 
   /** Ends prewarmed processes that predate new packages. The gateway orders replacements. */
   async #refresh(): Promise<void> {
-    if (++this.#looks % LOOKS_A_REMINDER === 0)
+    if (++this.#polls % POLLS_PER_REMINDER === 0)
       for (const pooled of this.names())
         if (!this.#promised.has(pooled)) this.#tell({ t: 'pooled-ready', pooled });
     for (const [pooled, kernel] of [...this.#pooled]) {

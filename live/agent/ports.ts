@@ -27,8 +27,8 @@ export interface LogStore {
   create(kernel: string, group: StoredGroup): Promise<void>;
   /**
    * Writes one Raft Ready atomically, and syncs if `mustSync`. Writes of several groups in one
-   * event loop turn share a batch and a sync. After a failure the group must stop. A group must not
-   * overlap its own writes.
+   * event loop iteration share a batch and a sync. After a failure the group must stop. A group
+   * must not overlap its own writes.
    */
   write(kernel: string, update: StoredUpdate): Promise<void>;
   remove(kernel: string): Promise<void>;
@@ -134,7 +134,7 @@ export interface Replica {
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;
   /**
-   * Starts the process if there is none. A visiting kernel also reclaims its state in the store.
+   * Starts the process if there is none. A per-cell kernel also reclaims its state in the store.
    */
   wake(): void;
   /**

@@ -14,26 +14,26 @@ export interface TickerDependencies {
  * begins without a call of `wake` waits for at most one heartbeat.
  */
 export class Ticker {
-  readonly #of: TickerDependencies;
+  readonly #deps: TickerDependencies;
   #timer: NodeJS.Timeout | undefined;
   #waitsSince = performance.now();
   #isStopped = false;
 
-  constructor(of: TickerDependencies) {
-    this.#of = of;
+  constructor(deps: TickerDependencies) {
+    this.#deps = deps;
   }
 
   /** Call on each event that may have given the host work. */
   wake(): void {
     if (this.#timer !== undefined || this.#isStopped) return;
-    const { tickMs } = this.#of.limits;
+    const { tickMs } = this.#deps.limits;
     this.#waitsSince = performance.now();
     this.#timer = setInterval(() => this.#tick(tickMs), tickMs);
   }
 
   /** Call on each heartbeat. Raft counts ticks, so a busy host gets no additional one. */
-  beat(): void {
-    if (this.#timer === undefined) this.#tick(this.#of.limits.hostBeatMs);
+  heartbeat(): void {
+    if (this.#timer === undefined) this.#tick(this.#deps.limits.hostBeatMs);
   }
 
   stop(): void {
@@ -46,9 +46,9 @@ export class Ticker {
     const lateMs = now - this.#waitsSince - plannedMs;
     this.#waitsSince = now;
     // A tick resolves promises whose work begins after it, so one more tick follows a busy one.
-    const wasBusy = this.#timer !== undefined && this.#of.isBusy();
-    this.#of.tick(lateMs);
-    if (wasBusy || this.#of.isBusy()) this.wake();
+    const wasBusy = this.#timer !== undefined && this.#deps.isBusy();
+    this.#deps.tick(lateMs);
+    if (wasBusy || this.#deps.isBusy()) this.wake();
     else {
       clearInterval(this.#timer);
       this.#timer = undefined;

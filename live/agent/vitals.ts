@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { HostVitals } from '../wire/messages.ts';
 import { gatewayAnswers } from './links/standby-probe.ts';
 
-export interface VitalsOf {
+export interface VitalsDependencies {
   /** Directory of the host's logs and blobs. */
   readonly folder: string;
   /** Duration in ms of the longest log sync since the last call. */
@@ -18,48 +18,48 @@ export interface VitalsOf {
   readonly slowTurnMs: number;
 }
 
-const SLOW_TURN_EVERY_MS = 30_000;
-const LOOK_MS = 5_000;
+const SLOW_LOOP_WARNING_EVERY_MS = 30_000;
+const POLL_MS = 5_000;
 
 /** Measures the health of this agent and its machine, for monitoring. */
 export class Vitals {
-  readonly #of: VitalsOf;
+  readonly #deps: VitalsDependencies;
   /** Longest tick delay since the last report, which measures event loop lag. */
   #latestMs = 0;
   #quietUntil = 0;
-  #lookedAt = Number.NEGATIVE_INFINITY;
+  #polledAt = Number.NEGATIVE_INFINITY;
   #diskFreeBytes = -1;
   #reachesStandby: boolean | undefined;
 
-  constructor(of: VitalsOf) {
-    this.#of = of;
+  constructor(deps: VitalsDependencies) {
+    this.#deps = deps;
   }
 
   /** Records how late a tick of the agent came. */
   tick(lateMs: number): void {
     const now = performance.now();
     this.#latestMs = Math.max(this.#latestMs, lateMs);
-    // Rate-limit the warning: a busy machine has many slow turns.
-    if (lateMs <= this.#of.slowTurnMs || now < this.#quietUntil) return;
-    this.#quietUntil = now + SLOW_TURN_EVERY_MS;
-    this.#of.log.warn({ ms: Math.round(lateMs) }, 'a slow turn of the loop');
+    // Rate-limit the warning: a busy machine has many slow iterations.
+    if (lateMs <= this.#deps.slowTurnMs || now < this.#quietUntil) return;
+    this.#quietUntil = now + SLOW_LOOP_WARNING_EVERY_MS;
+    this.#deps.log.warn({ ms: Math.round(lateMs) }, 'a slow turn of the loop');
   }
 
-  /** The vitals for a heartbeat. Empty if they were reported less than `LOOK_MS` ago. */
+  /** The vitals for a heartbeat. Empty if they were reported less than `POLL_MS` ago. */
   next(): { vitals?: HostVitals } {
     const now = performance.now();
-    if (now - this.#lookedAt < LOOK_MS) return {};
-    this.#lookedAt = now;
-    void this.#lookAtDisk();
+    if (now - this.#polledAt < POLL_MS) return {};
+    this.#polledAt = now;
+    void this.#pollDisk();
     void this.#probeStandby();
     const vitals = {
       diskFreeBytes: this.#diskFreeBytes,
-      syncMs: this.#of.longestSync(),
+      syncMs: this.#deps.longestSync(),
       loopLateMs: Math.max(0, this.#latestMs),
       memoryBytes: process.memoryUsage.rss(),
-      stopped: this.#of.stopped(),
-      storeLosses: this.#of.storeLosses(),
-      ...this.#of.unguarded(),
+      stopped: this.#deps.stopped(),
+      storeLosses: this.#deps.storeLosses(),
+      ...this.#deps.unguarded(),
       ...(this.#reachesStandby !== undefined && { reachesStandby: this.#reachesStandby }),
     };
     this.#latestMs = 0;
@@ -67,13 +67,13 @@ export class Vitals {
   }
 
   async #probeStandby(): Promise<void> {
-    const endpoint = this.#of.standbyEndpoint();
-    if (endpoint !== undefined) this.#reachesStandby = await gatewayAnswers(endpoint, LOOK_MS);
+    const endpoint = this.#deps.standbyEndpoint();
+    if (endpoint !== undefined) this.#reachesStandby = await gatewayAnswers(endpoint, POLL_MS);
   }
 
-  async #lookAtDisk(): Promise<void> {
+  async #pollDisk(): Promise<void> {
     try {
-      const { bavail, bsize } = await statfs(this.#of.folder);
+      const { bavail, bsize } = await statfs(this.#deps.folder);
       this.#diskFreeBytes = bavail * bsize;
     } catch {
       this.#diskFreeBytes = -1;

@@ -9,7 +9,7 @@ export const WORKSPACE_MARK = /^\.nbos-doctor-[0-9a-f]{12}$/;
 
 /** How long a file created by another host may take to appear in a shared file system. */
 const SEEN_MS = 3_000;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 /**
  * Whether a marker file is visible in this host's workspace.
@@ -28,6 +28,6 @@ export async function seesMark(
     const found = await stat(join(workspace, mark)).catch(() => undefined);
     if (found !== undefined) return { sees: 'yes' };
     if (performance.now() > until) return { sees: 'no' };
-    await sleep(LOOK_MS);
+    await sleep(POLL_MS);
   }
 }

@@ -63,7 +63,7 @@ export class AdminClient {
   }
 
   /** Switches to the other gateway, if there is one. */
-  turn(): void {
+  switchGateway(): void {
     this.#urls.push(this.#urls.shift()!);
   }
 
@@ -229,7 +229,7 @@ export class AdminClient {
   }
 
   #sendToNext(path: string, wanted: Wanted, others: number): Promise<Response> {
-    this.turn();
+    this.switchGateway();
     return this.send(path, wanted, others - 1);
   }
 }

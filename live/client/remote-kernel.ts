@@ -200,7 +200,7 @@ export class RemoteKernel {
     if (this.#closed || socket !== this.#socket) return;
     this.#waiting.unshift(...this.#unanswered.values());
     this.#unanswered.clear();
-    this.#client.turn();
+    this.#client.switchGateway();
     const now = performance.now();
     this.#awaySince ||= now;
     const awayMs = now - this.#awaySince;

@@ -25,7 +25,7 @@ export interface ProbeRun {
   socketSeen: boolean;
 }
 
-export interface ProbeOf {
+export interface ProbeOptions {
   /** the interpreter in the image; left out: python3 */
   python?: string | undefined;
   engine: Engine;
@@ -39,14 +39,14 @@ export interface ProbeOf {
  * Runs the probe in a container configured like a kernel's, and always removes the container.
  * @throws NbosError engine-absent, engine-denied, engine-failed, image-missing, usage
  */
-export async function runProbe(of: ProbeOf): Promise<ProbeRun> {
-  const { engine, docker } = of;
+export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
+  const { engine, docker } = options;
   const owner = ownerOf(docker.user);
   const directory = await mkdtemp(join(tmpdir(), 'nbos-doctor-'));
   const name = `nbos-doctor-${randomBytes(6).toString('hex')}`;
   try {
     await own(directory, owner);
-    const creation = await probeCreation(of, `${owner.uid}:${owner.gid}`, { name, directory });
+    const creation = await probeCreation(options, `${owner.uid}:${owner.gid}`, { name, directory });
     const create = (at: Docker): Promise<unknown> => at.createContainer(creation);
     await engine.ask('a container to look into', create, { image: docker.image });
     const ended = await ranIn(engine, name);
@@ -82,7 +82,7 @@ async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'sock
 }
 
 async function probeCreation(
-  { docker, workspace, seccomp, python = 'python3' }: ProbeOf,
+  { docker, workspace, seccomp, python = 'python3' }: ProbeOptions,
   user: string,
   { name, directory }: { name: string; directory: string },
 ): Promise<Docker.ContainerCreateOptions> {

@@ -67,7 +67,7 @@ export async function examine(
   for (const check of checks) {
     const isVain = [check.after ?? []].flat().some((name) => failed.has(name));
     if (!check.applies(subject) || isVain) continue;
-    for (const told of await lookedAt(check, subject, check.limitMs ?? limitMs)) {
+    for (const told of await runCheck(check, subject, check.limitMs ?? limitMs)) {
       const finding = { check: check.name, ...told };
       findings.push(finding);
       if (told.level === 'problem') failed.add(check.name);
@@ -77,13 +77,13 @@ export async function examine(
   return findings;
 }
 
-async function lookedAt(check: Check, subject: Subject, limitMs: number): Promise<Told[]> {
+async function runCheck(check: Check, subject: Subject, limitMs: number): Promise<Told[]> {
   const hangs = problem(
     `no result within ${limitMs / 1000} s`,
     'Something in it hangs: see above.',
   );
   try {
-    return await within(check.look(subject), limitMs, () => [hangs]);
+    return await within(check.run(subject), limitMs, () => [hangs]);
   } catch (error) {
     return [problemOf(error)];
   }

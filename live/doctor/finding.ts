@@ -27,7 +27,7 @@ export interface Check {
   /** whether the command line asks for it */
   applies(subject: Subject): boolean;
   /** Runs the check. An error that it throws is reported as a problem. */
-  look(subject: Subject): Promise<Told[]>;
+  run(subject: Subject): Promise<Told[]>;
 }
 
 export function ok(found: string): Told {

@@ -26,7 +26,7 @@ import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward
 import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { isOverWithin } from '../within.ts';
-import type { Brain } from './brain.ts';
+import type { ControlPlane } from './brain.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { hostStatus } from './hosts/status.ts';
@@ -43,7 +43,7 @@ import type { Parts } from './record/parts.ts';
 import { storeOf } from './recovery/store-standing.ts';
 
 export interface AdminOptions {
-  brain: Brain;
+  controlPlane: ControlPlane;
   links: Agents;
   policyName: string;
   version: string;
@@ -78,10 +78,12 @@ export class Admin {
   }
 
   health(): Health {
-    const { recovery, draining } = this.#options.brain;
+    const { recovery, draining } = this.#options.controlPlane;
     const ready = recovery.isDone;
     if (draining) return { ready, draining, reason: 'the gateway is shutting down' };
-    const isAlone = this.#options.brain.hosts.all().every(({ hello }) => hello === undefined);
+    const isAlone = this.#options.controlPlane.hosts
+      .all()
+      .every(({ hello }) => hello === undefined);
     const reason = isAlone
       ? 'no host has connected yet'
       : 'kernels are still being reported by hosts';
@@ -89,12 +91,12 @@ export class Admin {
   }
 
   whenReady(ms: number): Promise<unknown> {
-    return isOverWithin(this.#options.brain.recovery.done, ms);
+    return isOverWithin(this.#options.controlPlane.recovery.done, ms);
   }
 
   status(user: User): SystemStatus {
-    const { brain, policyName, version, url } = this.#options;
-    const kernels = [...brain.table].filter(
+    const { controlPlane, policyName, version, url } = this.#options;
+    const kernels = [...controlPlane.table].filter(
       ({ meta, isKept }) => !isKept && (user.admin || meta.userId === user.id),
     );
     return {
@@ -106,8 +108,8 @@ export class Admin {
         startedAt: this.#startedAt,
       },
       user: { id: user.id, admin: user.admin },
-      totals: totalsOf(brain.table),
-      hosts: brain.hosts.all().map((host) => hostStatus(brain, host)),
+      totals: totalsOf(controlPlane.table),
+      hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host)),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };
   }
@@ -115,8 +117,8 @@ export class Admin {
   #kernel(kernel: LiveKernel): KernelStatus {
     const { meta, state, unreplicated, pinned, stateBytes, savedMs } = kernel;
     const executor = kernel.members.get(kernel.executor);
-    const isLost = kernel.lacksMajority((host) => this.#options.brain.hosts.isUp(host));
-    const { dynamicRequests } = this.#options.brain.loop.core.state.policy;
+    const isLost = kernel.lacksMajority((host) => this.#options.controlPlane.hosts.isUp(host));
+    const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
     const noSleep = whyAwake(kernel);
     const { keepDeletedDays } = this.#options.limits;
     return {
@@ -146,7 +148,7 @@ export class Admin {
 
   #replica(kernel: LiveKernel, member: Member): ReplicaStatus {
     const { position, ready, host } = member;
-    const up = this.#options.brain.hosts.isUp(host);
+    const up = this.#options.controlPlane.hosts.isUp(host);
     const known = position?.process ?? 'starting';
     // `ready` is reported at once, but the process state only arrives with the next heartbeat.
     const process = ready && position !== undefined && position.pid > 0 ? 'ready' : known;
@@ -165,17 +167,19 @@ export class Admin {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
     const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
-    let reason = this.#options.brain.suspensionNotices.linesOf(cell).join(' ');
+    let reason = this.#options.controlPlane.suspensionNotices.linesOf(cell).join(' ');
     if (!running) {
       const isFirst = isLoading || (at === 0 && kernel.running === undefined);
-      reason = isFirst ? this.#options.brain.waiting.reasonOf(kernel) : 'behind another cell';
+      reason = isFirst
+        ? this.#options.controlPlane.waiting.reasonOf(kernel)
+        : 'behind another cell';
     }
     const state = running ? 'running' : 'waiting';
     return { cell: cell.cell, state, isAccepted: cell.state !== 'received', reason, sinceMs };
   }
 
   #known(id: string): LiveKernel {
-    const kernel = this.#options.brain.table.get(id);
+    const kernel = this.#options.controlPlane.table.get(id);
     if (kernel !== undefined && !kernel.isKept) return kernel;
     throw new NbosError(
       'request-invalid',
@@ -193,9 +197,9 @@ export class Admin {
   }
 
   async migrate(id: string, { replica, to }: MigrateRequest): Promise<MigrateAnswer> {
-    const { brain } = this.#options;
+    const { controlPlane } = this.#options;
     const kernel = this.#known(id);
-    const { state } = brain.loop.core;
+    const { state } = controlPlane.loop.core;
     const session = state.sessions[kernel.session]!;
     const target = to === undefined ? -1 : this.#hostNumber(to);
     const chosen = replica === undefined ? undefined : this.#member(kernel, replica).container;
@@ -213,16 +217,16 @@ export class Admin {
     const index = indexes[at]!;
     const from = kernel.memberOfContainer(session.replicas[index]!.container)!;
     const move = { session: kernel.session, replica: index, host: target };
-    brain.loop.post({ kind: 'move-requested', ...move });
+    controlPlane.loop.post({ kind: 'move-requested', ...move });
     return this.#moved(kernel, from, index);
   }
 
   async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
-    await this.#options.brain.lifecycle.hibernate(this.#known(id), force);
+    await this.#options.controlPlane.lifecycle.hibernate(this.#known(id), force);
   }
 
   fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {
-    return this.#options.brain.fork(this.#known(id), user, request);
+    return this.#options.controlPlane.fork(this.#known(id), user, request);
   }
 
   /** Passes a step of `nbos forward` to the kernel's host. Not even admins reach others' ports. */
@@ -243,28 +247,28 @@ export class Admin {
   }
 
   #knownHost(id: string): LiveHost {
-    const host = this.#options.brain.hosts.get(id);
+    const host = this.#options.controlPlane.hosts.get(id);
     if (host !== undefined) return host;
     throw new NbosError('request-invalid', `no host is called ${id}`, '`nbos hosts` lists them.');
   }
 
   drainHost(id: string): HostStatus {
-    const { brain } = this.#options;
+    const { controlPlane } = this.#options;
     const host = this.#knownHost(id);
-    brain.drains.begin(host);
-    return hostStatus(brain, host);
+    controlPlane.drains.begin(host);
+    return hostStatus(controlPlane, host);
   }
 
   enableHost(id: string): HostStatus {
-    const { brain } = this.#options;
+    const { controlPlane } = this.#options;
     const host = this.#knownHost(id);
-    brain.drains.end(host);
-    brain.provisioning.enable(host);
-    return hostStatus(brain, host);
+    controlPlane.drains.end(host);
+    controlPlane.provisioning.enable(host);
+    return hostStatus(controlPlane, host);
   }
 
   async revokeHost(id: string): Promise<HostStatus> {
-    const { brain, revokeKey } = this.#options;
+    const { controlPlane, revokeKey } = this.#options;
     if (id === SHARED_KEYS)
       throw new NbosError(
         'request-invalid',
@@ -272,42 +276,42 @@ export class Admin {
         'Replace shared keys with nbos keys --renew.',
       );
     await revokeKey(id);
-    return hostStatus(brain, brain.hosts.revoke(id));
+    return hostStatus(controlPlane, controlPlane.hosts.revoke(id));
   }
 
   /** Ids of all kernels, including retained ones. */
   knownKernels(): string[] {
-    return Array.from(this.#options.brain.table, ({ id }) => id);
+    return Array.from(this.#options.controlPlane.table, ({ id }) => id);
   }
 
   usageOf(user: string): UserUsage {
-    return this.#options.brain.quotas.usageOf(user);
+    return this.#options.controlPlane.quotas.usageOf(user);
   }
 
   usageBetween(from: string, to: string): MonthlyUsage[] {
-    return this.#options.brain.quotas.history().between(from, to);
+    return this.#options.controlPlane.quotas.history().between(from, to);
   }
 
   /** Ids of a user's kernels that are not shut down. */
   kernelsOf(user: string): string[] {
-    const own = [...this.#options.brain.table].filter(({ meta }) => meta.userId === user);
+    const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
     return own.filter(({ isKept }) => !isKept).map(({ id }) => id);
   }
 
   /** Ids of a user's kernels that are shut down, and whose variables are retained. */
   retainedOf(user: string): string[] {
-    const own = [...this.#options.brain.table].filter(({ meta }) => meta.userId === user);
+    const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
     return own.filter(({ isKept }) => isKept).map(({ id }) => id);
   }
 
   deleteRetained(user: string): void {
-    const { table, lifecycle } = this.#options.brain;
+    const { table, lifecycle } = this.#options.controlPlane;
     for (const id of this.retainedOf(user))
       lifecycle.step(table.get(id)!, { kind: 'shut-down', isFinal: true });
   }
 
   setQuota(user: string, change: QuotaChange): UserUsage {
-    return this.#options.brain.quotas.set(user, change);
+    return this.#options.controlPlane.quotas.set(user, change);
   }
 
   #hostNumber(id: string): number {
@@ -317,10 +321,10 @@ export class Admin {
   }
 
   async #moved(kernel: LiveKernel, from: Member, index: number): Promise<MigrateAnswer> {
-    const session = this.#options.brain.loop.core.state.sessions[kernel.session]!;
+    const session = this.#options.controlPlane.loop.core.state.sessions[kernel.session]!;
     const { moveMs } = this.#options.limits;
     const isOver = (): boolean => !session.migrations.some(({ replica }) => replica === index);
-    await this.#options.brain.lifecycle.until(kernel, isOver, moveMs);
+    await this.#options.controlPlane.lifecycle.until(kernel, isOver, moveMs);
     if (!isOver())
       throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
     const now = kernel.memberOfContainer(session.replicas[index]?.container ?? -1);
@@ -331,25 +335,25 @@ export class Admin {
   }
 
   async recover(id: string, { from }: RecoverRequest): Promise<RecoverAnswer> {
-    const { brain } = this.#options;
-    const known = brain.table.get(id);
+    const { controlPlane } = this.#options;
+    const known = controlPlane.table.get(id);
     if (from === FROM_STORE && known === undefined) {
-      const { kernel, member } = await brain.recover.unknown(id);
+      const { kernel, member } = await controlPlane.recover.unknown(id);
       return recovered(kernel, member);
     }
     const kernel = known ?? this.#known(id);
     const member =
       from === FROM_STORE
-        ? await brain.recover.fromStore(kernel)
-        : await brain.recover.from(kernel, this.#member(kernel, from));
+        ? await controlPlane.recover.fromStore(kernel)
+        : await controlPlane.recover.from(kernel, this.#member(kernel, from));
     return recovered(kernel, member);
   }
 
   async fault(request: FaultRequest): Promise<void> {
-    const { brain } = this.#options;
+    const { controlPlane } = this.#options;
     switch (request.fault) {
       case 'move-every-cell':
-        brain.moveEveryCell = request.on;
+        controlPlane.moveEveryCell = request.on;
         return;
       case 'fail-next':
       case 'kill-replica': {
@@ -371,7 +375,7 @@ export class Admin {
         const { times = 1 } = request;
         const hosts = new Set([...kernel.members.values()].map(({ host }) => host));
         for (const host of hosts)
-          if (brain.hosts.isUp(host))
+          if (controlPlane.hosts.isUp(host))
             await this.#ask(host, { kind: 'yield-next', kernel: kernel.id, times });
         return;
       }
@@ -408,18 +412,18 @@ export class Admin {
 
   /** Stops accepting kernels and cells, and waits up to `drainMs` for running cells. */
   async drain(): Promise<{ running: number }> {
-    const { brain, limits } = this.#options;
-    brain.draining = true;
+    const { controlPlane, limits } = this.#options;
+    controlPlane.draining = true;
     const running = (): number =>
-      [...brain.table].filter((kernel) => kernel.running !== undefined).length;
-    await brain.waiters.until(() => running() === 0, limits.drainMs);
+      [...controlPlane.table].filter((kernel) => kernel.running !== undefined).length;
+    await controlPlane.waiters.until(() => running() === 0, limits.drainMs);
     return { running: running() };
   }
 
   workspaceSights(mark: string): Promise<HostSight[]> {
-    const { brain, links } = this.#options;
-    const up = brain.hosts.all().filter(({ id }) => brain.hosts.isUp(id));
-    const looks = up.map(async ({ id: host }): Promise<HostSight> => {
+    const { controlPlane, links } = this.#options;
+    const up = controlPlane.hosts.all().filter(({ id }) => controlPlane.hosts.isUp(id));
+    const checks = up.map(async ({ id: host }): Promise<HostSight> => {
       try {
         const answer = await links.request(host, { t: 'see-workspace', mark }, SIGHT_MS);
         return { host, sees: (answer as WorkspaceSight).sees };
@@ -427,7 +431,7 @@ export class Admin {
         return { host, sees: 'unknown' };
       }
     });
-    return Promise.all(looks);
+    return Promise.all(checks);
   }
 
   journal(): AsyncIterable<JournalLine> {

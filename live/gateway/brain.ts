@@ -50,7 +50,7 @@ import { Reconciler } from './replicas/reconcile.ts';
 import type { Shared } from './shared.ts';
 import { Waiters } from './waiters.ts';
 
-export interface BrainOptions {
+export interface ControlPlaneOptions {
   policy: Policy;
   config: Config;
   links: Agents;
@@ -68,7 +68,7 @@ export interface BrainOptions {
   secretsNote?: (kernel: LiveKernel) => string;
   defaultGpus: number;
   clock: () => number;
-  /** Called when the scheduler has failed. The caller must replace this Brain. */
+  /** Called when the scheduler has failed. The caller must replace this ControlPlane. */
   onBroken: (error: unknown) => void;
   /** Public keys of revoked hosts. */
   revoked: () => readonly string[];
@@ -81,7 +81,7 @@ export interface BrainOptions {
       }
     | undefined;
   /** Creates the witness, after all components exist and before the first event. */
-  witness?: ((brain: Brain) => Partial<Witness>) | undefined;
+  witness?: ((controlPlane: ControlPlane) => Partial<Witness>) | undefined;
 }
 
 /** Receives what the gateway records or persists, as it happens. */
@@ -101,7 +101,7 @@ export interface Witness {
  * It opens no sockets or files itself. After `start`, messages from agents enter through `hello`
  * and `notice`, and client requests through `kernels`.
  */
-export class Brain {
+export class ControlPlane {
   readonly loop: CoreLoop;
   readonly table: KernelTable;
   readonly hosts: Hosts;
@@ -131,7 +131,7 @@ export class Brain {
   readonly #witness: Partial<Witness>;
 
   /** Builds the components in dependency order. Each picks what it needs from `base`. */
-  constructor(options: BrainOptions) {
+  constructor(options: ControlPlaneOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
     this.limits = limits;
     const table = new KernelTable((id) => this.#witness.removed?.(id), options.ownerOf);
@@ -154,7 +154,7 @@ export class Brain {
       specs,
       expected,
       waiters: this.waiters,
-      isVisiting: options.policy.container !== 'session',
+      isPerCell: options.policy.container !== 'session',
       isUp: (host) => this.hosts.isUp(host),
       isHeard: (host) => this.hosts.isHeard(host),
       isDraining: () => this.draining,

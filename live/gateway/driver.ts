@@ -27,7 +27,7 @@ const LOSSES: ReadonlySet<string> = new Set(['container-lost', 'host-lost', 'ses
 /** Dispatches core's effects, in order, to the components that perform them. */
 export class Driver {
   readonly #options: DriverOptions;
-  /** The container of each running visit, by core's execution number. */
+  /** The container of each per-cell run, by core's execution number. */
   readonly #runs = new Map<number, number>();
 
   constructor(options: DriverOptions) {
@@ -83,7 +83,7 @@ export class Driver {
         default: // rates and checkpoints are not asked for by policies that run here
       }
     }
-    // A prewarmed process has failed to start after core had given its container to a visit.
+    // A prewarmed process has failed to start after core had given its container to a per-cell run.
     if (event.kind === 'container-failed' && !loop.core.state.containers.has(event.container))
       this.#takeBack(event.container);
     if (LOSSES.has(event.kind)) this.#forgetLost();
@@ -118,19 +118,19 @@ export class Driver {
     return host === undefined ? '' : lossOf(host, event.device);
   }
 
-  /** Runs a cell. A visiting kernel is first started in the container if it is not there yet. */
+  /** Runs a cell. A per-cell kernel is first started in the container if it is not there yet. */
   #execute(run: Execute): void {
     const { cells, table, pools, lifecycle } = this.#options;
     const { container, execution, ticket } = run;
     const kernel = table.bySession(run.session);
-    if (kernel?.visits) this.#runs.set(execution, container);
+    if (kernel?.isPerCell) this.#runs.set(execution, container);
     cells.bind(run);
     const cell = kernel?.cells.get(run.cell);
     if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
       return;
     // The kernel may be moving to another container, for a cell that was since withdrawn.
     const isHere = kernel.memberOfContainer(container)?.ready === true && !isOnItsWay(kernel);
-    if (isHere || !kernel.visits) cells.place(run);
+    if (isHere || !kernel.isPerCell) cells.place(run);
     else {
       const starts = [this.#give(kernel, run, pools.has(container))];
       // Copy the effect: core owns the object, and it is needed after this step.

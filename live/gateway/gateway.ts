@@ -16,7 +16,7 @@ import type { AgentHello } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
-import { Brain, type BrainOptions, type Witness } from './brain.ts';
+import { ControlPlane, type ControlPlaneOptions, type Witness } from './brain.ts';
 import { forgottenFile } from './control/forgotten.ts';
 import { exposed } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
@@ -157,7 +157,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder, () =>
-    links.hosts().filter((host) => exposesUsers(brain.hosts.get(host)?.hello, options)),
+    links.hosts().filter((host) => exposesUsers(controlPlane.hosts.get(host)?.hello, options)),
   );
   const keys = await keyPair(keysFolder, 'gateway');
   const { grants, ...ofUsers } = await openGrants(options, users, keys);
@@ -168,36 +168,42 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||
-      brain.hosts.rivalOf(hello) ||
+      controlPlane.hosts.rivalOf(hello) ||
       foreign(hello, options) ||
       grants.unfit(hello) ||
       unfitForUsers(hello, options, users),
     onHello: (host, hello) => {
       options.onJoined?.(host, hello.store);
-      brain.hello(hello);
+      controlPlane.hello(hello);
       if (hello.grants !== undefined) links.tell(host, grants.environments());
     },
     onNotice: (host, notice, frames) => {
-      if (notice.t !== 'want-grant') brain.notice(host, notice, frames);
+      if (notice.t !== 'want-grant') controlPlane.notice(host, notice, frames);
       else
         void grants.answer(notice).then((answer) => {
-          const kernel = brain.table.get(notice.wish.kernel ?? '');
+          const kernel = controlPlane.table.get(notice.wish.kernel ?? '');
           if (kernel !== undefined) kernel.refusal = answer.refusal ?? '';
           links.tell(host, answer);
         });
     },
-    onHeard: (host) => brain.hosts.heard(host),
-    onLost: (host) => brain.gone(host),
+    onHeard: (host) => controlPlane.hosts.heard(host),
+    onLost: (host) => controlPlane.gone(host),
   });
-  const { brain, recording }: ReturnType<typeof brainOf> = brainOf(options, config, limits, links, {
-    users,
-    locate: ofUsers.files.locate,
-    secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
-  });
+  const { controlPlane, recording }: ReturnType<typeof createControlPlane> = createControlPlane(
+    options,
+    config,
+    limits,
+    links,
+    {
+      users,
+      locate: ofUsers.files.locate,
+      secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
+    },
+  );
   let jobs: Jobs | undefined;
   const closeRest = async (): Promise<void> => {
     jobs?.close();
-    brain.close();
+    controlPlane.close();
     links.close();
     await recording.close();
   };
@@ -207,7 +213,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   };
   try {
     jobs = new Jobs({
-      brain,
+      controlPlane,
       folder: join(data, 'gateway'),
       users,
       locate: ofUsers.files.locate,
@@ -220,15 +226,15 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   options.leadership?.serves(links);
   let http: HttpServer | undefined;
   const admin = new Admin({
-    ...{ brain, links, policyName, version, limits },
+    ...{ controlPlane, links, policyName, version, limits },
     revokeKey: (host) => revoke(keysFolder, host).then(() => links.dropRevoked(host)),
     url: () => http?.url ?? '',
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
   });
-  const workloads = openWorkloads(options, brain, () => [http?.url ?? '', adminToken]);
+  const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({
-    ...{ service: brain.kernels, admin, users, ...options.http, log, version, workloads },
+    ...{ service: controlPlane.kernels, admin, users, ...options.http, log, version, workloads },
     settings: options.settings,
     jobs,
     enrolment:
@@ -242,12 +248,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ url: server.url, port: server.port },
     linkPort: Number(links.endpoint.slice(links.endpoint.lastIndexOf(':') + 1)),
     ...{ token: adminToken, admin },
-    recovered: brain.recovery.done,
+    recovered: controlPlane.recovery.done,
     change: (now) => {
       for (const host of links.hosts())
-        if (brain.hosts.get(host)?.hello?.grants) links.tell(host, grants.environments());
+        if (controlPlane.hosts.get(host)?.hello?.grants) links.tell(host, grants.environments());
       change(now, options, server, limits);
-      brain.quotas.tellGpuLimits();
+      controlPlane.quotas.tellGpuLimits();
     },
     close: async (graceful) => {
       await workloads.close(graceful);
@@ -314,17 +320,20 @@ function unfitForUsers(hello: AgentHello, options: GatewayOptions, users: Users)
   return `${message}. ${hint}`;
 }
 
-function brainOf(
+function createControlPlane(
   options: GatewayOptions,
   config: Config,
   limits: GatewayLimits,
   links: AgentLinks,
-  { users, ...ofUsers }: { users: Users } & Required<Pick<BrainOptions, 'locate' | 'secretsNote'>>,
-): { brain: Brain; recording: Recording } {
+  {
+    users,
+    ...ofUsers
+  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'secretsNote'>>,
+): { controlPlane: ControlPlane; recording: Recording } {
   const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');
   let recording!: Recording;
-  const witness = (parts: Brain): Recording => {
+  const witness = (parts: ControlPlane): Recording => {
     recording = recordingOf(parts, options, () => links.counts.refused);
     const named: Witness['named'] = (kernel) => {
       recording.named(kernel);
@@ -335,7 +344,7 @@ function brainOf(
     };
     return { ...recording, named };
   };
-  const brain = new Brain({
+  const controlPlane = new ControlPlane({
     policy,
     config,
     links,
@@ -358,9 +367,9 @@ function brainOf(
     // Monotonic: setting the wall clock back would delay all of core's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
   });
-  brain.moveEveryCell = options.moveEveryCell ?? false;
-  brain.start();
-  return { brain, recording };
+  controlPlane.moveEveryCell = options.moveEveryCell ?? false;
+  controlPlane.start();
+  return { controlPlane, recording };
 }
 
 function provisionerOf({ command: path }: ElasticOptions, runMs: number, log: Logger) {
@@ -413,14 +422,18 @@ interface Recording extends Witness {
 }
 
 /** Sets up the journal, the run's reports and the metrics. */
-function recordingOf(brain: Brain, options: GatewayOptions, refused: () => number): Recording {
+function recordingOf(
+  controlPlane: ControlPlane,
+  options: GatewayOptions,
+  refused: () => number,
+): Recording {
   const { data, policyName: policy, version, log } = options;
-  const { loop, table, hosts } = brain;
+  const { loop, table, hosts } = controlPlane;
   const folder = join(data, 'gateway');
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const removed = rememberRemoved(folder, table, log);
-  const drained = rememberDrains(folder, brain.drains, log);
-  const savingQuotas = setInterval(() => brain.quotas.save(), SAVE_QUOTAS_MS).unref();
+  const drained = rememberDrains(folder, controlPlane.drains, log);
+  const savingQuotas = setInterval(() => controlPlane.quotas.save(), SAVE_QUOTAS_MS).unref();
   const { core, epochMs } = loop;
   const { journalDays, journalMb } = limitsOf(options);
   const limits = { keepMs: journalDays * 86_400_000, keepBytes: journalMb * 1e6 };
@@ -435,7 +448,7 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
   const record = new RunRecord({ folder, policy, version, loop, log });
   const registry = new Registry();
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
-  usageCounter(registry, table, () => brain.quotas.history().sinceStart);
+  usageCounter(registry, table, () => controlPlane.quotas.history().sinceStart);
   return {
     ...{ journal, registry, removed, drained },
     observers: [
@@ -446,7 +459,7 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
       },
       (event, effects) => record.after(event, effects),
       metrics.observe,
-      brain.quotas.observe,
+      controlPlane.quotas.observe,
       cellLog(table, hosts, log),
     ],
     named: ({ id, session, meta }) => {
@@ -459,7 +472,7 @@ function recordingOf(brain: Brain, options: GatewayOptions, refused: () => numbe
     close: async () => {
       metrics.end();
       clearInterval(savingQuotas);
-      brain.quotas.save();
+      controlPlane.quotas.save();
       await journal.close();
     },
   };

@@ -1,14 +1,14 @@
 import { INBOX_LIMITS } from '../jupyter/inbox.ts';
 import {
-  BEAT,
   defaultsOf,
+  HEARTBEAT_BOUNDS,
   HOST_ANSWER_MS,
   MOST_MOVE_MS,
   NO_TIMER,
   OR_ZERO,
   optionsOf,
 } from '../limits.ts';
-import { PATIENCE, type Patience } from '../log/patience.ts';
+import { GRACE_PERIOD, type GracePeriod } from '../log/patience.ts';
 
 const MIB = 1024 * 1024;
 
@@ -41,15 +41,15 @@ const SLEEP = {
 } as const;
 
 const GATEWAY = {
-  beatMs: [250, "interval of the gateway's heartbeats", BEAT],
+  beatMs: [250, "interval of the gateway's heartbeats", HEARTBEAT_BOUNDS],
   suspectMs: [1_500, 'silence after which a host gets no new work'],
-  patienceLeastMs: [PATIENCE.leastMs, 'shortest grace period for a silent host'],
+  patienceLeastMs: [GRACE_PERIOD.leastMs, 'shortest grace period for a silent host'],
   patienceShare: [
-    PATIENCE.share,
+    GRACE_PERIOD.share,
     "grace period as a share of the running cell's age",
     { type: 'number', min: 0, max: 1 },
   ],
-  patienceMostMs: [PATIENCE.mostMs, 'longest grace period for a silent host'],
+  patienceMostMs: [GRACE_PERIOD.mostMs, 'longest grace period for a silent host'],
   unsteadyMs: [60_000, 'a host that is lost twice within this time counts as flapping'],
   unsteadyWaitMs: [
     2_000,
@@ -153,7 +153,7 @@ export const GATEWAY_OPTIONS = {
   ...optionsOf('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };
 
-export function patienceOf(limits: GatewayLimits): Patience {
+export function gracePeriodOf(limits: GatewayLimits): GracePeriod {
   const { patienceLeastMs: leastMs, patienceMostMs: mostMs, patienceShare: share } = limits;
   return { leastMs, mostMs, share };
 }

@@ -45,7 +45,7 @@ export class Notices {
       case 'want-grant':
         return; // handled in gateway.ts
       case 'agent-beat': {
-        hosts.beat(host, notice.positions, notice.vitals);
+        hosts.heartbeat(host, notice.positions, notice.vitals);
         const known = hosts.get(host);
         if (known !== undefined) excludeUnfit(this.#options, known, notice.unfitGpus ?? []);
         return;
@@ -62,8 +62,8 @@ export class Notices {
           this.#options.recovery.keep(host, notice);
           return;
         }
-        // Ignore notices from a visiting kernel's former replicas: their logs are stale.
-        if (kernel.visits && 'member' in notice && !kernel.members.has(notice.member)) return;
+        // Ignore notices from a per-cell kernel's former replicas: their logs are stale.
+        if (kernel.isPerCell && 'member' in notice && !kernel.members.has(notice.member)) return;
         if (notice.t === 'applied') this.#applied(kernel, notice);
         else if (notice.t === 'yielded')
           cells.yielded(kernel, notice.cell, notice.attempt, notice.gpus);
@@ -83,7 +83,7 @@ export class Notices {
     const isOfLife = notice.entry.type === 'create' || notice.entry.type === 'reset';
     if (cells.applied(kernel, notice) && isOfLife)
       lifecycle.step(kernel, { kind: 'applied', notice });
-    if (kernel.needsReport) reconciler.look(kernel);
+    if (kernel.needsReport) reconciler.requestReport(kernel);
   }
 
   #message(

@@ -84,20 +84,21 @@ export class Quotas {
   /** Must be called after every event of core. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
     const { containers } = this.#options.loop.core.state;
-    if (event.kind === 'cards-kept') this.#look(containers.get(event.container)?.session ?? -1);
+    if (event.kind === 'cards-kept')
+      this.#updateUsage(containers.get(event.container)?.session ?? -1);
     for (const effect of effects)
       if (effect.kind === 'execute' || effect.kind === 'resume-execution')
-        this.#look(effect.session);
+        this.#updateUsage(effect.session);
     for (const [session, { gpuMillis }] of this.#held)
-      if (gpuMillis !== this.#gpuMillisOf(session)) this.#look(session);
+      if (gpuMillis !== this.#gpuMillisOf(session)) this.#updateUsage(session);
   };
 
   /** A kernel holds the GPUs of its cell while that runs, and those that its process keeps. */
   #gpuMillisOf(session: number): number {
     const { state } = this.#options.loop.core;
-    const booked = state.sessions[session];
-    if (booked === undefined) return 0;
-    return this.#cellGpuMillis(session) + 1000 * heldGpus(state, booked);
+    const allocated = state.sessions[session];
+    if (allocated === undefined) return 0;
+    return this.#cellGpuMillis(session) + 1000 * heldGpus(state, allocated);
   }
 
   #cellGpuMillis(session: number): number {
@@ -114,7 +115,7 @@ export class Quotas {
     return sum;
   }
 
-  #look(session: number): void {
+  #updateUsage(session: number): void {
     const { table } = this.#options;
     const gpuMillis = this.#gpuMillisOf(session);
     const user = table.bySession(session)?.meta.userId;
@@ -193,7 +194,7 @@ export class Quotas {
   tellShare(name: string, isChanged = false): void {
     const { loop, table } = this.#options;
     const isKnown = this.#shared.has(name);
-    if (!loop.core.state.takesTurns || (isKnown && !isChanged)) return;
+    if (!loop.core.state.isFairShare || (isKnown && !isChanged)) return;
     this.#shared.add(name);
     const lately = isKnown ? {} : { latelyGpuMillis: this.#lately(name) };
     loop.post({
@@ -209,9 +210,9 @@ export class Quotas {
     const { loop, table, limits } = this.#options;
     for (const { session, meta } of table) {
       if (name !== undefined && meta.userId !== name) continue;
-      const booked = loop.core.state.sessions[session];
+      const allocated = loop.core.state.sessions[session];
       const gpuMillis = Math.ceil(1000 * (this.#own.get(meta.userId)?.gpus ?? limits.gpusPerUser));
-      if (booked === undefined || gpuMillis === (booked.quota?.gpuMillis ?? 0)) continue;
+      if (allocated === undefined || gpuMillis === (allocated.quota?.gpuMillis ?? 0)) continue;
       const user = table.numberOfUser(meta.userId);
       loop.post({ kind: 'session-limited', session, user, gpuMillis });
     }

@@ -20,8 +20,8 @@ export interface Shared {
   specs: () => Promise<KernelSpecs>;
   /** ids of the configured hosts, in the order of core's first host numbers */
   expected: readonly string[];
-  /** true if the policy gives a kernel a process only while a cell runs (a "visit") */
-  isVisiting: boolean;
+  /** true if the policy gives a kernel a process only while a cell runs */
+  isPerCell: boolean;
   isUp: (host: string) => boolean;
   isHeard: (host: string) => boolean;
   /** the gateway is shutting down, and takes no new work */

@@ -80,7 +80,7 @@ export class Users {
   #tokens: readonly StoredToken[];
   #people: readonly KnownUser[];
   /** serializes changes to the file */
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
 
   constructor(file: string, stored: TokensFile, settings: UsersSettings) {
     this.#file = file;
@@ -322,7 +322,7 @@ export class Users {
 
   /** Applies changes one at a time. A change takes effect only once it is written to the file. */
   #change(change: (records: Records) => Records): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue(async () => {
       const { tokens, people } = change({ tokens: this.#tokens, people: this.#people });
       const { mostTokens, mostUsers } = this.#settings;
       if (tokens.length > Math.max(mostTokens, this.#tokens.length))

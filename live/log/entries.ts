@@ -1,6 +1,6 @@
 import type { ResourceVector } from '../../core/books/resources.ts';
-import type { CardWork } from '../../core/cards/kept.ts';
-import type { Patience } from './patience.ts';
+import type { GpuWork } from '../../core/cards/kept.ts';
+import type { GracePeriod } from './patience.ts';
 
 /** Format version of the entries of a kernel's Raft log. Each entry is one JSON payload. */
 
@@ -76,7 +76,7 @@ export interface KernelMeta {
   /** Session number in the gateway that created the kernel. A later gateway assigns another. */
   session: number;
   /**
-   * Marks a visiting kernel, which has a process only while a cell runs. Between cells its log
+   * Marks a per-cell kernel, which has a process only while a cell runs. Between cells its log
    * stays on the host of the last cell.
    */
   visits?: true;
@@ -129,7 +129,7 @@ export interface StartEntry {
   /** ms since the epoch at the gateway */
   startedAt?: number;
   /** The gateway's grace period if the executor's host stops responding. */
-  patience?: Patience;
+  patience?: GracePeriod;
 }
 
 /** The executor gives the cell back without having run any of it. It needs a new START. */
@@ -204,7 +204,7 @@ export interface CellTimings {
   /** Copying blobs to a quorum of hosts. */
   saveMs: number;
   /** left out when no process was parked, restored or rebuilt for the cell */
-  cards?: CardWork;
+  cards?: GpuWork;
 }
 
 export type AbortReason =

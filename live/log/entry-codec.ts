@@ -3,7 +3,7 @@ import type { Payload } from '../../core/raft/index.ts';
 import { refuseNewer } from '../format-version.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
-import { parseInTurns, stringifyInTurns } from './json-in-turns.ts';
+import { parseInChunks, stringifyInChunks } from './json-in-turns.ts';
 
 export function encodeEntry(entry: LogEntry): string {
   return JSON.stringify(entry);
@@ -12,7 +12,7 @@ export function encodeEntry(entry: LogEntry): string {
 /** Like `encodeEntry`, but yields to the event loop so that other kernels do not wait. */
 export async function encodeLargeEntries(entries: readonly LogEntry[]): Promise<string[]> {
   const payloads: string[] = [];
-  for (const entry of entries) payloads.push(await stringifyInTurns(entry));
+  for (const entry of entries) payloads.push(await stringifyInChunks(entry));
   return payloads;
 }
 
@@ -37,7 +37,7 @@ export function parseEntry(payload: Payload): LogEntry {
 /** Like `parseEntry`, but yields to the event loop so that other kernels do not wait. */
 export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
   const text = typeof payload === 'string' ? payload : UTF8.decode(payload);
-  const value = await parseInTurns(text).catch(() => Promise.reject(invalid('it is no JSON')));
+  const value = await parseInChunks(text).catch(() => Promise.reject(invalid('it is no JSON')));
   checkEntry(value);
   return value;
 }

@@ -101,7 +101,7 @@ const TIMINGS: Shape = {
   saveMs: isDuration,
 };
 
-const PATIENCE: Shape = { leastMs: isDuration, mostMs: isDuration, share: isDuration };
+const GRACE_PERIOD_SHAPE: Shape = { leastMs: isDuration, mostMs: isDuration, share: isDuration };
 
 const CELL: Shape = { cell: isCount, attempt: isCount, epoch: isCount };
 
@@ -127,7 +127,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     devices: (devices) => areAll(devices, isCount),
     firstOutput: optional(isCount),
     startedAt: optional(isDuration),
-    patience: optional((patience) => hasShape(patience, PATIENCE)),
+    patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),
   },
   yield: { ...CELL, gpus: optional(isCount) },
   state: {

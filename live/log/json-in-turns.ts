@@ -1,8 +1,8 @@
 /**
  * Parses and writes megabytes of JSON in pieces, yielding to the event loop after each. A worker
- * thread would not help: the main thread would still copy all objects in one turn.
+ * thread would not help: the main thread would still copy all objects in one iteration.
  */
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** Characters of one piece. */
 export const PIECE_CHARS = 256 * 1024;
@@ -16,7 +16,7 @@ const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT
 const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
 
 /** As `JSON.parse`. @throws SyntaxError */
-export async function parseInTurns(json: string, level = 0): Promise<unknown> {
+export async function parseInChunks(json: string, level = 0): Promise<unknown> {
   if (json.length <= PIECE_CHARS || level === MOST_LEVELS) return JSON.parse(json);
   const text = json.trim();
   const brackets = `${text.at(0)}${text.at(-1)}`;
@@ -28,25 +28,27 @@ export async function parseInTurns(json: string, level = 0): Promise<unknown> {
     if (pieces.length > 1 && piece.trim() === '') throw new SyntaxError('a comma has no value');
     const parse = brackets === '[]' ? elementsIn : entriesIn;
     for (const member of await parse(piece, level + 1)) members.push(member);
-    await turn();
+    await yieldToLoop();
   }
   return brackets === '[]' ? members : Object.fromEntries(members as [string, unknown][]);
 }
 
 async function elementsIn(piece: string, level: number): Promise<unknown[]> {
-  return piece.length > PIECE_CHARS ? [await parseInTurns(piece, level)] : JSON.parse(`[${piece}]`);
+  return piece.length > PIECE_CHARS
+    ? [await parseInChunks(piece, level)]
+    : JSON.parse(`[${piece}]`);
 }
 
 async function entriesIn(piece: string, level: number): Promise<[string, unknown][]> {
   if (piece.length <= PIECE_CHARS) return Object.entries(JSON.parse(`{${piece}}`));
   const [head = '', key = ''] = KEY.exec(piece) ?? [];
-  return [[JSON.parse(key), await parseInTurns(piece.slice(head.length), level)]];
+  return [[JSON.parse(key), await parseInChunks(piece.slice(head.length), level)]];
 }
 
 /** Splits members at top-level commas. A piece longer than `PIECE_CHARS` is a single member. */
 async function piecesOf(members: string): Promise<string[]> {
   const pieces: string[] = [];
-  let [from, lastComma, depth, inString, turnAt] = [0, -1, 0, false, PIECE_CHARS];
+  let [from, lastComma, depth, inString, yieldAt] = [0, -1, 0, false, PIECE_CHARS];
   const memberEndsAt = (at: number): void => {
     if (at - from > PIECE_CHARS && lastComma >= from) {
       pieces.push(members.slice(from, lastComma));
@@ -55,7 +57,7 @@ async function piecesOf(members: string): Promise<string[]> {
     lastComma = at;
   };
   for (let at = 0; at < members.length; at++) {
-    if (at >= turnAt) turnAt = await turn(at + PIECE_CHARS);
+    if (at >= yieldAt) yieldAt = await yieldToLoop(at + PIECE_CHARS);
     const code = members.charCodeAt(at);
     if (code === QUOTE) inString = !inString;
     else if (inString) at += Number(code === BACKSLASH);
@@ -77,7 +79,7 @@ export function isLarge(value: unknown): boolean {
 }
 
 /** Like `JSON.stringify`. The value must be plain data and must not change meanwhile. */
-export async function stringifyInTurns(value: unknown, level = 0): Promise<string> {
+export async function stringifyInChunks(value: unknown, level = 0): Promise<string> {
   if (typeof value !== 'object' || level === MOST_LEVELS || !isLarge(value))
     return JSON.stringify(value);
   const isList = Array.isArray(value);
@@ -85,9 +87,9 @@ export async function stringifyInTurns(value: unknown, level = 0): Promise<strin
   for (const [key, member] of isList ? value.entries() : Object.entries(value!)) {
     if (member === undefined && !isList) continue;
     room = roomAfter(member, room);
-    const json = room < 0 ? await stringifyInTurns(member, level + 1) : JSON.stringify(member);
+    const json = room < 0 ? await stringifyInChunks(member, level + 1) : JSON.stringify(member);
     text += `${text && ','}${isList ? '' : `${JSON.stringify(key)}:`}${json ?? 'null'}`;
-    if (room < 0) room = await turn(PIECE_CHARS);
+    if (room < 0) room = await yieldToLoop(PIECE_CHARS);
   }
   return isList ? `[${text}]` : `{${text}}`;
 }

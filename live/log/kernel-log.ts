@@ -230,7 +230,7 @@ export class KernelLog {
       this.#enterEpoch(entry.epoch);
     }
     this.#close(cell, submit, start, notice);
-    // A visiting kernel resumes from the store, which must record that this cell has run.
+    // A per-cell kernel resumes from the store, which must record that this cell has run.
     if (start !== undefined && this.meta?.visits === true) this.changedAt = index;
     return { index, entry, changed: true, notice };
   }

@@ -2,16 +2,16 @@
  * The grace period before a cell on an unresponsive host is given up. It grows with the cell's
  * running time, because more work would be lost.
  */
-export interface Patience {
+export interface GracePeriod {
   readonly leastMs: number;
   readonly mostMs: number;
   /** Grace period as a fraction of the cell's running time. */
   readonly share: number;
 }
 
-export const PATIENCE: Patience = { leastMs: 3_000, mostMs: 300_000, share: 0.05 };
+export const GRACE_PERIOD: GracePeriod = { leastMs: 3_000, mostMs: 300_000, share: 0.05 };
 
 /** The grace period for a cell that had run for `ranMs` when its host stopped responding. */
-export function patienceMs({ leastMs, mostMs, share }: Patience, ranMs: number): number {
+export function gracePeriodMs({ leastMs, mostMs, share }: GracePeriod, ranMs: number): number {
   return Math.min(mostMs, Math.max(leastMs, ranMs * share));
 }

@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Content } from './store.ts';
 import { corrupt, reasonIn } from './store-errors.ts';
 
-/** Large enough to need few event loop turns, small enough to hash within one. */
+/** Large enough to need few event loop iterations, small enough to hash within one. */
 export const PIECE_BYTES = 256 * 1024;
 
 /** Content backed by bytes in memory. */

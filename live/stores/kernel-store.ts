@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { refuseNewer } from '../format-version.ts';
 import type { Blob, Unit } from '../log/entries.ts';
-import { parseInTurns } from '../log/json-in-turns.ts';
+import { parseInChunks } from '../log/json-in-turns.ts';
 import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';
 import { contentOfFile, PIECE_BYTES, Sum } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';
@@ -161,7 +161,7 @@ export class KernelStore {
     const [head = '{}', ...units] = text.toString().trimEnd().split('\n');
     const state = JSON.parse(head);
     refuseNewer(`${this.name}: ${key}`, state, STATE_FORMAT);
-    return { ...state, units: (await parseInTurns(`[${units.join()}]`)) as Unit[] };
+    return { ...state, units: (await parseInChunks(`[${units.join()}]`)) as Unit[] };
   }
 
   async objects(kernel: string): Promise<SavedObjects> {

@@ -3,7 +3,7 @@ import { Dealer } from 'zeromq';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
 import type { KeyPair } from './keys.ts';
-import { turnBegins } from './loop-turns.ts';
+import { iterationBegins } from './loop-turns.ts';
 import type { Nearby, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
 import {
@@ -219,7 +219,7 @@ export class LinkClient {
   }
 
   #take(frames: Buffer[]): void {
-    turnBegins();
+    iterationBegins();
     const head = this.#options.words.read(frames[0]);
     if (head?.t === 'takes-pieces') {
       this.#takesPieces = true;

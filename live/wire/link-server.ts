@@ -4,7 +4,7 @@ import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
 import type { KeyPair } from './keys.ts';
-import { turnBegins } from './loop-turns.ts';
+import { iterationBegins } from './loop-turns.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
@@ -186,7 +186,7 @@ export class LinkServer {
 
   #take(connection: string, frames: readonly Buffer[]): void {
     if (this.#closed) return;
-    turnBegins();
+    iterationBegins();
     const head = this.#options.words.read(frames[0]);
     if (head === undefined) {
       this.#dropped++;

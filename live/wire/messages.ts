@@ -1,4 +1,4 @@
-import type { CardWork, KeptCards } from '../../core/cards/kept.ts';
+import type { GpuWork, KeptGpus } from '../../core/cards/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
@@ -121,7 +121,7 @@ export type SuspendAnswer = { usedMb?: number | undefined } & (
 export interface ResumeAnswer {
   /** false: the cell has ended, or was asked to suspend meanwhile */
   isResumed: boolean;
-  cards?: CardWork | undefined;
+  cards?: GpuWork | undefined;
 }
 
 /** Parameters for recreating a kernel's log from the store. */
@@ -227,7 +227,7 @@ export interface HostAddress {
 
 // Agent → gateway.
 
-/** The notices of one event loop turn, in order. None of them has frames. */
+/** The notices of one event loop iteration, in order. None of them has frames. */
 export interface ManyNotices {
   t: 'many';
   notices: readonly AgentNotice[];
@@ -380,7 +380,7 @@ export interface KernelPosition {
   /** Memory of the running cell's unshared GPUs, as the driver reported it seconds ago. */
   gpuMemory?: { usedMb: number; totalMb: number };
   /** The GPUs on which the process keeps state. Absent until CUDA has started in it. */
-  kept?: KeptCards;
+  kept?: KeptGpus;
   /** The running cell is suspended and holds no GPUs. */
   isSuspended?: boolean;
   /** total time for which its running cell has been suspended; left out by agents of 0.2.0 */

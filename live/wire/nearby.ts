@@ -18,7 +18,7 @@ type Frame = Uint8Array | string;
 
 /**
  * One direction of an in-process connection. As with a socket, messages arrive in order and in a
- * later event loop turn, so a sender is never re-entered.
+ * later event loop iteration, so a sender is never re-entered.
  */
 export class NearLine {
   readonly #to: () => NearEnd;

@@ -1,5 +1,5 @@
 import { mkdirSync } from 'node:fs';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { PartWriter } from '../../cli/view/parts.ts';
 import { vectorForGpus } from '../../core/books/resources.ts';
 import type { Event } from '../../core/events.ts';
@@ -41,6 +41,6 @@ export async function writeBusyDay(folder: string, cells: number, notebooks = 1_
   writer = new PartWriter(folder, run, engine.core);
   // The engine has taken this event in its constructor.
   writer.event({ kind: 'cluster-started', at: 0 });
-  while (engine.advance(20_000, DAY_MS)) await turn();
+  while (engine.advance(20_000, DAY_MS)) await yieldToLoop();
   writer.close();
 }

@@ -156,7 +156,7 @@ function shares(): BenchResult {
   };
 }
 
-/** The goals of `fair` on 4 fixed hosts of 8 GPUs, with 5 GB on the cards of each notebook. */
+/** The goals of `fair` on 4 fixed hosts of 8 GPUs, with 5 GB on the GPUs of each notebook. */
 export async function run(): Promise<BenchResult[]> {
   const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
   const path = join(folder, 'tiresias.csv.gz');

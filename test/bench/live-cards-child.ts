@@ -15,7 +15,7 @@ import { type BenchResult, median } from './bench.ts';
 const NOTEBOOKS = 20;
 const CELLS_EACH = 8;
 const ROUNDS = 3;
-/** Each cell of a replay keeps 64 MB on its card. It needs no PyTorch, so 20 kernels start soon. */
+/** Each cell of a replay keeps 64 MB on its GPU. It needs no PyTorch, so 20 kernels start soon. */
 const STARTUP = `
 def _keep(info, kept=[]):
     import ctypes, os
@@ -81,7 +81,7 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
 }
 
 async function sharing(): Promise<BenchResult[]> {
-  // An option is the same on both sides, so the simulator waits for a card as long as the gateway.
+  // An option is the same on both sides, so the simulator waits for a GPU as long as the gateway.
   const common = ['maxSubscriptionRatio=4', 'parkedMb=16000', 'ownCardWaitMs=4000'];
   const [parked, ended] = [await replayed(common), await replayed([...common, 'parking=false'])];
   const count = (name: string): number => Number(parked.live[name as 'parkings']);

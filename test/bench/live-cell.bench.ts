@@ -31,7 +31,7 @@ export async function run(): Promise<BenchResult[] | string> {
     results.push(...(await starts(system)));
     results.push(...(await outputs(system, stock)));
     results.push(await failover(system));
-    results.push(await loopTurns(system));
+    results.push(await loopIterations(system));
     return results;
   } finally {
     await bare.stop();
@@ -228,7 +228,7 @@ async function failover(system: System): Promise<BenchResult> {
 }
 
 /** The longest synchronous turns that gateway and agents saw in all of the above. */
-async function loopTurns(system: System): Promise<BenchResult> {
+async function loopIterations(system: System): Promise<BenchResult> {
   const text = await (await system.fetch('/metrics')).text();
   const ms = (percentile: string, of = 'turn'): number => {
     const line = new RegExp(`nbos_loop_${of}_seconds\\{percentile="${percentile}"\\} (\\S+)`).exec(

@@ -6,7 +6,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as realPause, setImmediate as turn } from 'node:timers/promises';
+import { setTimeout as realPause, setImmediate as yieldToLoop } from 'node:timers/promises';
 import type { LoadPolicy } from '../../cli/live/options/system-options.ts';
 import { runAgent } from '../../cli/live/serve/run-agent.ts';
 import { runGateway } from '../../cli/live/serve/run-gateway.ts';
@@ -17,7 +17,7 @@ import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { type StubCell, StubFactory, StubRuntime } from '../live/stub-runtime.ts';
 import { advance, timers } from './live-day-clock.ts';
 
-export type Look = ReturnType<typeof look>;
+export type Sample = ReturnType<typeof sample>;
 
 const HOUR_S = 3_600;
 /** The first and the last hour are alike, so they can be compared. In between notebooks sleep. */
@@ -54,7 +54,7 @@ class DayFactory extends StubFactory {
 
 async function pass(seconds: number): Promise<void> {
   advance(seconds * 1_000);
-  await turn();
+  await yieldToLoop();
   while (process.getActiveResourcesInfo().some((name) => /^(FSReq|CloseReq)/.test(name)))
     await realPause(1);
 }
@@ -95,7 +95,7 @@ async function burst(client: NotebookClient): Promise<void> {
   client.received.length = 0;
 }
 
-function look() {
+function sample() {
   // The second collection waits until the buffers that the first has found are free.
   globalThis.gc!();
   globalThis.gc!();
@@ -123,7 +123,7 @@ for (let hour = 1; hour <= 24; hour++) {
       if (at % BURST_EVERY_S === second % BURST_EVERY_S) await burst(client);
     await pass(stepS);
   }
-  if (working.length > 0) process.stdout.write(`${JSON.stringify(look())}\n`);
+  if (working.length > 0) process.stdout.write(`${JSON.stringify(sample())}\n`);
 }
 await finish(gateway.close(false));
 await finish(Promise.all(agents.map((agent) => agent.close())));

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { BenchResult } from './bench.ts';
-import type { Look } from './live-day-child.ts';
+import type { Sample } from './live-day-child.ts';
 
 const NOTEBOOKS = 200;
 const LIMIT_MS = 3_600_000;
@@ -18,13 +18,14 @@ export async function run(): Promise<BenchResult[] | string> {
   const ended = spawnSync(process.execPath, words, { encoding: 'utf8', timeout: LIMIT_MS });
   rmSync(data, { recursive: true, force: true });
   if (ended.status !== 0) throw new Error(`the day failed: ${ended.stderr.slice(-2000)}`);
-  const looks = ended.stdout
+  const samples = ended.stdout
     .trim()
     .split('\n')
-    .map((line) => JSON.parse(line) as Look);
-  const [hour, day] = [looks[0]!, looks.at(-1)!];
-  const course = (key: keyof Look): string => looks.map((look) => look[key].toFixed(0)).join(' → ');
-  const row = (what: string, key: keyof Look, more = ''): BenchResult => ({
+    .map((line) => JSON.parse(line) as Sample);
+  const [hour, day] = [samples[0]!, samples.at(-1)!];
+  const course = (key: keyof Sample): string =>
+    samples.map((sample) => sample[key].toFixed(0)).join(' → ');
+  const row = (what: string, key: keyof Sample, more = ''): BenchResult => ({
     name: `${NOTEBOOKS} notebooks, a day against its first hour: ${what}`,
     ...{ value: day[key] / hour[key], unit: 'x', target: 1.05, less: true },
     note: `${course(key)}${more}`,

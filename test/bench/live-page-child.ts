@@ -15,7 +15,7 @@ import { served } from '../live/gateway/http-server.ts';
 const CELLS_PER_S = 50;
 /** Of a cell on a live system, as counted there. */
 const EVENTS_PER_CELL = 4;
-const TURN_MS = 20;
+const TICK_MS = 20;
 const MEASURE_MS = 10_000;
 
 async function main(): Promise<void> {
@@ -36,7 +36,7 @@ async function main(): Promise<void> {
       const whole = { ...event, ...parts, stateCommitMs: 0 };
       journal.append(whole, core.step(whole));
     }
-  }, TURN_MS);
+  }, TICK_MS);
   process.on('message', async () => {
     const before = process.cpuUsage();
     const since = performance.now();

@@ -129,7 +129,7 @@ async function besideGigabyte(system: System): Promise<BenchResult[]> {
   const note = `with the next cell; all processes read ${((read() - before) / 1e6).toFixed(2)} MB`;
   const forks: number[] = [];
   const wakes: number[] = [];
-  const look = 'assert len(data) == 125_000_000';
+  const probeCode = 'assert len(data) == 125_000_000';
   for (let round = 0; round < 3; round++) {
     await settle(system, id);
     const from = performance.now();
@@ -137,13 +137,13 @@ async function besideGigabyte(system: System): Promise<BenchResult[]> {
       method: 'POST',
       body: '{"name": "b.ipynb"}',
     });
-    await timed(await system.client(kernel), look);
+    await timed(await system.client(kernel), probeCode);
     forks.push(performance.now() - from);
     await settle(system, kernel);
     await remove(system, kernel);
     await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
     await settle(system, id);
-    wakes.push(await timed(client, look));
+    wakes.push(await timed(client, probeCode));
   }
   await remove(system, id);
   return [

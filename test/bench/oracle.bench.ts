@@ -6,7 +6,7 @@ import { type BenchResult, median } from './bench.ts';
 
 const RUNS = 5;
 
-/** The exact oracle, at most 11,525 jobs waiting at once, through core's own queue and books. */
+/** The exact oracle, at most 11,525 jobs waiting at once, through core's own queue and state. */
 export async function run(): Promise<BenchResult[]> {
   const trace = await philly();
   const results: BenchResult[] = [];

@@ -52,7 +52,7 @@ test('a simulated run is shown as it was, to who has the address only', () =>
       follower.take(last, await lines(last));
       follower.end();
       follower.asked({ span: 1_000 * HOUR_MS });
-      await follower.turn();
+      await follower.tick();
       while (told.at(-1)!.chart?.isLoading !== false)
         await new Promise((resolve) => setTimeout(resolve, 5));
       const { totals } = told.at(-1)!.chart!;

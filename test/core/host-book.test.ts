@@ -80,13 +80,13 @@ test('leases, shares and exclusions add up; devices belong to one lease each', (
       } else if (what === 'restore' && (host.excludedDevices & (1 << (which % GPUS))) !== 0) {
         restoreDevice(host, which % GPUS);
       }
-      checkBooks(host, held);
+      checkState(host, held);
     }
   });
   fc.assert(property, { seed: 20_260_103, numRuns: 1_000 });
 });
 
-function checkBooks(host: ReturnType<typeof newHost>, held: readonly Held[]): void {
+function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): void {
   const sum = vector(0, 0, 0, 0);
   const shares: number[] = Array.from({ length: GPUS }, () => 0);
   let leased = 0;

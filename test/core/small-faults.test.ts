@@ -93,7 +93,7 @@ test('a session without a data set waits for no download', () => {
   assert.ok(without > 5 && without < 30);
 });
 
-test('a snapshot that 9af94fa wrote is restored with sound books', () => {
+test('a snapshot that 9af94fa wrote is restored with sound state', () => {
   const parts = join(PROJECT_ROOT, 'test/data/releases/9af94fa/recorded-parts');
   const starts = readdirSync(parts)
     .map((name) => JSON.parse(readFileSync(join(parts, name), 'utf8').split('\n')[0]!))
@@ -103,7 +103,7 @@ test('a snapshot that 9af94fa wrote is restored with sound books', () => {
     assert.is(snapshot.version, 2);
     const core = Core.restore(snapshot, recordedConfig(config), notebookos);
     core.check();
-    assert.is(core.state.keepsCards, false);
+    assert.is(core.state.keepsGpus, false);
     assert.is(core.snapshot().sessions.length, snapshot.sessions.length);
   }
 });

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import {
   allocateExecution,
   type Execution,
-  newExecutionBook,
+  newExecutionTable,
 } from '../../core/books/execution-book.ts';
 import { vectorForGpus } from '../../core/books/resources.ts';
 import {
@@ -28,7 +28,7 @@ type Action = typeof ACTION extends fc.Arbitrary<infer A> ? A : never;
 
 /** The queue beside a plain sorted list of the same executions. */
 class Pair {
-  private readonly book = newExecutionBook();
+  private readonly table = newExecutionTable();
   private readonly queue: WaitQueue;
   private list: Execution[] = [];
   private readonly compare: (a: Execution, b: Execution) => number;
@@ -42,7 +42,7 @@ class Pair {
     const { what, which, at } = action;
     const chosen = this.list[which % Math.max(1, this.list.length)];
     if (what === 'add') {
-      const execution = allocateExecution(this.book);
+      const execution = allocateExecution(this.table);
       execution.need = vectorForGpus(1000 * action.gpus);
       execution.submittedAt = at;
       execution.expectedMs = action.expectedMs;

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type Look, looksOf } from '../../experiments/figures/drawing/looks.ts';
+import { type SeriesStyle, seriesStylesOf } from '../../experiments/figures/drawing/looks.ts';
 import { onDark, PAPER } from '../../experiments/figures/drawing/theme.ts';
 
 const SHIPPED = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
@@ -76,33 +76,33 @@ function contrast(a: string, b: string): number {
 }
 
 test('colours of policies, also of three of the user, differ for every kind of colour vision', () => {
-  const looks = [...looksOf([...SHIPPED, ...OWN]).values()];
+  const styles = [...seriesStylesOf([...SHIPPED, ...OWN]).values()];
   for (const shown of [(color: string) => color, onDark])
     for (const [kind, vision] of Object.entries(VISIONS))
-      for (const [i, a] of looks.entries())
-        for (const b of looks.slice(0, i)) {
+      for (const [i, a] of styles.entries())
+        for (const b of styles.slice(0, i)) {
           const apart = distance(shown(a.color), shown(b.color), vision);
           assert.ok(apart > 8, `${kind}: ${shown(a.color)} ${shown(b.color)} ${apart}`);
         }
 });
 
 test('they stand out from the paper, white or dark', () => {
-  for (const { color } of looksOf([...SHIPPED, ...OWN]).values())
+  for (const { color } of seriesStylesOf([...SHIPPED, ...OWN]).values())
     for (const shown of [(same: string) => same, onDark])
       assert.ok(contrast(shown(color), shown(PAPER)) >= 3, shown(color));
 });
 
-test('no two policies of a report share a look, however many there are', () => {
-  const key = ({ color, dash }: Look) => `${color} ${dash}`;
+test('no two policies of a report share a style, however many there are', () => {
+  const key = ({ color, dash }: SeriesStyle) => `${color} ${dash}`;
   const many = [...SHIPPED, ...Array.from({ length: 40 }, (_, i) => `mine-${i}`), 'constructor'];
-  const looks = looksOf(many);
-  assert.is(new Set([...looks.values()].map(key)).size, many.length);
-  const dashes = [...looksOf([...SHIPPED, ...OWN]).values()].map(({ dash }) => dash);
+  const styles = seriesStylesOf(many);
+  assert.is(new Set([...styles.values()].map(key)).size, many.length);
+  const dashes = [...seriesStylesOf([...SHIPPED, ...OWN]).values()].map(({ dash }) => dash);
   assert.is(new Set(dashes).size, SHIPPED.length + OWN.length);
 });
 
 test('a policy that comes with the program looks the same in every report', () => {
-  assert.equal(looksOf(['mine', 'lcp']).get('lcp'), looksOf(SHIPPED).get('lcp'));
+  assert.equal(seriesStylesOf(['mine', 'lcp']).get('lcp'), seriesStylesOf(SHIPPED).get('lcp'));
 });
 
 test.run();

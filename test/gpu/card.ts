@@ -13,7 +13,7 @@ except ImportError as error:
 else:
     print(sys.executable if torch.cuda.is_available() else 'its torch cannot use the card')
 `;
-/** Leaves so many MB of each card free until its input ends. */
+/** Leaves so many MB of each GPU free until its input ends. */
 const FILL = `
 import ctypes, sys
 cuda, count, context = ctypes.CDLL('libcuda.so.1'), ctypes.c_int(), ctypes.c_void_p()
@@ -50,15 +50,15 @@ async function probe(): Promise<string> {
   return said;
 }
 
-/** In one line why tests that need an NVIDIA card cannot run here, '' when they can. */
-export async function whyNoCard(): Promise<string> {
-  let cards: NvidiaGpu[];
+/** In one line why tests that need an NVIDIA GPU cannot run here, '' when they can. */
+export async function whyNoGpu(): Promise<string> {
+  let gpus: NvidiaGpu[];
   try {
-    cards = await nvidiaGpus();
+    gpus = await nvidiaGpus();
   } catch (error) {
     return (error as Error).message;
   }
-  if (cards.length === 0) return 'this machine has no NVIDIA card (there is no nvidia-smi)';
+  if (gpus.length === 0) return 'this machine has no NVIDIA card (there is no nvidia-smi)';
   try {
     await pythonWithTorch();
     return '';
@@ -70,13 +70,13 @@ export async function whyNoCard(): Promise<string> {
 
 /**
  * Whether the driver names processes by the numbers that they have here. In a container with
- * process numbers of its own it does not, and then nobody can tell which kernel uses a card.
+ * process numbers of its own it does not, and then nobody can tell which kernel uses a GPU.
  */
 export async function seesUsers(): Promise<boolean> {
   return whileFilled(2_000, async (pid) => (await nvidiaUsers()).has(pid));
 }
 
-/** Another program leaves only `freeMb` of each card while `work` lasts. */
+/** Another program leaves only `freeMb` of each GPU while `work` lasts. */
 export async function whileFilled<Result>(
   freeMb: number,
   work: (pid: number) => Promise<Result>,

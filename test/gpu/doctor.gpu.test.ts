@@ -9,9 +9,9 @@ import type { Subject } from '../../live/doctor/subject.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { findingsOf, subjectWith, withEngine } from '../live/doctor/subject-kit.ts';
 import { testWithPart } from '../skip.ts';
-import { CARDS, IS_CONTAINED, IS_PRETEND } from './one-host.ts';
+import { GPUS, IS_CONTAINED, IS_PRETEND } from './one-host.ts';
 
-const missing = CARDS.length > 0 ? '' : 'this machine has no NVIDIA card';
+const missing = GPUS.length > 0 ? '' : 'this machine has no NVIDIA card';
 
 /** A line for each finding of `nbos doctor --gpu`. */
 async function tried(more: Partial<Subject> = {}): Promise<string> {

@@ -12,10 +12,10 @@ import { skipAloud } from '../skip.ts';
 import { pythonWithTorch, seesUsers } from './card.ts';
 import { CELL_MS, LAGGING } from './one-host.ts';
 
-/** Cells on real cards. All three hosts are this machine and have all its cards, so one is enough. */
+/** Cells on real GPUs. All three hosts are this machine and have all its GPUs, so one is enough. */
 const test = suite('cells on cards');
 const HOSTS = ['h1', 'h2', 'h3'];
-const cards = await nvidiaGpus();
+const devices = await nvidiaGpus();
 const isWatched = await seesUsers();
 const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-gpu-')));
 
@@ -28,7 +28,7 @@ test.before(async () => {
   const address = `127.0.0.1:${await freePort()}`;
   await system.start([
     ...['gateway', '--listen', address, '--port', '0', '--workspace', workspace],
-    ...['--enable-faults', '--replicas', '3', '--gpus-per-host', String(cards.length)],
+    ...['--enable-faults', '--replicas', '3', '--gpus-per-host', String(devices.length)],
   ]);
   const python = await pythonWithTorch();
   for (const host of HOSTS) {
@@ -63,27 +63,27 @@ async function executorOf(kernel: string) {
 test('hosts that join have the cards of their machine', async () => {
   const { hosts } = await system.status();
   for (const { gpus, unguardedGpus } of hosts) {
-    assert.is(gpus, cards.length);
+    assert.is(gpus, devices.length);
     assert.is(unguardedGpus, 'kernels are plain processes');
   }
 });
 
 test('a cell sees the cards of its lease, and a cell without a lease sees none', async () => {
   const { client } = await system.notebook({ KERNEL_GPUS: '1' });
-  const look =
+  const probeCode =
     'import os, torch; print(os.environ["CUDA_VISIBLE_DEVICES"], torch.cuda.is_available())';
-  assert.is(await printed(client, `# nbos: gpus=0\n${look}`), 'False');
-  const seen = await printed(client, look);
+  assert.is(await printed(client, `# nbos: gpus=0\n${probeCode}`), 'False');
+  const seen = await printed(client, probeCode);
   assert.match(seen, /^\d+ True$/);
   assert.ok(
-    cards.some(({ index }) => index === Number.parseInt(seen, 10)),
+    devices.some(({ index }) => index === Number.parseInt(seen, 10)),
     seen,
   );
   assert.is(
     await printed(client, 'x = torch.ones(1000, device="cuda"); print(x.device)'),
     'cuda:0',
   );
-  assert.is(await printed(client, look), seen, 'the same card again');
+  assert.is(await printed(client, probeCode), seen, 'the same card again');
 });
 
 const MISUSE = 'a kernel that uses a card without a lease is ended, and its user told';
@@ -102,7 +102,7 @@ else
     await printed(client, 'kept = 5');
     const { reply } = await client.run(
       `import os, time
-os.putenv('CUDA_VISIBLE_DEVICES', '${cards[0]!.index}')
+os.putenv('CUDA_VISIBLE_DEVICES', '${devices[0]!.index}')
 import torch
 taken = torch.ones(1000, device='cuda')
 time.sleep(${CELL_MS / 1000})`,
@@ -116,10 +116,10 @@ time.sleep(${CELL_MS / 1000})`,
 
 test('a tensor leaves its card with its host, and is on a card of the next host', async () => {
   const { id, client } = await system.notebook({ KERNEL_GPUS: '1' });
-  const look = 'print(x.device, x.cpu().sum().item(), part.device, part.tolist())';
+  const probeCode = 'print(x.device, x.cpu().sum().item(), part.device, part.tolist())';
   const made = await printed(
     client,
-    `import torch\nx = torch.ones(1_000).cuda()\npart = x[:3]\npart[1].copy_(torch.tensor(7))\n${look}`,
+    `import torch\nx = torch.ones(1_000).cuda()\npart = x[:3]\npart[1].copy_(torch.tensor(7))\n${probeCode}`,
   );
   assert.is(made, 'cuda:0 1006.0 cuda:0 [1.0, 7.0, 1.0]');
   await printed(client, 'large = torch.zeros(2 ** 20).cuda()');
@@ -137,7 +137,7 @@ test('a tensor leaves its card with its host, and is on a card of the next host'
   const host = async () => (await system.status()).hosts.find(({ id }) => id === first.host)!;
   system.kill((await host()).pid);
   await system.until('the host is given up', async () => !(await host()).up);
-  assert.is(await printed(client, look), made);
+  assert.is(await printed(client, probeCode), made);
   assert.is.not((await executorOf(id)).host, first.host);
   assert.is(
     await printed(client, 'part[0].copy_(torch.tensor(2)); print(x[0].item())'),

@@ -8,7 +8,7 @@ import { HostGpuAccess } from '../../live/agent/gpu/host-access.ts';
 import { pythonWithTorch } from './card.ts';
 
 const log = pino({ level: 'silent' });
-const CARDS = `
+const GPUS = `
 import json, torch
 cards = [torch.cuda.get_device_properties(at) for at in range(torch.cuda.device_count())]
 print(json.dumps([[card.name, card.total_memory >> 20] for card in cards]))
@@ -18,13 +18,13 @@ test('the cards are those that torch sees, in the same order and with the same m
   const { kind, gpus } = await findGpus({ devices: [], count: undefined });
   assert.is(kind, 'nvidia');
   const env = { ...process.env, CUDA_DEVICE_ORDER: 'PCI_BUS_ID' };
-  const seen = execFileSync(await pythonWithTorch(), ['-c', CARDS], { env, encoding: 'utf8' });
-  const cards = JSON.parse(seen) as [name: string, memoryMb: number][];
+  const seen = execFileSync(await pythonWithTorch(), ['-c', GPUS], { env, encoding: 'utf8' });
+  const devices = JSON.parse(seen) as [name: string, memoryMb: number][];
   assert.equal(
     gpus.map(({ name }) => name),
-    cards.map(([name]) => name),
+    devices.map(([name]) => name),
   );
-  for (const [at, [name, memoryMb]] of cards.entries()) {
+  for (const [at, [name, memoryMb]] of devices.entries()) {
     // The driver keeps some of it for itself.
     const share = memoryMb / gpus[at]!.memoryMb;
     assert.ok(share > 0.9 && share <= 1.01, `${name}: ${memoryMb} of ${gpus[at]!.memoryMb} MB`);

@@ -3,14 +3,14 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
 import { skipAloud } from '../skip.ts';
-import { CARDS, LAGGING, OneHost, PID } from './one-host.ts';
+import { GPUS, LAGGING, OneHost, PID } from './one-host.ts';
 
-function onTwoCards(name: string, body: () => Promise<void>): void {
-  if (CARDS.length === 2) test(name, body);
+function onTwoGpus(name: string, body: () => Promise<void>): void {
+  if (GPUS.length === 2) test(name, body);
   else skipAloud(test, name, 'it needs two cards');
 }
 
-onTwoCards('with parkedMoves (driver 580) a parked process continues on another card', async () => {
+onTwoGpus('with parkedMoves (driver 580) a parked process continues on another card', async () => {
   const host = await OneHost.up(['parkedMoves=true']);
   try {
     const notebook = await host.notebook();
@@ -20,14 +20,14 @@ onTwoCards('with parkedMoves (driver 580) a parked process continues on another 
     await held.find(({ card }) => card !== own)!.end();
     const seen = await notebook.printed(`${PID}; print(x.device, x.tolist())`);
     assert.is(seen.split('\n').slice(-2).join(), `${before},cuda:0 [0.0, 1.0, 2.0]`);
-    const other = CARDS.find(({ index }) => String(index) !== own)!;
+    const other = GPUS.find(({ index }) => String(index) !== own)!;
     assert.equal([...(await nvidiaUsers()).values()], [[other.uuid]]);
   } finally {
     await host.stop();
   }
 });
 
-onTwoCards(
+onTwoGpus(
   'a large state lags, is saved before a move or undo; a crash names its cells',
   async () => {
     const host = await OneHost.up(LAGGING, 2);
@@ -42,7 +42,7 @@ onTwoCards(
         });
       const step = (to: number) =>
         notebook.printed(`step = ${to}; x[0].copy_(torch.tensor(${to}));`);
-      const look = 'print(step, x[0].item())';
+      const probeCode = 'print(step, x[0].item())';
       await notebook.printed('import torch; step = 0; x = torch.zeros(2 ** 20).cuda()');
       await system.until('the first cell is saved', async () => {
         return (await system.kernel(notebook.id)).stateBytes > 2 ** 22;
@@ -58,18 +58,18 @@ onTwoCards(
         'it has moved',
         async () => (await replica()).host !== first.host,
       );
-      assert.is(await notebook.printed(look), '2 2.0');
+      assert.is(await notebook.printed(probeCode), '2 2.0');
       await lags('');
 
       await step(3);
       await lags('cell 5');
       system.kill((await replica()).pid);
-      assert.match(await notebook.printed(look), /^2 2.0\n.*ended before it had saved cell 5/);
+      assert.match(await notebook.printed(probeCode), /^2 2.0\n.*ended before it had saved cell 5/);
 
       await notebook.printed('%keep two');
       await step(4);
       assert.match(await notebook.printed('%undo two'), /Restored: (step, x|x, step)/);
-      assert.is(await notebook.printed(`${look}; print(x.device)`), '2 2.0\ncuda:0');
+      assert.is(await notebook.printed(`${probeCode}; print(x.device)`), '2 2.0\ncuda:0');
     } finally {
       await host.stop();
     }

@@ -14,8 +14,8 @@ import { pythonWithTorch } from './card.ts';
 export const CELL_MS = 150_000;
 /** With NBOS_TEST_CONTAINERS=1 kernels run in containers, and their leases are enforced. */
 export const IS_CONTAINED = process.env['NBOS_TEST_CONTAINERS'] === '1';
-/** The cards that the tests use. */
-export const CARDS = (await nvidiaGpus()).slice(0, 2);
+/** The GPUs that the tests use. */
+export const GPUS = (await nvidiaGpus()).slice(0, 2);
 export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
@@ -28,7 +28,7 @@ export const LAGGING = [
 ];
 
 /** Python expressions: the UUID of `cuda:0`, and the MB that the pretend driver has copied off. */
-export const CARD = "'GPU-%s' % torch.cuda.get_device_properties(0).uuid";
+export const GPU = "'GPU-%s' % torch.cuda.get_device_properties(0).uuid";
 export const DRIVER = "__import__('ctypes').CDLL('libcuda.so.1')";
 export const COPIED_MB = `${DRIVER}.pretend_bytes_to_host() >> 20`;
 export const PID = "print(__import__('os').getpid(), open('/proc/self/stat').read().split()[21])";
@@ -62,7 +62,7 @@ export class Notebook {
   }
 }
 
-/** A host with the cards, or a host for each, and one replica of each kernel. */
+/** A host with the GPUs, or a host for each, and one replica of each kernel. */
 export class OneHost {
   readonly system: System;
   readonly #end: () => Promise<unknown[]>;
@@ -81,7 +81,7 @@ export class OneHost {
     const place = engines
       ? ['--docker', engines.all[0]!.engine]
       : ['--python', await pythonWithTorch()];
-    // Tests fill the cards with a program of their own.
+    // Tests fill the GPUs with a program of their own.
     const settings = ['gpuForeignMb=1000000', ...options].flatMap((option) => ['--set', option]);
     const end = async () => {
       if (engines === undefined) rmSync(workspace, { recursive: true, force: true });
@@ -89,7 +89,7 @@ export class OneHost {
     };
     const system = await System.up([
       ...['--hosts', String(hosts), '--replicas', '1', ...PATIENT, ...settings, ...place],
-      ...['--workspace', workspace, '--gpu-device', ...CARDS.map(({ uuid }) => uuid)],
+      ...['--workspace', workspace, '--gpu-device', ...GPUS.map(({ uuid }) => uuid)],
     ]).catch(async (error) => {
       await end();
       throw error;
@@ -107,17 +107,17 @@ export class OneHost {
     return this.#neighbour;
   }
 
-  /** A neighbour's cell takes all cards; gives the MB that are in use on them meanwhile. */
+  /** A neighbour's cell takes all GPUs; gives the MB that are in use on them meanwhile. */
   async evict(): Promise<number> {
     const used =
       "subprocess.getoutput('nvidia-smi --query-gpu=memory.used --format=csv,noheader,nounits')";
-    const code = `# nbos: gpus=${CARDS.length}\nimport subprocess\nprint('in use:', sum(map(int, ${used}.split())))`;
+    const code = `# nbos: gpus=${GPUS.length}\nimport subprocess\nprint('in use:', sum(map(int, ${used}.split())))`;
     // Only a cell from a notebook's front end is told why it waits.
     const text = await (await this.neighbour()).printed(code, { cellId: 'evict' });
     return Number(/in use: (\d+)/.exec(text)?.[1]);
   }
 
-  /** A new notebook's cell holds one card until `end`; `card` is its CUDA_VISIBLE_DEVICES. */
+  /** A new notebook's cell holds one GPU until `end`; `card` is its CUDA_VISIBLE_DEVICES. */
   async hold(): Promise<{ card: string; end(): Promise<void> }> {
     const { id, client } = await this.notebook(0);
     const code = `# nbos: gpus=1

@@ -22,12 +22,12 @@ function whyNone(): string {
 export interface MachineShape {
   cards?: number;
   cardMb?: number;
-  /** 575 can park a process, 580 can restore it on another card */
+  /** 575 can park a process, 580 can restore it on another GPU */
   driver?: number;
 }
 
 /**
- * Runs Node with these words on a machine with pretend cards, which it builds and removes. Gives
+ * Runs Node with these words on a machine with pretend GPUs, which it builds and removes. Gives
  * the exit status and all that was printed. See driver/README.md.
  */
 export async function onPretendMachine(

@@ -3,8 +3,8 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../live/e2e/notebook-client.ts';
 import {
-  CARDS,
   CELL_MS,
+  GPUS,
   IS_CONTAINED,
   IS_PRETEND,
   type Notebook,
@@ -102,7 +102,7 @@ subprocess.Popen([sys.executable, '-c', """${server}"""], stdout=-1).stdout.read
 gpu.allocate(1); print('trains', flush=True); gpu.train('served')`;
   const training = notebook.client.execute(code, { limitMs: CELL_MS });
   await host.system.until('it trains', async () => textOf(training.outputs).includes('trains'));
-  await (await host.neighbour()).printed(`# nbos: gpus=${CARDS.length}
+  await (await host.neighbour()).printed(`# nbos: gpus=${GPUS.length}
 import os, time; open('served.ask', 'w').close()
 while not os.path.exists('served.go'): time.sleep(0.05)`);
   assert.is((await training.done)['status'], 'ok');

@@ -3,7 +3,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { skipAloud } from '../skip.ts';
 import { whileFilled } from './card.ts';
-import { CARD, CARDS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
+import { GPU, GPUS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 
 /**
  * Without parking, as on drivers before 575, a process gives way by ending. The tests follow one
@@ -27,14 +27,14 @@ test('a backward pass without a lease does not cost the notebook its GPU', async
 import torch
 torch.manual_seed(77)
 torch.ones(2, requires_grad=True).sum().backward()`);
-  const look = `x = torch.arange(4.).cuda(); print(x.device, torch.cuda.initial_seed(), ${CARD})`;
-  if (CARDS.length === 1) assert.match(await notebook.printed(look), 'cuda:0 77');
+  const probeCode = `x = torch.arange(4.).cuda(); print(x.device, torch.cuda.initial_seed(), ${GPU})`;
+  if (GPUS.length === 1) assert.match(await notebook.printed(probeCode), 'cuda:0 77');
   else {
-    // In the host's numbering the lease is card 1; behind a cgroup it is the only card, 0.
-    const mapped = `import os; os.environ['CUDA_VISIBLE_DEVICES'] = '0'\n${look}`;
+    // In the host's numbering the lease is GPU 1; behind a cgroup it is the only GPU, 0.
+    const mapped = `import os; os.environ['CUDA_VISIBLE_DEVICES'] = '0'\n${probeCode}`;
     const held = await host.hold();
     const seen = await notebook.printed(mapped).finally(held.end);
-    assert.is(seen.split('\n').at(-1), `cuda:0 77 ${CARDS[1]!.uuid}`);
+    assert.is(seen.split('\n').at(-1), `cuda:0 77 ${GPUS[1]!.uuid}`);
   }
 });
 
@@ -83,17 +83,17 @@ test('a CUDA error costs its cell, and nothing that was saved', async () => {
 });
 
 const STUCK = 'a variable that cannot be saved keeps its card, and neighbours get the others';
-if (CARDS.length < 2) skipAloud(test, STUCK, 'it needs two cards');
+if (GPUS.length < 2) skipAloud(test, STUCK, 'it needs two cards');
 else
   test(STUCK, async () => {
-    const look = `${PID}; print(big.tolist())`;
+    const probeCode = `${PID}; print(big.tolist())`;
     const before = await notebook.printed(
-      `import nbos; big = torch.arange(2.).cuda(); nbos.exclude('big'); ${look}`,
+      `import nbos; big = torch.arange(2.).cuda(); nbos.exclude('big'); ${probeCode}`,
     );
     const neighbour = await host.neighbour();
-    for (let turn = 0; turn < 3; turn++) await neighbour.printed('# nbos: gpus=1\npass');
+    for (let round = 0; round < 3; round++) await neighbour.printed('# nbos: gpus=1\npass');
     assert.match(await notebook.failure('# nbos: gpus=2\npass'), /would lose big: excluded/);
-    assert.is(await notebook.printed(look), before);
+    assert.is(await notebook.printed(probeCode), before);
     await notebook.printed("del big; nbos.include('big')");
   });
 

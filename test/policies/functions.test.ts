@@ -60,9 +60,9 @@ test('… and does the same in a gateway', async () => {
   const { policy } = await resolvePolicy(FILE);
   const kit = startKit({ policy, hosts: 4, config: OPTIONS });
   try {
-    const { state } = kit.brain.loop.core;
+    const { state } = kit.controlPlane.loop.core;
     await until(() => state.up.length === 4, 'all hosts are up');
-    const client = new Client('s').attach(kit.brain, await create(kit));
+    const client = new Client('s').attach(kit.controlPlane, await create(kit));
     await until(() => replicasIn(state) === '1 ready, 2 ready, 3 ready', 'it is placed');
     await client.reply(client.run('print 1'));
     await until(() => replicasIn(state) === ASLEEP, 'it has moved and hibernates');

@@ -9,7 +9,7 @@ import { PROJECT_ROOT } from '../skip.ts';
 
 const FILE = join(PROJECT_ROOT, 'test', 'policies', 'las.policy.ts');
 
-// One host of 2 GPUs; the policy looks every 10 s; the second queue begins at 30 GPU-seconds.
+// One host of 2 GPUs; the policy polls every 10 s; the second queue begins at 30 GPU-seconds.
 //   0  a (2 GPUs, 40 s) runs.             5  b and c (1 GPU each, 15 s and 30 s) wait.
 //  10  a has had 20 GPU-s: first queue, and first in it: it goes on.
 //  20  a has had 40 GPU-s: second queue. b and c take its GPUs; a has 20 s of work left.

@@ -180,7 +180,7 @@ export class Group {
 
   /** Lets everything run its course, without time. */
   settle(): void {
-    for (let turn = 0; turn < 1_000; turn++) {
+    for (let round = 0; round < 1_000; round++) {
       this.workAll();
       if (this.inFlight.length === 0) return;
       this.deliver();

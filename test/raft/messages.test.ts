@@ -137,10 +137,10 @@ test('lies that pass as messages end in an outcome or in a named violation', () 
 
 test('what concerns another, or comes from itself, is not taken', () => {
   const { node } = Group.of(3).at(1);
-  const beat = { type: 'heartbeat', term: 1, commit: 0, round: 1, rest: false } as const;
-  assert.is(node.step({ ...beat, from: 2, to: 3 }), 'not-for-me');
-  assert.is(node.step({ ...beat, from: 1, to: 1 }), 'not-for-me');
-  assert.is(node.step({ ...beat, from: 2, to: 1, commit: 4 }), 'senseless');
+  const heartbeat = { type: 'heartbeat', term: 1, commit: 0, round: 1, rest: false } as const;
+  assert.is(node.step({ ...heartbeat, from: 2, to: 3 }), 'not-for-me');
+  assert.is(node.step({ ...heartbeat, from: 1, to: 1 }), 'not-for-me');
+  assert.is(node.step({ ...heartbeat, from: 2, to: 1, commit: 4 }), 'senseless');
 });
 
 test('formats of a newer build are refused', () => {
@@ -188,7 +188,7 @@ test('messages beyond maxOutbox are dropped and counted, and the group goes on',
   group.node(1).campaign();
   assert.is(group.node(1).status().droppedMessages, 1);
   group.settle();
-  for (let turn = 0; turn < 20 && group.at(1).appliedIndex < 1; turn++) {
+  for (let round = 0; round < 20 && group.at(1).appliedIndex < 1; round++) {
     group.tick(1);
     group.settle();
   }

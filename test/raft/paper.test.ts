@@ -251,7 +251,7 @@ test('5.3: the leader finds where logs meet, skipping a term at a time, and repa
   const group = Group.withLogs([[1, 1, 1, 4], [1, 1, 1, 4], old], PLAIN);
   group.node(1).campaign();
   let refusals = 0;
-  for (let turn = 0; turn < 20; turn++) {
+  for (let round = 0; round < 20; round++) {
     group.workAll();
     refusals += group.sent('append-reply').filter(({ ok }) => !ok).length;
     group.deliver();

@@ -50,7 +50,7 @@ test('a failing test is counted, shown, and comes with the command that repeats 
   assert.is(status, 1);
 });
 
-test('without an NVIDIA card the GPU tests fail at once, and say so in one line', () => {
+test('without an NVIDIA GPU the GPU tests fail at once, and say so in one line', () => {
   const env = { ...process.env, PATH: '/nowhere', CI: '' };
   const { stdout, stderr, status } = spawnSync(process.execPath, [RUNNER, '--gpu'], {
     env,

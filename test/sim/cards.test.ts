@@ -27,7 +27,7 @@ async function summaryOf(trace: Trace, options: PartialConfig = {}) {
 
 const at = (...seconds: number[]): Cell[] => seconds.map((submitS) => [submitS, 10, 1]);
 
-test('a cell gets its own card, then an empty one, then that of the kernel idle longest', async () => {
+test('a cell gets its own GPU, then an empty one, then that of the kernel idle longest', async () => {
   const trace = notebooks(900, at(100, 300, 600), at(200, 700), at(400));
   const delays = (options: PartialConfig) =>
     [...run(trace, options).values()].map((a) => a.delayMs);
@@ -43,7 +43,7 @@ test('a cell gets its own card, then an empty one, then that of the kernel idle 
   assert.equal(await counts({ parkedMb: 6_000 }), [0, 2, 1]);
 });
 
-test('a cell waits for its own card, for about as long as a rebuild takes', async () => {
+test('a cell waits for its own GPU, for about as long as a rebuild takes', async () => {
   const trace = (neighbourS: number, comesS: number) =>
     notebooks(900, at(100, comesS), at(200), [[300, neighbourS, 1]]);
   const soon = run(trace(2, 301)).get('a/1')!;
@@ -58,7 +58,7 @@ test('a cell waits for its own card, for about as long as a rebuild takes', asyn
   assert.is(pinned.steps['queue'], 354_500, 'no other host, and a restart would lose variables');
 });
 
-test('a stuck kernel holds its card and pays for it, and the other card goes on serving', async () => {
+test('a stuck kernel holds its GPU and pays for it, and the other GPU goes on serving', async () => {
   const stuck = { pinnedShare: 1, parking: false };
   const trace = notebooks(3_700, at(100, 500), at(200), at(300));
   const answers = run(trace, stuck);
@@ -75,7 +75,7 @@ test('two stuck kernels that each need the whole host do not wait for each other
 });
 
 test('saving large state takes a tenth of the time that cells run, and precedes a restart', () => {
-  // Saving takes 0.5 s on the card and 6 s to write.
+  // Saving takes 0.5 s on the GPU and 6 s to write.
   const large = { stateMedianMb: 6_000, stateSigma: 0, storeWriteMbPerS: 1_000, parking: false };
   const options = { ...large, storeVariationPct: 0, gpusPerHost: 1 };
   const cells = [100, 200, 300, 400].map((submitS): Cell => [submitS, 25, 1]);

@@ -30,7 +30,7 @@ function answerOf(execution: Readonly<Execution>, status: string): Answer {
   };
 }
 
-/** Replays a trace with checked books; the answers by `session id/cell`. */
+/** Replays a trace with checked state; the answers by `session id/cell`. */
 export function runCells(trace: Trace, policy: Policy, config: Config): Map<string, Answer> {
   const answers = new Map<string, Answer>();
   const after = (_event: Event, effects: readonly Effect[]): void => {

@@ -10,7 +10,7 @@ export const HOSTS = 4;
 export const AS_SERVICE = ['setsid'];
 const REPLICAS = 3;
 const RECOVERY_MS = 600_000;
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 const UNUSABLE = ['dead', 'starting'];
 /** A process that is killed takes its leaks along, so this agent lives from start to end. */
 const NEVER_KILLED = 'h1';
@@ -64,7 +64,7 @@ export const DAMAGES = {
 export async function recovered(system: System): Promise<void> {
   let lacking: KernelStatus[] | undefined;
   const isWhole = async (): Promise<boolean> => {
-    await sleep(LOOK_MS);
+    await sleep(POLL_MS);
     const { hosts, kernels } = await system.status();
     // Some kernel is waking at any moment, so each has to be whole only once.
     const open = kernels.filter(({ id }) => lacking?.some((each) => each.id === id) ?? true);

@@ -17,9 +17,9 @@ import { UNDO_STATES } from './time-travel.ts';
 
 const USERS = ['ann', 'ben', 'cem', 'dia', 'eva'];
 /** Longer than an unused HTTP connection stays open. */
-const LOOK_EVERY_MS = 15_000;
-/** What is still there after so many looks counts as left behind. */
-const MOST_LOOKS = 10;
+const POLL_MS = 15_000;
+/** What is still there after so many polls counts as left behind. */
+const MOST_POLLS = 10;
 
 async function start(workspace: string): Promise<System> {
   probeInto(workspace);
@@ -84,13 +84,13 @@ async function damage(system: System, until: number, wrong: string[]): Promise<s
   return done;
 }
 
-/** What the system holds once `isSettled` is content with the last two looks. */
+/** What the system holds once `isSettled` is content with the last two polls. */
 async function settled(system: System, isSettled: (now: Held, earlier: Held) => boolean) {
   let earlier: Held | undefined;
-  for (let look = 1; ; look++) {
-    await sleep(LOOK_EVERY_MS);
+  for (let poll = 1; ; poll++) {
+    await sleep(POLL_MS);
     const now = await held(system);
-    if (look === MOST_LOOKS || (earlier !== undefined && isSettled(now, earlier))) return now;
+    if (poll === MOST_POLLS || (earlier !== undefined && isSettled(now, earlier))) return now;
     earlier = now;
   }
 }
@@ -144,7 +144,7 @@ try {
   console.log(`${minutes} minutes, ${count} notebooks, ${Math.min(count, USERS.length)} users`);
   console.log(`${damages.length} damages: ${tally(damages)}`);
   reportCells(notebooks);
-  console.log(`looking for leaks, for up to ${(MOST_LOOKS * LOOK_EVERY_MS) / 1000} s`);
+  console.log(`looking for leaks, for up to ${(MOST_POLLS * POLL_MS) / 1000} s`);
   const after = await settled(system, (now) => growth(before, now).length === 0);
   reportHeld(before, after);
   wrong.push(...growth(before, after));

@@ -42,14 +42,14 @@ function hub(responses: string[], options: LoadOptions = {}): ReturnType<typeof 
   return read(events, { ...options, gpuMetrics: file(responses) });
 }
 
-test('pods that share a card divide its use, if the labels identify the card', async () => {
+test('pods that share a GPU divide its use, if the labels identify the GPU', async () => {
   const both = (labels: object) => ['a', 'b', 'b'].map((user) => response(user, labels, () => 90));
   const shared = await hub(both({ gpu_pool: 'x' }));
   assert.equal([shared.gpuHours, shared.named('label-ignored')], [1, ['gpu_pool 3']]);
   assert.is((await hub(both({ UUID: '' }))).gpuHours, 2);
 });
 
-test('MIG slices in DCGM are parts of a card, and need their own metric', async () => {
+test('MIG slices in DCGM are parts of a GPU, and need their own metric', async () => {
   const slice = { GPU_I_ID: '7', GPU_I_PROFILE: '1g.10gb' };
   const blind = [response('a', slice, () => 0), response('b', { UUID: 'B' }, () => 90)];
   assert.is((await hub(blind)).noted('mig-unmeasured').length, 1);
@@ -87,7 +87,7 @@ test("KubeSpawner's named servers are found, whichever part is hashed", () => {
   );
 });
 
-test('pods: models of cards count, restarts keep the GPU, and other resources are named', async () => {
+test('pods: models of GPUs count, restarts keep the GPU, and other resources are named', async () => {
   const state = { terminated: { startedAt: hour(9), finishedAt: hour(10) } };
   const pod = (name: string, limits: object, restartCount = 0) => ({
     metadata: { name, namespace: 'lab', creationTimestamp: hour(0) },

@@ -1,4 +1,4 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import type { Chart } from '../../web/model/chart.ts';
 import { Follower } from '../../web/model/follower.ts';
 import type { FromWorker } from '../../web/model/messages.ts';
@@ -18,12 +18,12 @@ export async function followed(parts: readonly (PartInfo & { lines: PageLine[] }
   follower.take(parts.at(-1)!.name, parts.at(-1)!.lines);
   follower.end();
   follower.asked({ span: Number.MAX_SAFE_INTEGER });
-  await follower.turn();
-  while (told.at(-1)!.chart?.isLoading !== false) await turn();
+  await follower.tick();
+  while (told.at(-1)!.chart?.isLoading !== false) await yieldToLoop();
   const chart: Chart = told.at(-1)!.chart!;
   const at = async (moment: number, chosen = ''): Promise<View> => {
     follower.asked({ moment, chosen });
-    await follower.turn();
+    await follower.tick();
     return told.findLast(({ view }) => view !== undefined)!.view!;
   };
   return { chart, at };

@@ -37,27 +37,27 @@ function follow(lines: JournalLine[]) {
     tell: (message) => told.push(message),
     now: () => clock.now,
   });
-  const turn = async (): Promise<View> => {
+  const tick = async (): Promise<View> => {
     clock.now += 1_000;
-    await follower.turn();
+    await follower.tick();
     return told.findLast(({ view }) => view !== undefined)!.view!;
   };
-  follower.beat(clock.now);
-  return { follower, told, turn };
+  follower.heartbeat(clock.now);
+  return { follower, told, tick };
 }
 
 const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
 
-test('the books of a journal say who holds which GPU at any moment', async () => {
-  const { follower, turn } = follow(JOURNAL);
+test('the state of a journal says who holds which GPU at any moment', async () => {
+  const { follower, tick } = follow(JOURNAL);
   follower.take('a', JOURNAL);
-  const last = await turn();
+  const last = await tick();
   assert.is(last.isPast, false);
   assert.is(last.hosts.length, 3);
   let ran = 0;
   for (const minutes of [80, 20, 21, 45]) {
     follower.asked({ moment: EPOCH_MS + minutes * 60_000 });
-    const { hosts, notebooks, totals, isPast, at } = await turn();
+    const { hosts, notebooks, totals, isPast, at } = await tick();
     assert.ok(isPast);
     assert.is(at, EPOCH_MS + minutes * 60_000);
     const held = hosts.flatMap(({ gpus }) => gpus.filter(({ state }) => state === 'cell'));
@@ -74,16 +74,16 @@ test('the books of a journal say who holds which GPU at any moment', async () =>
   }
   assert.ok(ran > 0);
   follower.asked({ moment: -1 });
-  assert.is((await turn()).isPast, false);
+  assert.is((await tick()).isPast, false);
 });
 
 test('a cell has its whole way, and says which hosts refused it', async () => {
-  const { follower, turn } = follow(JOURNAL);
+  const { follower, tick } = follow(JOURNAL);
   follower.take('a', JOURNAL);
   const cells: CellView[] = [];
   for (const line of SESSIONS) {
     follower.asked({ chosen: line.t === 'session' ? line.kernel : '' });
-    cells.push(...(await turn()).cells);
+    cells.push(...(await tick()).cells);
   }
   assert.is(cells.length, EVENTS.filter(({ kind }) => kind === 'cell-submitted').length);
   for (const { submittedAt, endedAt, steps } of cells)
@@ -95,10 +95,10 @@ test('a cell has its whole way, and says which hosts refused it', async () => {
 });
 
 test('the chart adds up to what the scheduler has counted', async () => {
-  const { follower, told, turn } = follow(JOURNAL);
+  const { follower, told, tick } = follow(JOURNAL);
   follower.take('a', JOURNAL);
   follower.asked({ span: 100 * HOURS_MS });
-  await turn();
+  await tick();
   const { chart } = told.findLast((message) => message.chart !== undefined)!;
   const { times, provisioned, bound, oracle, totals } = chart!;
   const hours = (times[1]! - times[0]!) / 3600;
@@ -111,23 +111,23 @@ test('the chart adds up to what the scheduler has counted', async () => {
 
 test('a cell that still runs counts as needed from its submission on', async () => {
   const runs = JOURNAL.findIndex((line) => line.t === 'event' && line.event.at > HOURS_MS);
-  const { follower, told, turn } = follow(JOURNAL.slice(0, runs));
+  const { follower, told, tick } = follow(JOURNAL.slice(0, runs));
   follower.take('a', JOURNAL.slice(0, runs));
   follower.asked({ span: 100 * HOURS_MS });
-  const { totals } = await turn();
+  const { totals } = await tick();
   const { chart } = told.findLast((message) => message.chart !== undefined)!;
   assert.ok(totals.boundGpus > 0);
   assert.ok(sum(chart!.oracle) / sum(chart!.bound) > 0.9);
 });
 
 test('a journal that contradicts itself is left until its next part', async () => {
-  const { follower, told, turn } = follow(JOURNAL);
+  const { follower, told, tick } = follow(JOURNAL);
   const twice = JOURNAL.find((line) => line.t === 'event' && line.event.kind === 'session-opened')!;
   follower.take('a', [...JOURNAL.slice(0, 2_000), twice, ...JOURNAL.slice(2_000)]);
   assert.match(told.at(-1)!.trouble!, /contradicts itself/);
   follower.take('b', JOURNAL);
   assert.is(told.at(-1)!.trouble, '');
-  assert.is((await turn()).hosts.length, 3);
+  assert.is((await tick()).hosts.length, 3);
   const [start] = JOURNAL;
   try {
     follower.take('c', [{ ...start, v: 99 } as JournalLine]);

@@ -17,7 +17,7 @@ import { kernelStatus } from '../live/commands/fake-gateway.ts';
 
 const FREE = { state: 'free', notebook: '' } as const;
 
-function booked(id: string, more: Partial<HostView> = {}): HostView {
+function allocated(id: string, more: Partial<HostView> = {}): HostView {
   const usual = { state: 'up' as const, isSuspect: false, gpuType: '', replicas: [] };
   return { id, ...usual, gpus: [FREE, FREE], ...more };
 }
@@ -69,18 +69,18 @@ test('each host has the state that matters most, and lost ones stay in the list'
     told('h4', { state: 'draining' }),
     told('h5'),
   ];
-  const seen = ['h10', 'h2', 'h4', 'h5'].map((id) => booked(id));
+  const seen = ['h10', 'h2', 'h4', 'h5'].map((id) => allocated(id));
   assert.equal(
     hostRows(view({ hosts: seen }), status(hosts)).map(({ id, state }) => `${id} ${state}`),
     ['h1 lost', 'h2 suspect', 'h3 unused', 'h4 draining', 'h5 up', 'h10 reserved'],
   );
-  const wanted = ['host 6', 'host 7'].map((id) => booked(id, { state: 'coming' }));
+  const wanted = ['host 6', 'host 7'].map((id) => allocated(id, { state: 'coming' }));
   assert.equal(
     hostRows(view({ hosts: wanted }), status([told('h1', { state: 'down' })])).map(({ id }) => id),
     ['h1', 'host 7'],
     'a host in place of a lost one is not another',
   );
-  const past = hostRows(view({ isPast: true, hosts: [booked('h1')] }), status(hosts));
+  const past = hostRows(view({ isPast: true, hosts: [allocated('h1')] }), status(hosts));
   assert.equal(
     past.map(({ id, state }) => `${id} ${state}`),
     ['h1 up'],

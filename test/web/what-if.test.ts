@@ -36,7 +36,7 @@ async function tried(
     follower.take('a', JOURNAL);
     follower.end();
     follower.asked({ span: Number.MAX_SAFE_INTEGER });
-    void follower.turn();
+    void follower.tick();
     follower.asked({ wanted: { policy, hosts, options } });
   });
 }

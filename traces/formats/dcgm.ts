@@ -32,18 +32,18 @@ export interface Utilisation {
   readonly owners: readonly string[];
   /** by owner: the positions of its samples in order of time, without duplicates */
   readonly orders: Uint32Array[];
-  /** by sample: the part of a card that its owner has; below 1 for MIG and time slicing */
+  /** by sample: the part of a GPU that its owner has; below 1 for MIG and time slicing */
   readonly shares: Float64Array;
   /** the time of the first sample */
   readonly fromMs: number;
   readonly site: Site;
 }
 
-/** A card, or a MIG slice of a card. */
+/** A GPU, or a MIG slice of a GPU. */
 interface Device {
-  /** its part of a card */
+  /** its part of a GPU */
   readonly size: number;
-  /** false if the query removed the labels that tell the cards of different hosts apart */
+  /** false if the query removed the labels that tell the GPUs of different hosts apart */
   readonly isIdentified: boolean;
   readonly where: string;
   isMeasured: boolean;
@@ -74,7 +74,7 @@ export async function readUtilisation(
       );
       return;
     }
-    survey.addCard(label);
+    survey.addGpu(label);
     if (![METRIC, MIG_METRIC, ''].includes(label('__name__')))
       badMember(
         `${where}.metric.__name__`,
@@ -217,7 +217,7 @@ function checkResponse({ notes, options }: ImportContext, response: unknown, whe
 
 /**
  * Divides each device equally among the owners that have a sample of it at the same time. Under
- * time slicing the exporter repeats the whole card's value for each pod.
+ * time slicing the exporter repeats the whole GPU's value for each pod.
  */
 function sharesOf(
   { notes }: ImportContext,

@@ -3,18 +3,18 @@ import type { NoteList } from '../native/notes.ts';
 /** Interprets the names that Slurm, Kubernetes and DCGM give to GPUs and to parts of GPUs. */
 
 const MIG_PROFILE = /(?:^|[^a-z\d])(?:([1-7])c\.)?([1-7])g\.(\d+)gb/i;
-/** The A30 has four slices. No card with seven slices has this much memory in each. */
+/** The A30 has four slices. No GPU with seven slices has this much memory in each. */
 const A30_GB_PER_SLICE = 6;
 
 /**
- * The part of a card that a MIG profile such as `a100_1g.10gb` stands for, or undefined for other
- * names. Rounded down to thousandths, so that all slices of a card fit on one simulated GPU.
+ * The part of a GPU that a MIG profile such as `a100_1g.10gb` stands for, or undefined for other
+ * names. Rounded down to thousandths, so that all slices of a GPU fit on one simulated GPU.
  */
 export function migShare(name: string): number | undefined {
   const [, compute, slices, gb] = MIG_PROFILE.exec(name) ?? [];
   if (slices === undefined) return undefined;
-  const perCard = Number(gb) === A30_GB_PER_SLICE * Number(slices) ? 4 : 7;
-  return Math.floor((1_000 * Number(compute ?? slices)) / perCard) / 1_000;
+  const perGpu = Number(gb) === A30_GB_PER_SLICE * Number(slices) ? 4 : 7;
+  return Math.floor((1_000 * Number(compute ?? slices)) / perGpu) / 1_000;
 }
 
 const REMARKS = {

@@ -29,7 +29,7 @@ interface ServerEvent {
 }
 
 /** One run of a user's server, from start to stop. */
-interface Visit {
+interface ServerRun {
   readonly id: string;
   readonly user: string;
   readonly server: string;
@@ -44,11 +44,11 @@ interface Visit {
  * which --gpu-metrics shows busy GPUs, or are estimated if there are no metrics.
  */
 async function read(context: ImportContext): Promise<Imported> {
-  const visits = visitsOf(await readEvents(context), context);
+  const serverRuns = serverRunsOf(await readEvents(context), context);
   const builder = new TraceBuilder();
   let site: Site | undefined;
-  if (context.options.gpuMetrics === '') addEstimated(context, builder, visits);
-  else site = await addMeasured(context, builder, visits);
+  if (context.options.gpuMetrics === '') addEstimated(context, builder, serverRuns);
+  else site = await addMeasured(context, builder, serverRuns);
   const { name, source, licence } = context;
   return { trace: builder.build({ name, source, licence, rebase: true }), site };
 }
@@ -80,9 +80,9 @@ async function readEvents({
   return events.sort((a, b) => a.atMs - b.atMs);
 }
 
-function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Visit[] {
-  const visits: Visit[] = [];
-  const servers = new Map<string, { count: number; open: Visit | undefined }>();
+function serverRunsOf(events: readonly ServerEvent[], { notes }: ImportContext): ServerRun[] {
+  const serverRuns: ServerRun[] = [];
+  const servers = new Map<string, { count: number; open: ServerRun | undefined }>();
   for (const { atMs, isStart, user, server, where } of events) {
     const name = server === '' ? user : `${user}/${server}`;
     const known = servers.get(name) ?? { count: 0, open: undefined };
@@ -98,14 +98,14 @@ function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Vis
       continue;
     }
     const [startMs, endMs] = isStart ? [atMs, events.at(-1)!.atMs] : [events[0]!.atMs, atMs];
-    const visit = { id: `${name}#${++known.count}`, user, server, startMs, endMs, isCut: true };
-    visits.push(visit);
-    if (isStart) known.open = visit;
+    const serverRun = { id: `${name}#${++known.count}`, user, server, startMs, endMs, isCut: true };
+    serverRuns.push(serverRun);
+    if (isStart) known.open = serverRun;
   }
   const message =
     'servers whose start or stop the log lacks: they last as their GPU samples do, or else to the next start or the end of the log';
-  for (const { id, isCut } of visits) if (isCut) notes.add('servers-cut', message, `"${id}"`);
-  return visits;
+  for (const { id, isCut } of serverRuns) if (isCut) notes.add('servers-cut', message, `"${id}"`);
+  return serverRuns;
 }
 
 /**
@@ -114,20 +114,21 @@ function visitsOf(events: readonly ServerEvent[], { notes }: ImportContext): Vis
 function addEstimated(
   context: ImportContext,
   builder: TraceBuilder,
-  visits: readonly Visit[],
+  serverRuns: readonly ServerRun[],
 ): void {
   const { notes, options, path } = context;
   const { busyShare, serverGpus, seed } = options;
   const { durationMin, thinkMin } = PROFILES['adobe-15s'];
   const shape = vectorForGpus(serverGpus * 1_000);
-  const hours = visits.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0) / 3_600_000;
+  const hours =
+    serverRuns.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0) / 3_600_000;
   if (hours > MOST_ESTIMATED_HOURS)
     throw new NbosError(
       'trace-bad-value',
       `${path}: its servers ran for ${Math.round(hours)} hours; expected at most ${MOST_ESTIMATED_HOURS}`,
       'Check its times, or take a part of the log.',
     );
-  for (const [index, { id, user, startMs, endMs }] of visits.entries()) {
+  for (const [index, { id, user, startMs, endMs }] of serverRuns.entries()) {
     const session = builder.addSession({ id, user, startMs, endMs, shape });
     const rank = (draw: number): number => hash4(seed, CELL_STREAM, index, draw) / 2 ** 32;
     const runs: number[] = [];
@@ -160,7 +161,7 @@ function addEstimated(
 async function addMeasured(
   context: ImportContext,
   builder: TraceBuilder,
-  visits: readonly Visit[],
+  serverRuns: readonly ServerRun[],
 ): Promise<Site> {
   const { notes, options } = context;
   const use = await readUtilisation(context);
@@ -170,17 +171,17 @@ async function addMeasured(
   const toMs = fromMs + site.spanMs;
   const ownerOf = ownerFinder(owners);
   const isUsed = new Uint8Array(time.length);
-  for (const visit of visits) {
-    const [startMs, endMs] = [Math.max(fromMs, visit.startMs), Math.min(toMs, visit.endMs)];
-    const place = `"${visit.id}"`;
-    if (startMs > visit.startMs + intervalMs || endMs < visit.endMs - intervalMs)
+  for (const serverRun of serverRuns) {
+    const [startMs, endMs] = [Math.max(fromMs, serverRun.startMs), Math.min(toMs, serverRun.endMs)];
+    const place = `"${serverRun.id}"`;
+    if (startMs > serverRun.startMs + intervalMs || endMs < serverRun.endMs - intervalMs)
       notes.add(
         'servers-unmeasured',
         'cut or left out: servers outside the time of the metrics',
         place,
       );
     if (startMs >= endMs) continue;
-    const order = orders[ownerOf(visit.user, visit.server) ?? -1] ?? new Uint32Array();
+    const order = orders[ownerOf(serverRun.user, serverRun.server) ?? -1] ?? new Uint32Array();
     const own = samples.between(order, startMs, endMs).filter((i) => isUsed[i] === 0);
     for (const i of own) isUsed[i] = 1;
     if (own.length === 0) {
@@ -192,7 +193,7 @@ async function addMeasured(
       startMs: time[own[0]!]!,
       endMs: Math.min(endMs, time[own.at(-1)!]! + intervalMs),
     };
-    const span = { ...visit, ...(visit.isCut ? seen : { startMs, endMs }) };
+    const span = { ...serverRun, ...(serverRun.isCut ? seen : { startMs, endMs }) };
     const gapMs = GAP_SAMPLES * intervalMs;
     if (own.some((i, at) => at > 0 && time[i]! - time[own[at - 1]!]! > gapMs))
       notes.add(

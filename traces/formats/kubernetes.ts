@@ -10,7 +10,7 @@ import { quantityOf } from './jobs/values.ts';
 
 const BYTES_PER_MB = 1e6;
 const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu|gpu\.intel\.com\/(i915|xe))$/;
-/** A resource that is named after its card, such as nvidia.com/a100 or nvidia.com/rtx-3090. */
+/** A resource that is named after its GPU, such as nvidia.com/a100 or nvidia.com/rtx-3090. */
 const GPU_MODEL =
   /^(nvidia|amd)\.com\/(.*[-_])?(([abhklptv]|g[abhpv]|mi)\d+[a-z]?([-_]|$)|rtx|gtx|tesla|titan|quadro)/i;
 const STANDARD_RESOURCE = /^(cpu|memory|ephemeral-storage|hugepages-.*)$/;
@@ -53,10 +53,9 @@ function meaningOf(resource: string): { gpus: number; remark?: GpuRemark } {
   if (WHOLE_GPU.test(resource)) return { gpus: 1 };
   const slice = migShare(resource);
   if (slice !== undefined) return { gpus: slice, remark: 'gpu-mig' };
-  const card = resource.replace(/\.shared$/, '');
-  if (!WHOLE_GPU.test(card) && !GPU_MODEL.test(card))
-    return { gpus: 0, remark: 'resource-ignored' };
-  return { gpus: 1, remark: card === resource ? 'gpu-by-model' : 'gpu-share-unknown' };
+  const gpu = resource.replace(/\.shared$/, '');
+  if (!WHOLE_GPU.test(gpu) && !GPU_MODEL.test(gpu)) return { gpus: 0, remark: 'resource-ignored' };
+  return { gpus: 1, remark: gpu === resource ? 'gpu-by-model' : 'gpu-share-unknown' };
 }
 
 /** A pod holds the GPUs of its containers and sidecars, or of an init container that needs more. */

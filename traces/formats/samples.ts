@@ -102,11 +102,11 @@ export interface Sampled {
   /** positions of the session's GPU samples, in order of time */
   readonly own: Uint32Array;
   readonly intervalMs: number;
-  /** by sample: the part of a card that the session has; default: all of it */
+  /** by sample: the part of a GPU that the session has; default: all of it */
   readonly shares?: Float64Array;
 }
 
-/** The request for these parts of cards. A request above one GPU is for whole GPUs. */
+/** The request for these parts of GPUs. A request above one GPU is for whole GPUs. */
 function shapeOf(parts: Iterable<number>): ResourceVector {
   const gpus = [...parts].reduce((sum, part) => sum + part, 0);
   const millis = Math.floor(gpus * 1_000 + 1e-6);

@@ -19,16 +19,16 @@ export type Labels = (name: string) => string;
 
 /** Collects the facts of a `Site` from DCGM's series. */
 export class SiteSurvey {
-  /** Keyed by card, because `Hostname` may name the exporter's pod, which changes on restarts. */
-  readonly #serverOfCard = new Map<string, string>();
+  /** Keyed by GPU, because `Hostname` may name the exporter's pod, which changes on restarts. */
+  readonly #serverOfGpu = new Map<string, string>();
   readonly #models = new Set<string>();
   readonly #peakMb = new Map<string, number>();
 
-  addCard(label: Labels): void {
+  addGpu(label: Labels): void {
     const server = label('UUID') || label('gpu') ? label('Hostname') || label('instance') : '';
-    const card = label('UUID') || `${server}/${label('gpu')}`;
-    // All cards of a server must choose the same one of its names, in any order of the series.
-    if (server >= (this.#serverOfCard.get(card) ?? '')) this.#serverOfCard.set(card, server);
+    const gpu = label('UUID') || `${server}/${label('gpu')}`;
+    // All GPUs of a server must choose the same one of its names, in any order of the series.
+    if (server >= (this.#serverOfGpu.get(gpu) ?? '')) this.#serverOfGpu.set(gpu, server);
     if (label('modelName') !== '') this.#models.add(label('modelName'));
   }
 
@@ -37,11 +37,11 @@ export class SiteSurvey {
   }
 
   facts(): Pick<Site, 'servers' | 'gpuModels' | 'modelMb'> {
-    const cards = new Map<string, number>();
-    for (const name of this.#serverOfCard.values()) cards.set(name, (cards.get(name) ?? 0) + 1);
+    const gpus = new Map<string, number>();
+    for (const name of this.#serverOfGpu.values()) gpus.set(name, (gpus.get(name) ?? 0) + 1);
     const peaks = [...this.#peakMb.values()].sort((a, b) => a - b);
     return {
-      servers: cards.has('') ? [] : [...cards.values()].sort((a, b) => b - a),
+      servers: gpus.has('') ? [] : [...gpus.values()].sort((a, b) => b - a),
       gpuModels: [...this.#models].sort(),
       modelMb: peaks[peaks.length >> 1],
     };

@@ -26,7 +26,7 @@ export interface Header {
 }
 
 const SEPARATORS = [',', ';', '\t', '|'] as const;
-const MOST_ROWS_LOOKED_AT = 200;
+const MOST_SAMPLED_ROWS = 200;
 const HEAD_CHARACTERS = 65_536;
 /** The header must be within this many lines; titles and blank lines may precede it. */
 const MOST_LINES_ABOVE = 20;
@@ -57,7 +57,7 @@ export function headersIn(head: string): Header[] {
 
 /** Infers the decimal separator. If the numbers are ambiguous, assumes '.' except in ';' files. */
 export function markIn(lines: readonly string[], separator: Separator): DecimalMark {
-  const rows = lines.slice(0, MOST_ROWS_LOOKED_AT);
+  const rows = lines.slice(0, MOST_SAMPLED_ROWS);
   const fields = rows.flatMap((line) => splitLine(line.trimEnd(), separator));
   const mark = decimalMarkIn(fields);
   return mark === 'unclear' && separator !== ';' ? '.' : mark;

@@ -9,7 +9,7 @@ export type Json = Record<string, unknown>;
 /** Where a JSON file holds its table: an object on each line, or in one array. */
 type JsonTable = Pick<Header, 'json' | 'list'>;
 
-const OBJECTS_LOOKED_AT = 100;
+const SAMPLED_OBJECTS = 100;
 /** How many elements of a list inside a row become columns. */
 const ELEMENTS_NAMED = 8;
 const MOST_COLUMNS = 10_000;
@@ -76,11 +76,11 @@ export async function jsonHeader(
     for (const [key, member] of Object.entries(inner)) name(member, [...steps, key]);
   };
   let seen = 0;
-  const look = (object: Json): void => {
+  const sample = (object: Json): void => {
     name(object, []);
-    if (!isThorough && ++seen === OBJECTS_LOOKED_AT) throw ENOUGH;
+    if (!isThorough && ++seen === SAMPLED_OBJECTS) throw ENOUGH;
   };
-  await untilEnough(readJson(path, table, look));
+  await untilEnough(readJson(path, table, sample));
   const steps = [...paths.values()];
   const member = (object: Json, column: number): unknown => memberAt(object, steps[column]!);
   return { line: 0, separator: ',', names: [...paths.keys()], mark: '.', ...table, member };

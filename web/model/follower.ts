@@ -45,7 +45,7 @@ export class Follower {
   #moment = -1;
   #spanMs = 0;
   #isLoading = false;
-  #isLooking = false;
+  #isBuildingView = false;
   #changedAt = 0;
   #shownAt = Number.NEGATIVE_INFINITY;
   #chartedAt = Number.NEGATIVE_INFINITY;
@@ -99,7 +99,7 @@ export class Follower {
   }
 
   /** Handles a heartbeat: it carries the gateway's clock, and means the stream has caught up. */
-  beat(gatewayMs: number): void {
+  heartbeat(gatewayMs: number): void {
     this.#aheadMs = gatewayMs - this.#options.now();
     this.#isCurrent = true;
   }
@@ -118,7 +118,7 @@ export class Follower {
   }
 
   /** Sends the page whatever has changed. Call it several times a second. */
-  async turn(): Promise<void> {
+  async tick(): Promise<void> {
     const now = this.#options.now();
     const part = this.#live?.part;
     if (part === undefined || !this.#isCurrent) return;
@@ -134,21 +134,21 @@ export class Follower {
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
     const at = this.#nowOf(part) - part.epochMs;
-    this.#options.tell({ view: part.look({ at, isPast: false, chosen: this.#chosen }) });
+    this.#options.tell({ view: part.view({ at, isPast: false, chosen: this.#chosen }) });
   }
 
   /**
    * Shows the requested past moment once. Of requests made during a lookup, only the last counts.
    */
   async #showPast({ epochMs }: Part): Promise<void> {
-    if (this.#isLooking || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
-    this.#isLooking = true;
+    if (this.#isBuildingView || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
+    this.#isBuildingView = true;
     this.#shownAt = this.#options.now();
     try {
       const view = await this.#past.at(this.#moment, this.#chosen, epochMs);
       if (view !== undefined && this.#moment !== -1) this.#options.tell({ view });
     } finally {
-      this.#isLooking = false;
+      this.#isBuildingView = false;
     }
   }
 

@@ -13,13 +13,13 @@ import { rowOfRecord } from './recorded.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
 
 /** Builds the view of one moment from a record, without running the scheduler. */
-export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted): View {
-  const look = new RecordLook(record, at);
+export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): View {
+  const builder = new RecordViewBuilder(record, at);
   const { history, note } = record;
   const hosts = history.hosts.filter(({ requestedAt, endAt }) => isThere(requestedAt, endAt, at));
   const up = hosts.filter(({ upAt }) => isThere(upAt, -1, at));
   const open = history.sessions.filter(({ openedAt, closedAt }) => isThere(openedAt, closedAt, at));
-  const notebooks = open.map((session) => look.notebook(session));
+  const notebooks = open.map((session) => builder.notebook(session));
   const active = notebooks.flatMap(({ cell }) => cell ?? []);
   const waiting = active.filter(({ status }) => status === 'waiting');
   const running = active.filter(({ status }) => status === 'running');
@@ -44,15 +44,15 @@ export function lookAtRecord(record: RecordLine, { at, isPast, chosen }: Wanted)
       running: running.length,
       waiting: waiting.length,
     },
-    hosts: hosts.map((host) => look.host(host, running)),
+    hosts: hosts.map((host) => builder.host(host, running)),
     notebooks,
     waiting: waiting.sort((a, b) => a.submittedAt - b.submittedAt),
-    cells: look.cellsOf(chosen),
-    happenings: look.happenings(),
+    cells: builder.cellsOf(chosen),
+    happenings: builder.happenings(),
   };
 }
 
-class RecordLook {
+class RecordViewBuilder {
   readonly #history: RecordLine['history'];
   readonly #at: number;
   readonly #sessions: ReadonlyMap<number, PastSession>;

@@ -21,19 +21,19 @@ export interface Wanted {
 }
 
 /** Builds the view from the replayed scheduler's state. */
-export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wanted): View {
+export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }: Wanted): View {
   const { state } = replay.core;
   const { totals, queue } = state;
-  const look = new Look(replay, at);
+  const builder = new ReplayViewBuilder(replay, at);
   const notebooks = state.sessions.flatMap((session) =>
-    session === undefined || session.state === 'closed' ? [] : [look.notebook(session)],
+    session === undefined || session.state === 'closed' ? [] : [builder.notebook(session)],
   );
   // A host with fewer GPUs than `gpusPerHost` has the missing ones excluded.
   const excluded = state.hosts
     .filter((host) => host.state === 'up' || host.state === 'draining')
     .reduce((sum, host) => sum + devicesIn(host.excludedDevices).length, 0);
   return {
-    at: look.moment(at),
+    at: builder.moment(at),
     isPast,
     note: '',
     unrecorded: [],
@@ -50,20 +50,20 @@ export function look(replay: Replay, { at, isPast, chosen, earlier = [] }: Wante
     // In a fixed cluster, a pending host is only a free place for one that may join.
     hosts: state.hosts
       .filter((host) => host.state !== 'gone' && !(state.config.fixed && host.state === 'pending'))
-      .map((host) => look.host(host)),
+      .map((host) => builder.host(host)),
     notebooks,
-    waiting: queue.inOrder().map((execution) => look.execution(execution)),
-    cells: look.cellsOf(chosen, earlier),
+    waiting: queue.inOrder().map((execution) => builder.execution(execution)),
+    cells: builder.cellsOf(chosen, earlier),
     happenings: replay.happenings
       .slice(-SHOWN_HAPPENINGS)
       .map((each, index, all) =>
-        look.happening(each, replay.forgotten + replay.happenings.length - all.length + index),
+        builder.happening(each, replay.forgotten + replay.happenings.length - all.length + index),
       )
       .reverse(),
   };
 }
 
-class Look {
+class ReplayViewBuilder {
   readonly #replay: Replay;
   readonly #at: number;
   /** GPUs by host, then device */

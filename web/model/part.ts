@@ -5,8 +5,8 @@ import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import { rowOf } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
-import { look, type Wanted } from './look.ts';
-import { lookAtRecord } from './look-recorded.ts';
+import { replayView, type Wanted } from './look.ts';
+import { recordView } from './look-recorded.ts';
 import { policies } from './policies.ts';
 import { stretchOfRecord } from './recorded.ts';
 import { Replay } from './replay.ts';
@@ -28,7 +28,7 @@ export interface Part {
    * @throws NbosError for an event that contradicts the scheduler's state
    */
   take(line: JournalLine): void;
-  look(wanted: Wanted): View;
+  view(wanted: Wanted): View;
   /** The part's chart data up to `until`, on the run's clock. */
   stretch(until?: number): Stretch;
 }
@@ -45,7 +45,7 @@ export function repeatedPart(start: JournalStart): Part {
       return replay.at;
     },
     take: (line) => replay.take(line),
-    look: (wanted) => look(replay, wanted),
+    view: (wanted) => replayView(replay, wanted),
     stretch: (until = replay.at) => ({
       epochMs,
       cells,
@@ -68,7 +68,7 @@ export function recordedPart(record: RecordLine): Part {
     config: history.config,
     at: history.untilMs,
     take: () => undefined,
-    look: (wanted) => lookAtRecord(record, wanted),
+    view: (wanted) => recordView(record, wanted),
     stretch: () => {
       stretch ??= stretchOfRecord(history);
       return stretch;

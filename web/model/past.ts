@@ -72,7 +72,7 @@ export class Past {
       part.take(line);
     }
     const earliest = start.t === 'record' ? start.history.fromMs : part.at;
-    return part.look({ at: Math.max(at, earliest), isPast: true, chosen });
+    return part.view({ at: Math.max(at, earliest), isPast: true, chosen });
   }
 
   /** A whole part, replayed. */

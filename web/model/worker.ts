@@ -13,7 +13,7 @@ interface Surroundings {
   onmessage: ((event: MessageEvent<ToWorker>) => void) | null;
 }
 
-const TURN_MS = 100;
+const TICK_MS = 100;
 /** Reconnect after this much silence. The gateway sends a heartbeat every 10 s. */
 const SILENT_MS = 25_000;
 const AGAIN_MS = 2_000;
@@ -68,7 +68,7 @@ function connect(): void {
   };
   stream.addEventListener('beat', ({ data }: MessageEvent<string>) => {
     heardAt = Date.now();
-    follower.beat(Number(data));
+    follower.heartbeat(Number(data));
     code ??= ownCode();
   });
   stream.addEventListener('end', () => {
@@ -143,5 +143,5 @@ connect();
 setInterval(() => {
   if (stream === undefined) return;
   if (Date.now() - heardAt > SILENT_MS) connect();
-  void follower.turn().catch((error) => tell({ trouble: sentence(error) }));
-}, TURN_MS);
+  void follower.tick().catch((error) => tell({ trouble: sentence(error) }));
+}, TICK_MS);

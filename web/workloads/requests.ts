@@ -27,13 +27,13 @@ let isFollowing = false;
 export function followWorkloads(): void {
   if (isFollowing) return;
   isFollowing = true;
-  void look();
+  void poll();
   setInterval(() => {
-    if (!document.hidden) void look();
+    if (!document.hidden) void poll();
   }, EVERY_MS);
 }
 
-async function look(): Promise<void> {
+async function poll(): Promise<void> {
   const all = await fetch('nbos/workloads').catch(() => undefined);
   if (!all?.ok) return;
   list.value = (await all.json()) as Workload[];

@@ -5,7 +5,7 @@ import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
-import { TurnsByKey } from '../../../live/turns-by-key.ts';
+import { KeyedQueue } from '../../../live/turns-by-key.ts';
 
 /** What a Jupyter client writes into the connection file that it hands to a kernel's program. */
 export interface ConnectionFile {
@@ -55,7 +55,7 @@ export class Relay {
   readonly #stdin = router();
   readonly #heartbeat = router();
   readonly #iopub = new Publisher({ linger: LINGER_MS, sendHighWaterMark: 0 });
-  readonly #outboxes = new TurnsByKey<Router | Publisher>();
+  readonly #outboxes = new KeyedQueue<Router | Publisher>();
   readonly #senders = new Map<string, readonly Uint8Array[]>();
   #kernel: Relayed | undefined;
   #waiting: Waiting[] = [];

@@ -96,7 +96,7 @@ export function checkWorkspace(docker: DockerSettings, workspace: string, log: L
   );
 }
 
-export interface ContainersOf {
+export interface ContainerInputs {
   docker: DockerSettings;
   workspace: string;
   /** id of the host */
@@ -119,7 +119,7 @@ export interface ContainersOf {
  * Creates the factory that runs a host's kernels in containers.
  * @throws NbosError as containerFactory
  */
-export async function containersOf(place: ContainersOf): Promise<RuntimeFactory> {
+export async function containersOf(place: ContainerInputs): Promise<RuntimeFactory> {
   const { docker, workspace, host, gateway, gpus, folder, hidden, limits: waits, log } = place;
   const { engine, image, network, user, mount, cpus, memoryMb, pids, shmMb } = docker;
   // Imported lazily, so that systems without containers do not load the Docker client.

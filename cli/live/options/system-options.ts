@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { AGENT_LIMITS, type AgentLimits, CARD_LIMITS } from '../../../live/agent/limits.ts';
+import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/limits.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
@@ -136,8 +136,8 @@ export function kernelStoreAt(
 ): KernelStore | undefined {
   if (url === NO_STORE) return undefined;
   const { storeTries, storeRetryMs, storeStallMs, ...waits } = { ...AGENT_LIMITS, ...limits };
-  const patience = { tries: storeTries, retryMs: storeRetryMs, stallMs: storeStallMs };
-  return new KernelStore(new CheckedStore(openStore(url, process.env, waits), patience), seal);
+  const retryLimits = { tries: storeTries, retryMs: storeRetryMs, stallMs: storeStallMs };
+  return new KernelStore(new CheckedStore(openStore(url, process.env, waits), retryLimits), seal);
 }
 
 async function describedHosts(
@@ -183,7 +183,7 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
   };
   const isLimit = ([name]: [string, unknown]): boolean => Object.hasOwn(LIVE_OPTIONS, name);
   const entries = Object.entries(all);
-  const ofAgents = entries.filter((each) => isLimit(each) || Object.hasOwn(CARD_LIMITS, each[0]));
+  const ofAgents = entries.filter((each) => isLimit(each) || Object.hasOwn(GPU_LIMITS, each[0]));
   return {
     config: Object.fromEntries(entries.filter((each) => !isLimit(each))),
     limits: Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),

@@ -4,7 +4,7 @@ import type { Changeable } from '../../../live/gateway/gateway.ts';
 import { describedOptions, describedTls } from '../options/system-options.ts';
 import type { Settings } from '../site/settings.ts';
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 
 /**
  * Watches the TLS certificate and the site file, and reloads each independently when it changes. An
@@ -16,7 +16,7 @@ export function followFiles(
   log: Logger,
   use: (now: Changeable) => void,
   refused: Map<string, string>,
-  lookMs = LOOK_MS,
+  pollMs = POLL_MS,
 ): () => void {
   const follow = (
     what: string,
@@ -38,7 +38,7 @@ export function followFiles(
         );
       }
     };
-    for (const path of paths) watchFile(path, { interval: lookMs, persistent: false }, changed);
+    for (const path of paths) watchFile(path, { interval: pollMs, persistent: false }, changed);
     return paths.map((path) => () => unwatchFile(path, changed));
   };
   const ends = [

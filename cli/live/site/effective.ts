@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Config } from '../../../core/config/options.ts';
-import { TURN_OPTIONS } from '../../../core/config/turn-options.ts';
+import { FAIR_SHARE_OPTIONS } from '../../../core/config/turn-options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/admin-types.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
@@ -184,8 +184,12 @@ function warnIfUnused(
   { config, cluster }: InForce,
   warn: Warn,
 ): void {
-  const ofTurns = Object.entries(TURN_OPTIONS).find(([each]) => each === name)?.[1];
-  if (ofTurns && !isDeepStrictEqual(value, ofTurns.default) && config.queueOrder !== 'fair')
+  const fairShareOption = Object.entries(FAIR_SHARE_OPTIONS).find(([each]) => each === name)?.[1];
+  if (
+    fairShareOption &&
+    !isDeepStrictEqual(value, fairShareOption.default) &&
+    config.queueOrder !== 'fair'
+  )
     warn(name, 'has no effect without the policy fair');
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
     warn(name, 'has no effect without a store');

@@ -1,7 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
 import { LINE_HEIGHT, linesOf, roomOf, textWidth } from './labels.ts';
-import type { Look } from './looks.ts';
+import type { SeriesStyle } from './looks.ts';
 import { darkRules, FONT, GRID, INK, MUTED, PAPER } from './theme.ts';
 
 /** One set of axes. `options` are those of Plot; its size is set here. */
@@ -19,7 +19,7 @@ export interface Axes {
 
 export interface SeriesEnd {
   readonly label: string;
-  readonly look: Look;
+  readonly style: SeriesStyle;
   /** last point, in the units of the axes */
   readonly x: number;
   readonly y: number;
@@ -30,7 +30,7 @@ export interface PanelLayout {
   /** alternative text with the main numbers, for screen readers */
   readonly words: string;
   /** lines with their names, above the axes */
-  readonly legend?: readonly { readonly label: string; readonly look: Look }[];
+  readonly legend?: readonly { readonly label: string; readonly style: SeriesStyle }[];
   /** side by side */
   readonly axes: readonly Axes[];
 }
@@ -135,10 +135,10 @@ function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom
     if (i > 0) most = places[i]! - apart(i);
   }
   return sorted
-    .map(({ look, x, y }, i) => {
+    .map(({ style, x, y }, i) => {
       const place = places[i]!;
       const path = `M${x.toFixed(1)},${y.toFixed(1)}H${right + 1}L${right + 14},${place.toFixed(1)}`;
-      const leader = `<path d="${path}" fill="none" stroke="${look.color}" stroke-width="1"/>`;
+      const leader = `<path d="${path}" fill="none" stroke="${style.color}" stroke-width="1"/>`;
       const first = place + 4 - (LINE_HEIGHT * (names[i]!.length - 1)) / 2;
       return (
         leader +
@@ -156,21 +156,21 @@ function drawLegend(
   const parts: string[] = [];
   let x = MARGIN;
   let y = MARGIN + 10;
-  for (const { look, ...entry } of entries) {
-    const label = look.name ?? entry.label;
+  for (const { style, ...entry } of entries) {
+    const label = style.name ?? entry.label;
     const size = SAMPLE + 18 + textWidth(label);
     if (x > MARGIN && x + size > MARGIN + width) {
       x = MARGIN;
       y += 18;
     }
-    parts.push(lineSample(look, x, y), text(x + SAMPLE + 6, y + 4, label));
+    parts.push(lineSample(style, x, y), text(x + SAMPLE + 6, y + 4, label));
     x += size;
   }
   return { svg: parts.join('\n'), bottom: y + 12 };
 }
 
 /** A short sample line in a series' style, for legends. */
-export function lineSample({ color, dash }: Look, x: number, y: number): string {
+export function lineSample({ color, dash }: SeriesStyle, x: number, y: number): string {
   const dashes = dash === '' ? '' : ` stroke-dasharray="${dash}"`;
   return `<line x1="${x}" x2="${x + SAMPLE}" y1="${y}" y2="${y}" stroke="${color}" stroke-width="2.5"${dashes}/>`;
 }
@@ -205,15 +205,15 @@ export interface Point {
 /** A line of a series, dashed as its look says. */
 export function seriesLine(
   points: readonly Point[],
-  look: Look,
+  style: SeriesStyle,
   curve: 'linear' | 'step-after' = 'linear',
 ): Plot.Markish {
   return Plot.line(points as Point[], {
     x: 'x',
     y: 'y',
-    stroke: look.color,
+    stroke: style.color,
     strokeWidth: 2,
     curve,
-    ...(look.dash === '' ? {} : { strokeDasharray: look.dash }),
+    ...(style.dash === '' ? {} : { strokeDasharray: style.dash }),
   });
 }

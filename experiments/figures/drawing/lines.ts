@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './document.ts';
-import type { Look } from './looks.ts';
+import type { SeriesStyle } from './looks.ts';
 import { shortNumber } from './numbers.ts';
 
 export interface Series {
   readonly label: string;
-  readonly look: Look;
+  readonly style: SeriesStyle;
   readonly points: readonly Point[];
   /** confidence intervals at the measured points; if set, the points are drawn as dots */
   readonly measured?: readonly {
@@ -28,9 +28,9 @@ export interface LinesLayout {
 /** Lines over one axis, each named at its end. */
 export function linesPanel(layout: LinesLayout): string {
   const series = layout.series.filter(({ points }) => points.length > 0);
-  const ends = series.map(({ label, look, points }) => ({
-    label: look.name ?? label,
-    look,
+  const ends = series.map(({ label, style, points }) => ({
+    label: style.name ?? label,
+    style,
     ...points.at(-1)!,
   }));
   const numbers = ends.map(({ label, y }) => `${label} ${shortNumber(y)}`);
@@ -60,10 +60,10 @@ export function linesPanel(layout: LinesLayout): string {
   });
 }
 
-function marksOf({ look, points, measured }: Series, curve: LinesLayout['curve']): Plot.Markish[] {
-  const line = seriesLine(points, look, curve);
+function marksOf({ style, points, measured }: Series, curve: LinesLayout['curve']): Plot.Markish[] {
+  const line = seriesLine(points, style, curve);
   if (measured === undefined) return [line];
-  const band = { x: 'x', y1: 'low', y2: 'high', fill: look.color, fillOpacity: 0.15 };
-  const dots = { x: 'x', y: 'y', fill: look.color, r: 3.5 };
+  const band = { x: 'x', y1: 'low', y2: 'high', fill: style.color, fillOpacity: 0.15 };
+  const dots = { x: 'x', y: 'y', fill: style.color, r: 3.5 };
   return [Plot.areaY([...measured], band), line, Plot.dot([...points], dots)];
 }

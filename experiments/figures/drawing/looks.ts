@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { INK } from './theme.ts';
 
 /** How the lines, bars and points of one policy are drawn, in every figure of a report. */
-export interface Look {
+export interface SeriesStyle {
   readonly color: string;
   /** SVG dash pattern; '' is solid */
   readonly dash: string;
@@ -11,12 +11,12 @@ export interface Look {
   readonly name?: string;
 }
 
-export type Looks = ReadonlyMap<string, Look>;
+export type SeriesStyles = ReadonlyMap<string, SeriesStyle>;
 
-export const ORACLE: Look = { color: INK, dash: '1 3' };
+export const ORACLE: SeriesStyle = { color: INK, dash: '1 3' };
 
 /** Distinguishable with any common colour blindness, on light and dark backgrounds. */
-const BUILT_IN: Readonly<Record<string, Look>> = {
+const BUILT_IN: Readonly<Record<string, SeriesStyle>> = {
   reservation: { color: '#949494', dash: '10 4' },
   'batch-fcfs': { color: '#c83603', dash: '2 3' },
   notebookos: { color: '#4a87f4', dash: '' },
@@ -25,7 +25,7 @@ const BUILT_IN: Readonly<Record<string, Look>> = {
   culling: { color: '#b68f06', dash: '4 2 1 2' },
 };
 
-const ALL: readonly Look[] = [
+const ALL: readonly SeriesStyle[] = [
   { color: '#6b3bc3', dash: '12 3 2 3 2 3' },
   { color: '#571009', dash: '7 2' },
   ...Object.values(BUILT_IN),
@@ -35,18 +35,18 @@ const ALL: readonly Look[] = [
  * A look for each name. A policy that comes with the program always has the same one; other names
  * take the looks that are left, in their order. Call it once for all names of a report.
  */
-export function looksOf(names: readonly string[]): Looks {
-  const looks = new Map<string, Look>();
-  for (const name of names) if (Object.hasOwn(BUILT_IN, name)) looks.set(name, BUILT_IN[name]!);
-  const taken = new Set([...looks.values()].map(({ color }) => color));
+export function seriesStylesOf(names: readonly string[]): SeriesStyles {
+  const styles = new Map<string, SeriesStyle>();
+  for (const name of names) if (Object.hasOwn(BUILT_IN, name)) styles.set(name, BUILT_IN[name]!);
+  const taken = new Set([...styles.values()].map(({ color }) => color));
   const left = ALL.filter(({ color }) => !taken.has(color));
   let given = 0;
   for (const name of names) {
-    if (looks.has(name)) continue;
-    looks.set(name, left[given] ?? combined(given - left.length));
+    if (styles.has(name)) continue;
+    styles.set(name, left[given] ?? combined(given - left.length));
     given++;
   }
-  return looks;
+  return styles;
 }
 
 /** Display names for figures, by policy name. */
@@ -56,19 +56,19 @@ export type Names = Readonly<Record<string, string>>;
  * Adds display names to the looks. Each renamed look can be looked up under both names.
  * @throws NbosError usage
  */
-export function withNames(looks: Looks, names: Names): Looks {
-  const all = new Map(looks);
+export function withNames(styles: SeriesStyles, names: Names): SeriesStyles {
+  const all = new Map(styles);
   for (const [policy, name] of Object.entries(names)) {
-    const look = looks.get(policy);
-    if (look === undefined)
+    const style = styles.get(policy);
+    if (style === undefined)
       throw new NbosError(
         'usage',
         `--name: no figure shows "${policy}"`,
-        suggestion(policy, [...looks.keys()]),
+        suggestion(policy, [...styles.keys()]),
       );
     if (name !== policy && all.has(name))
       throw new NbosError('usage', `--name: two policies would be "${name}"`, 'Choose another.');
-    all.set(policy, { ...look, name }).set(name, { ...look, name });
+    all.set(policy, { ...style, name }).set(name, { ...style, name });
   }
   return all;
 }
@@ -76,13 +76,13 @@ export function withNames(looks: Looks, names: Names): Looks {
 /** Relabels runs with their display names. */
 export function renamed<Run extends { readonly label: string }>(
   runs: readonly Run[],
-  looks: Looks,
+  styles: SeriesStyles,
 ): Run[] {
-  return runs.map((run) => ({ ...run, label: looks.get(run.label)?.name ?? run.label }));
+  return runs.map((run) => ({ ...run, label: styles.get(run.label)?.name ?? run.label }));
 }
 
 /** Once all colours are taken, reuses them with different dash patterns. */
-function combined(i: number): Look {
+function combined(i: number): SeriesStyle {
   const shift = 1 + Math.floor(i / ALL.length);
   const { color } = ALL[i % ALL.length]!;
   return { color, dash: ALL[(i + shift) % ALL.length]!.dash };

@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
-import { inDiskTurn, inSteps } from '../../disk-turns.ts';
+import { diskQueue, inSteps } from '../../disk-turns.ts';
 import { syncFolder } from '../../write-whole.ts';
 import { noteChecked } from './checked.ts';
 
@@ -101,7 +101,7 @@ export class BlobFiles {
   /** Like `size`, but bypasses the cache and so notices files deleted by other programs. */
   async sizeOnDisk(kernel: string, hash: string): Promise<number | undefined> {
     const found = await stat(this.path(kernel, hash)).catch(() => undefined);
-    if (found === undefined) this.#of(kernel).delete(hash);
+    if (found === undefined) this.#forKernel(kernel).delete(hash);
     return found?.size;
   }
 
@@ -124,7 +124,7 @@ export class BlobFiles {
       if (known.durable) return;
       const file = await open(this.path(kernel, hash), 'r+');
       try {
-        await inDiskTurn(() => file.datasync());
+        await diskQueue(() => file.datasync());
       } catch (error) {
         throw diskError((error as Error).message, this.path(kernel, hash));
       } finally {
@@ -150,7 +150,7 @@ export class BlobFiles {
   async keep(kernel: string, hash: string, part: Part, bytes: number): Promise<void> {
     try {
       if (this.#full) throw diskError('no space left (injected)', part.path);
-      await inDiskTurn(() => part.file.datasync());
+      await diskQueue(() => part.file.datasync());
       noteChecked(await part.file.stat(), hash);
       await part.file.close();
       await this.#removing.get(`${kernel}/${hash}`);
@@ -161,7 +161,7 @@ export class BlobFiles {
       throw error instanceof NbosError ? error : diskError((error as Error).message, part.path);
     }
     const known = { bytes, durable: true, kept: false, until: performance.now() + this.#freshMs };
-    this.#of(kernel).set(hash, known);
+    this.#forKernel(kernel).set(hash, known);
   }
 
   /** Hard-links `source` as a temporary file and returns the path, or undefined on failure. */
@@ -191,7 +191,7 @@ export class BlobFiles {
     await syncFolder(this.directory(kernel));
     const until = performance.now() + this.#freshMs;
     for (const { hash, bytes } of parts)
-      this.#of(kernel).set(hash, { bytes, durable: true, kept: false, until });
+      this.#forKernel(kernel).set(hash, { bytes, durable: true, kept: false, until });
   }
 
   /** Hard-links those of the blobs that the kernel `origin` has on this host. */
@@ -241,7 +241,7 @@ export class BlobFiles {
     }
     known.kept = false;
     if (asOf < known.until) return;
-    this.#of(kernel).delete(hash);
+    this.#forKernel(kernel).delete(hash);
     const key = `${kernel}/${hash}`;
     const removal = unlink(this.path(kernel, hash)).catch(() => undefined);
     this.#removing.set(key, removal);
@@ -258,14 +258,14 @@ export class BlobFiles {
 
   async #find(kernel: string, hash: string): Promise<Known | undefined> {
     await this.#removing.get(`${kernel}/${hash}`);
-    const known = this.#of(kernel).get(hash);
+    const known = this.#forKernel(kernel).get(hash);
     if (known !== undefined) return known;
     const found = await stat(this.path(kernel, hash)).catch(() => undefined);
     if (found === undefined) return undefined;
     const age = Date.now() - found.mtimeMs;
     const until = performance.now() + this.#freshMs - age;
     const seen = { bytes: found.size, durable: false, kept: false, until };
-    this.#of(kernel).set(hash, seen);
+    this.#forKernel(kernel).set(hash, seen);
     return seen;
   }
 
@@ -274,7 +274,7 @@ export class BlobFiles {
     known.until = Math.max(known.until, until);
   }
 
-  #of(kernel: string): Map<string, Known> {
+  #forKernel(kernel: string): Map<string, Known> {
     const found = this.#kernels.get(kernel) ?? new Map<string, Known>();
     this.#kernels.set(kernel, found);
     return found;

@@ -13,7 +13,7 @@ export async function runInContainer(
 ): Promise<string> {
   const request = { Cmd: [...argv], AttachStdout: true, WorkingDir: '/' };
   const exec = await engine
-    .ask('a process in a container', () => engine.patient.getContainer(id).exec(request))
+    .ask('a process in a container', () => engine.withoutTimeout.getContainer(id).exec(request))
     .catch((error: Error) => error.message);
   if (typeof exec === 'string') return exec;
   const stream = await engine.ask('the start of a process in a container', () => exec.start({}));
@@ -25,7 +25,7 @@ export async function runInContainer(
       done();
     },
   });
-  engine.patient.modem.demuxStream(stream, sink, sink);
+  engine.withoutTimeout.modem.demuxStream(stream, sink, sink);
   const signal = AbortSignal.timeout(Math.ceil(limitMs) + BESIDE_GRACE_MS);
   await finished(stream, { signal }).finally(() => stream.destroy());
   return output;
@@ -39,7 +39,7 @@ export async function bridgeInContainer(
 ): Promise<PortBridge> {
   const request = { Cmd: [...argv], AttachStdin: true, AttachStdout: true, WorkingDir: '/' };
   const stream = await engine.ask('a process in a container', async () => {
-    const exec = await engine.patient.getContainer(id).exec(request);
+    const exec = await engine.withoutTimeout.getContainer(id).exec(request);
     return exec.start({ hijack: true, stdin: true });
   });
   // An unhandled `error` event would crash the agent. Pending reads and writes report it.

@@ -71,7 +71,7 @@ export class ContainerOutput {
   /** Reads until the engine closes the stream or the window's byte limit is reached. */
   async #read(tail: 'all' | 0): Promise<void> {
     const { engine, id } = this.#parts;
-    const container = engine.patient.getContainer(id);
+    const container = engine.withoutTimeout.getContainer(id);
     const options = { follow: true, stdout: true, stderr: true, tail } as const;
     this.#stream = (await container.logs(
       options as unknown as Docker.ContainerLogsOptions & { follow: true },

@@ -122,9 +122,9 @@ export class ContainerProcess implements StartedProcess {
     await this.#parts.share.remove();
   }
 
-  async end(patienceMs: number): Promise<void> {
+  async end(gracePeriodMs: number): Promise<void> {
     this.#killedBy ||= 'shut down';
-    if (!(await isOverWithin(this.#gone, patienceMs))) {
+    if (!(await isOverWithin(this.#gone, gracePeriodMs))) {
       this.signal('SIGTERM');
       await isOverWithin(this.#gone, 1000);
     }
@@ -144,14 +144,14 @@ export class ContainerProcess implements StartedProcess {
     try {
       if (this.#wantsNormal) await this.#raise();
       await this.#settling;
-      await this.#look();
+      await this.#poll();
     } finally {
       this.#attending = false;
     }
   }
 
   /** Corrects the pause state if somebody else has paused or resumed the container. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const holds = this.#holds;
     const found = await this.#try('its state', (each) => each.inspect());
     if (found === undefined || !found.State.Running || !this.#running) return;

@@ -20,7 +20,7 @@ export class Engine {
   readonly limits: EngineLimits;
   readonly docker: Docker;
   /** A client without a timeout, for builds and for waiting until a container exits. */
-  readonly patient: Docker;
+  readonly withoutTimeout: Docker;
 
   constructor(place: string, options: Docker.DockerOptions, limits: Partial<EngineLimits> = {}) {
     this.limits = { ...ENGINE_LIMITS, ...limits };
@@ -32,7 +32,7 @@ export class Engine {
     const agent = Object.assign(new Agent({ keepAlive: false }), { [inspect.custom]: () => place });
     const own = { ...options, agent };
     this.docker = new Docker({ ...own, timeout: this.limits.engineMs });
-    this.patient = new Docker(own);
+    this.withoutTimeout = new Docker(own);
   }
 
   /**
@@ -45,8 +45,10 @@ export class Engine {
     { ms = this.limits.engineMs, image = '' } = {},
   ): Promise<T> {
     try {
-      return await within(call(ms > this.limits.engineMs ? this.patient : this.docker), ms, () =>
-        Object.assign(new Error(`no answer within ${ms} ms`), { code: 'ETIMEDOUT' }),
+      return await within(
+        call(ms > this.limits.engineMs ? this.withoutTimeout : this.docker),
+        ms,
+        () => Object.assign(new Error(`no answer within ${ms} ms`), { code: 'ETIMEDOUT' }),
       );
     } catch (error) {
       throw engineError(this.place, what, error, image);
@@ -63,7 +65,7 @@ export class Engine {
       statusCodes: { 200: true, 404: 'no such container', 500: 'server error' },
     };
     return new Promise((resolve, reject) => {
-      this.patient.modem.dial(request, (error: unknown, answer: unknown) => {
+      this.withoutTimeout.modem.dial(request, (error: unknown, answer: unknown) => {
         if (error) reject(error);
         else
           text(answer as NodeJS.ReadableStream)

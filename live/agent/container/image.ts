@@ -30,10 +30,10 @@ export async function imageOf(
   log: Log,
   note: (text: string) => void = () => {},
 ): Promise<ImageInspectInfo> {
-  const look = (): Promise<ImageInspectInfo> =>
+  const inspect = (): Promise<ImageInspectInfo> =>
     engine.ask(`image ${image}`, (docker) => docker.getImage(image).inspect(), { image });
   try {
-    return await look();
+    return await inspect();
   } catch (error) {
     const missing = error instanceof NbosError && error.code === 'image-missing';
     if (!missing || OF_THIS_PROJECT.test(image)) throw error;
@@ -42,7 +42,7 @@ export async function imageOf(
   const pulling = pulls.get(key) ?? pull(engine, image, log, note).finally(() => pulls.delete(key));
   pulls.set(key, pulling);
   await pulling;
-  return look();
+  return inspect();
 }
 
 async function pull(

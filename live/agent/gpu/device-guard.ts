@@ -1,5 +1,5 @@
 import { totalmem } from 'node:os';
-import type { CardWork, KeptCards } from '../../../core/cards/kept.ts';
+import type { GpuWork, KeptGpus } from '../../../core/cards/kept.ts';
 import { inBackground } from '../../background.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
@@ -20,11 +20,11 @@ export interface DeviceClaim {
 export interface KernelDevices {
   /** Host memory for copies of one GPU's state. */
   readonly copyMb: number;
-  take(cell: number, booked: readonly number[], asked: Asked): Taken;
+  take(cell: number, allocated: readonly number[], asked: Asked): Taken;
   /** After `take` returned `busy`: whether other processes are freeing the GPUs for the cell. */
   awaitsOthers(): boolean;
   /** The parking, restoring and restarting that the cell's lease needed, if any. */
-  work(): CardWork | undefined;
+  work(): GpuWork | undefined;
   shown(devices: readonly number[]): ShownDevices;
   /** UUID pairs that move the parked process to these devices. Empty if they are its own. */
   pairs(devices: readonly number[]): string[][];
@@ -41,15 +41,15 @@ export interface KernelDevices {
    */
   readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
   /** Lets a process open the GPUs with its state during `work`. `parked`: even if it is parked. */
-  visit<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
+  withAccess<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[], isObserved?: boolean): void;
   describe(facts: Parameters<HostGpus['describe']>[1]): void;
   /** The driver's figure for the GPU memory of the kernel's processes, without contexts; or 0. */
   measureMb(): Promise<number>;
-  kept(): KeptCards | undefined;
+  kept(): KeptGpus | undefined;
   /** Whether the running cell has leased all GPUs on which the process keeps state. */
   leasesAll(): boolean;
-  hasDeadCard(): boolean;
+  hasDeadGpu(): boolean;
   wayOut(): WayOut | undefined;
   /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
   dropWish(): void;
@@ -76,7 +76,7 @@ export interface KernelDevices {
 /** The part of KernelDevices that answers at once, and that the supervisor's state machine uses. */
 export type GpuLedger = Omit<
   KernelDevices,
-  'open' | 'visit' | 'fits' | 'measureMb' | 'vacateNow' | 'watch' | 'forget'
+  'open' | 'withAccess' | 'fits' | 'measureMb' | 'vacateNow' | 'watch' | 'forget'
 >;
 
 /**
@@ -91,7 +91,7 @@ export class DeviceGuard {
   readonly #copyMb: number;
   readonly #moves: boolean;
   readonly #freed: FreedMemory;
-  readonly #visits = new Set<{ kernel: string; ids: readonly number[] }>();
+  readonly #accesses = new Set<{ kernel: string; ids: readonly number[] }>();
   /** Counts parkings and restores, so that a poll that overlapped one is discarded as stale. */
   #changes = 0;
   /** Leases that ended during the current poll, whose answer may still show their use. */
@@ -111,8 +111,8 @@ export class DeviceGuard {
   /** Kernels whose checkpoint has failed since the last successful restore on this host. */
   readonly #failedCheckpoints = new Set<string>();
   #parkingOffUntil = 0;
-  #looking = false;
-  #lookAt = 0;
+  #isPolling = false;
+  #nextPollAt = 0;
   #failed = '';
 
   constructor(
@@ -125,7 +125,7 @@ export class DeviceGuard {
     const { gpuContextMb: contextMb, parking, parkedMb, parkedMoves, gpuCopyMb } = this.#limits;
     const hostMb = totalmem() / 2 ** 20;
     this.#copyMb = gpuCopyMb < 0 ? Math.floor(hostMb / 8 / Math.max(1, count)) : gpuCopyMb;
-    // A process can move only to cards that it could open when CUDA started.
+    // A process can move only to GPUs that it could open when CUDA started.
     this.#moves = parkedMoves === 1 && access?.enforced === 'none';
     if (parkedMoves === 1 && !this.#moves)
       log.warn({}, 'parkedMoves is off: leases are enforced here');
@@ -197,9 +197,9 @@ export class DeviceGuard {
       reclaim: (cell) => gpus.reclaim(kernel, cell),
       withdraw: () => gpus.withdraw(kernel),
       open: this.#access && ((pid, ids) => this.#open(kernel, pid, ids)),
-      visit: (pid, work, parked) => {
+      withAccess: (pid, work, parked) => {
         const ids = parked ? (gpus.keptBy(kernel)?.cards ?? []) : resident();
-        return ids.length === 0 ? work() : this.#visit(kernel, pid, ids, work);
+        return ids.length === 0 ? work() : this.#withAccess(kernel, pid, ids, work);
       },
       bind: (ids, isObserved) => gpus.bind(kernel, ids, isObserved),
       describe: (facts) =>
@@ -212,7 +212,7 @@ export class DeviceGuard {
       measureMb: () => this.#measure(kernel),
       kept: () => gpus.keptBy(kernel),
       leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
-      hasDeadCard: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
+      hasDeadGpu: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
       wayOut: () => gpus.wayOut(kernel),
       dropWish: () => gpus.dropWish(kernel),
       parked: () => {
@@ -251,7 +251,7 @@ export class DeviceGuard {
 
   /** Whether a poll is running, or its result waits for a replica's tick. */
   get isBusy(): boolean {
-    return this.#looking || this.#claims.size > 0;
+    return this.#isPolling || this.#claims.size > 0;
   }
 
   get #parks(): boolean {
@@ -279,7 +279,7 @@ export class DeviceGuard {
     return { devices, spare: numbers.filter((each) => !devices.includes(each)) };
   }
 
-  /** The driver wants a permutation of all visible cards. */
+  /** The driver wants a permutation of all visible GPUs. */
   #pairs(from: readonly number[], to: readonly number[]): string[][] {
     if (!this.#moves || to.every((id, at) => from[at] === id)) return [];
     const uuids = this.#access?.uuids ?? [];
@@ -295,19 +295,19 @@ export class DeviceGuard {
     return this.gpus.cellsOn(id).some((each) => each.kernel === kernel);
   }
 
-  async #visit<Result>(
+  async #withAccess<Result>(
     kernel: string,
     pid: number,
     ids: readonly number[],
     work: () => Promise<Result>,
   ): Promise<Result> {
-    const visit = { kernel, ids };
-    this.#visits.add(visit);
+    const access = { kernel, ids };
+    this.#accesses.add(access);
     try {
       await this.#open(kernel, pid, ids);
       return await work();
     } finally {
-      this.#visits.delete(visit);
+      this.#accesses.delete(access);
       this.#close(kernel, ids);
     }
   }
@@ -344,8 +344,10 @@ export class DeviceGuard {
   }
 
   #close(kernel: string, opened: readonly number[]): void {
-    const visited = [...this.#visits].flatMap((each) => (each.kernel === kernel ? each.ids : []));
-    const ids = opened.filter((id) => !visited.includes(id) && !this.#leases(kernel, id));
+    const accessed = [...this.#accesses].flatMap((each) =>
+      each.kernel === kernel ? each.ids : [],
+    );
+    const ids = opened.filter((id) => !accessed.includes(id) && !this.#leases(kernel, id));
     this.#deny(kernel, ids);
   }
 
@@ -379,33 +381,33 @@ export class DeviceGuard {
         this.#seen(kernel, pid),
         { kernel },
       );
-    if (this.#looking || now < this.#lookAt) return;
-    this.#looking = true;
-    this.look()
+    if (this.#isPolling || now < this.#nextPollAt) return;
+    this.#isPolling = true;
+    this.poll()
       .then(
         () => {
           this.#failed = '';
         },
-        (error: unknown) => this.#lookFailed(String(error)),
+        (error: unknown) => this.#pollFailed(String(error)),
       )
       .finally(() => {
-        this.#looking = false;
-        this.#lookAt = now + this.#limits.gpuLookMs;
+        this.#isPolling = false;
+        this.#nextPollAt = now + this.#limits.gpuLookMs;
       });
   }
 
   /** Logs a repeated failure only once. */
-  #lookFailed(reason: string): void {
+  #pollFailed(reason: string): void {
     if (reason !== this.#failed)
       this.#log.warn({ reason }, 'what uses the GPUs cannot be seen at the moment');
     this.#failed = reason;
   }
 
   /** Polls GPU use, binds kernels to the GPUs they use, and flags use without a lease. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const users = this.users();
     if (users.length === 0) return;
-    if (this.gpus.holders().some((kernel) => kernel !== undefined)) await this.#lookAtWork();
+    if (this.gpus.holders().some((kernel) => kernel !== undefined)) await this.#pollUtilization();
     const changes = this.#changes;
     const released: { kernel: string; ids: readonly number[] }[] = [];
     this.#released = released;
@@ -440,7 +442,7 @@ export class DeviceGuard {
   }
 
   /** Records idle time and memory use for the kernels that hold GPUs. */
-  async #lookAtWork(): Promise<void> {
+  async #pollUtilization(): Promise<void> {
     const [busy = [], used = []] = await Promise.all([
       this.#access?.busy?.(),
       this.#access?.usedMb?.(),

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
-import { NVIDIA_PLACES, type NvidiaPlaces, nvidiaCards } from './nvidia.ts';
+import { detectNvidiaGpus, NVIDIA_PLACES, type NvidiaPlaces } from './nvidia.ts';
 
 /** One GPU of a host; its number is its place in the inventory. */
 export interface Gpu {
@@ -56,8 +56,8 @@ export async function findGpus(wishes: GpuWishes, places = NVIDIA_PLACES): Promi
 }
 
 async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
-  const { gpus: found, leftOut } = await nvidiaCards(places);
-  // WSL2 has one device file for all cards, /dev/dxg.
+  const { gpus: found, leftOut } = await detectNvidiaGpus(places);
+  // WSL2 has one device file for all GPUs, /dev/dxg.
   const hasNodes = found.every(({ path }) => existsSync(path));
   const gpus = await Promise.all(
     found.map(async ({ path, ...gpu }) => ({
@@ -73,7 +73,7 @@ async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
  * @throws NbosError gpu-device-invalid
  */
 function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
-  // A card that fails must not keep the agent from starting with the same command line.
+  // A GPU that fails must not keep the agent from starting with the same command line.
   const isLeftOut = (uuid: string): boolean =>
     (found.leftOut ?? []).some((why) => why.startsWith(`${uuid} `));
   const missing = uuids.find(

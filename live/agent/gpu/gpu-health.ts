@@ -14,7 +14,7 @@ interface Judgement {
   /** The latest finding, or undefined if the GPU was healthy. */
   latest: GpuFinding | undefined;
   /** Consecutive checks that agree with `latest`. */
-  looks: number;
+  polls: number;
   /** The finding reported to the gateway. */
   told: GpuFinding | undefined;
 }
@@ -30,8 +30,8 @@ export class GpuHealth {
   readonly #limits: HealthLimits;
   readonly #log: Logger;
   readonly #gpus: Judgement[];
-  #lookAt = 0;
-  #isLooking = false;
+  #nextPollAt = 0;
+  #isPolling = false;
 
   constructor(
     guard: DeviceGuard,
@@ -44,18 +44,18 @@ export class GpuHealth {
     this.#limits = limits;
     this.#log = log;
     this.#gpus = Array.from({ length: guard.gpus.count }, () => ({
-      ...{ latest: undefined, looks: 0, told: undefined },
+      ...{ latest: undefined, polls: 0, told: undefined },
     }));
   }
 
   /** Returns the unfit GPUs for a heartbeat, and starts a check when one is due. */
   next(): { unfitGpus?: readonly UnfitGpu[] } {
     const { gpuCheckMs } = this.#limits;
-    if (gpuCheckMs > 0 && !this.#isLooking && performance.now() >= this.#lookAt) {
-      this.#isLooking = true;
-      void this.look().finally(() => {
-        this.#isLooking = false;
-        this.#lookAt = performance.now() + gpuCheckMs;
+    if (gpuCheckMs > 0 && !this.#isPolling && performance.now() >= this.#nextPollAt) {
+      this.#isPolling = true;
+      void this.poll().finally(() => {
+        this.#isPolling = false;
+        this.#nextPollAt = performance.now() + gpuCheckMs;
       });
     }
     const unfit = this.#gpus.flatMap(({ told }, gpu) =>
@@ -64,7 +64,7 @@ export class GpuHealth {
     return unfit.length === 0 ? {} : { unfitGpus: unfit };
   }
 
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const { gpus } = this.#guard;
     try {
       const found = await this.#access?.check?.(this.#guard.users(), this.#limits.gpuForeignMb);
@@ -88,15 +88,15 @@ export class GpuHealth {
 
   #judge(gpu: number, finding: GpuFinding | undefined): void {
     const judgement = this.#gpus[gpu]!;
-    const { latest, looks, told } = judgement;
-    judgement.looks = latest?.cause === finding?.cause ? looks + 1 : 1;
+    const { latest, polls, told } = judgement;
+    judgement.polls = latest?.cause === finding?.cause ? polls + 1 : 1;
     judgement.latest = finding;
     if (finding?.cause === told?.cause) {
       // Update the reason, which may name a different program by now.
       judgement.told = finding;
       return;
     }
-    if (finding?.cause !== 'dead' && judgement.looks < this.#limits.gpuChecks) return;
+    if (finding?.cause !== 'dead' && judgement.polls < this.#limits.gpuChecks) return;
     judgement.told = finding;
     if (finding === undefined) this.#log.info({ gpu }, 'a GPU is well again');
     else this.#log.warn({ gpu, ...finding }, 'a GPU is not to be used');

@@ -2,7 +2,7 @@ import { existsSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { TurnsByKey } from '../../turns-by-key.ts';
+import { KeyedQueue } from '../../turns-by-key.ts';
 import { treeMembers } from '../kernel/tree/trees.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import { cdiNames } from './cdi.ts';
@@ -27,7 +27,7 @@ import {
 import { NvidiaHealth, nvidiaPrograms } from './nvidia-health.ts';
 import { descendants, openDevices } from './open-devices.ts';
 
-/** Device files that CUDA opens beside those of its cards. */
+/** Device files that CUDA opens beside those of its GPUs. */
 const COMMON_NODES = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools'];
 
 const NO_NODES = 'its cards have no device files of their own, as on WSL2';
@@ -61,7 +61,7 @@ export class HostGpuAccess implements GpuAccess {
   /** Cgroups by the container's first pid. Remembered because the pid may be reused. */
   readonly #cgroups = new Map<number, string>();
   /** Serializes the changes of each cgroup. */
-  readonly #changes = new TurnsByKey<string>();
+  readonly #changes = new KeyedQueue<string>();
   #reason: string;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
@@ -103,7 +103,7 @@ export class HostGpuAccess implements GpuAccess {
       return { devices: this.#nodes.map(({ path }) => path), deviceRequests: [], env: {} };
     // Number the devices as the host does, and hide all of them until a cell has a lease.
     const env = { CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: '' };
-    // A container that asks for a lost card does not start.
+    // A container that asks for a lost GPU does not start.
     const gpus = all.filter((gpu) => !this.#isLost(gpu));
     if (gpus.length === 0) return { devices: [], deviceRequests: [], env };
     const names = cdiNames(gpus, cdi);
@@ -116,9 +116,9 @@ export class HostGpuAccess implements GpuAccess {
     };
     // NVIDIA's hook adds devices without telling the engine. A container update or a systemd reload
     // removes them again, unless they are listed here too.
-    const cards = gpus.flatMap(({ node }) => node?.path ?? []);
+    const devices = gpus.flatMap(({ node }) => node?.path ?? []);
     return {
-      devices: [...cards, ...COMMON_NODES.filter(existsSync)],
+      devices: [...devices, ...COMMON_NODES.filter(existsSync)],
       deviceRequests: [request],
       env,
     };
@@ -142,7 +142,7 @@ export class HostGpuAccess implements GpuAccess {
     const folder = this.#cgroups.get(pid);
     if (folder === undefined || !existsSync(folder)) return;
     try {
-      await this.#inTurn(folder, 'deny', this.#nodesOf(devices));
+      await this.#queueChange(folder, 'deny', this.#nodesOf(devices));
     } catch (error) {
       if (existsSync(folder)) throw refused(folder, error);
     }
@@ -206,7 +206,7 @@ export class HostGpuAccess implements GpuAccess {
     if (kind !== 'nvidia') return gpus.map(() => 'nothing');
     const uuids = gpus.map(({ uuid }) => uuid);
     this.#health ??= new NvidiaHealth(gpus, this.#nvidia);
-    const health = await this.#health.look();
+    const health = await this.#health.poll();
     const foreign = await this.#foreign(ours, foreignMb).catch(() => new Map<string, GpuFinding>());
     return uuids.map((uuid) =>
       health.has(uuid) ? (health.get(uuid) ?? foreign.get(uuid) ?? 'nothing') : 'unknown',
@@ -252,7 +252,7 @@ export class HostGpuAccess implements GpuAccess {
     }
     this.#cgroups.set(container.pid, cgroup.folder);
     try {
-      await this.#inTurn(cgroup.folder, change, nodes);
+      await this.#queueChange(cgroup.folder, change, nodes);
       this.#proven = true;
     } catch (error) {
       if (!existsSync(cgroup.folder)) throw gone(container);
@@ -263,7 +263,11 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   /** Changes a cgroup in the order of the calls: a cell's end must not undo the next cell's lease. */
-  #inTurn(folder: string, change: 'allow' | 'deny', nodes: readonly DeviceNode[]): Promise<void> {
+  #queueChange(
+    folder: string,
+    change: 'allow' | 'deny',
+    nodes: readonly DeviceNode[],
+  ): Promise<void> {
     return this.#changes.run(folder, () => changeAccess(folder, change, nodes, this.#files));
   }
 

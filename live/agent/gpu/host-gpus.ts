@@ -6,14 +6,14 @@ import {
   type WayOut,
   wayOut,
 } from '../../../core/cards/giving-way.ts';
-import type { CardWork, KeptCards, ProcessFacts } from '../../../core/cards/kept.ts';
+import type { GpuWork, KeptGpus, ProcessFacts } from '../../../core/cards/kept.ts';
 
 /** A cell's lease on GPUs of this host. */
 interface Lease {
   readonly kernel: string;
   readonly cell: number;
   /** the device ids that the scheduler assigned */
-  readonly booked: readonly number[];
+  readonly allocated: readonly number[];
   /** the devices actually leased, in the order in which the process sees them */
   readonly devices: readonly number[];
   /** a share of each device, which other kernels may share */
@@ -24,7 +24,7 @@ interface Lease {
 
 interface KernelKeeper extends Keeper {
   readonly kernel: string;
-  /** tensors and caches on all its cards, without the contexts */
+  /** tensors and caches on all its GPUs, without the contexts */
   usedMb: number;
   /**
    * How many of the first `cards` the kernel's own process sees. Only child processes are on the
@@ -53,13 +53,13 @@ export interface GpuMemory {
   readonly contextMb: number;
   /** host memory for parked processes; left out, none is parked */
   readonly parkedMb?: number;
-  /** a parked process can be restored on other cards of the host */
+  /** a parked process can be restored on other GPUs of the host */
   readonly moves?: boolean;
 }
 
 const WHOLE: Asked = { shared: false, vramMb: 0 };
 const UNKNOWN: GpuMemory = { memoryMb: [], contextMb: 0 };
-const NO_WORK: CardWork = { process: 'kept', parkings: 0, restarts: 0 };
+const NO_WORK: GpuWork = { process: 'kept', parkings: 0, restarts: 0 };
 
 /**
  * The agent's record of a host's GPUs: which cells lease them and which idle processes keep memory
@@ -80,8 +80,8 @@ export class HostGpus {
   /** by kernel: a pending request to free its GPUs, and the kernel that made the request */
   readonly #wanted = new Map<string, { way: WayOut; by: string }>();
   /** by kernel: the parkings, restarts and restores done so that its next cell can start */
-  readonly #work = new Map<string, CardWork>();
-  #turns = 0;
+  readonly #work = new Map<string, GpuWork>();
+  #leaseCount = 0;
   #dead: readonly number[] = [];
   #unwelcome: readonly number[] = [];
 
@@ -110,29 +110,29 @@ export class HostGpus {
   }
 
   /**
-   * Leases as many devices to a cell of `kernel` as are `booked`, all or none.
+   * Leases as many devices to a cell of `kernel` as are `allocated`, all or none.
    *
    * Returns `restart-process` if the kernel's process is bound to other devices: the caller must
    * restart it from its saved state and call `unbind` first. Returns `busy` if the devices are
    * taken, or other processes have yet to free them (see `wayOut`). If the process is parked, the
    * caller must restore it and call `restored` before the cell runs.
    */
-  take(kernel: string, cell: number, booked: readonly number[], asked: Asked = WHOLE): Taken {
-    if (booked.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
+  take(kernel: string, cell: number, allocated: readonly number[], asked: Asked = WHOLE): Taken {
+    if (allocated.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
       return 'unknown-device';
     this.withdraw(kernel);
-    const devices = this.#choose(kernel, booked, asked);
+    const devices = this.#choose(kernel, allocated, asked);
     if (devices === 'restart-process') this.#note(kernel, { process: 'rebuilt' });
     if (typeof devices === 'string') return devices;
     const keeper = this.#keepers.get(kernel);
-    // A parked process returns to all its cards, also when this cell asks for fewer.
+    // A parked process returns to all its GPUs, also when this cell asks for fewer.
     const needed = keeper?.isParked && devices.length > 0 ? this.#target(keeper, devices) : devices;
     const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, asked)));
     for (const other of inTheWay) this.#ask(other, kernel);
     if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, asked))) return 'busy';
-    this.#leases.set(keyOf(kernel, cell), { kernel, cell, booked, devices, ...asked });
+    this.#leases.set(keyOf(kernel, cell), { kernel, cell, allocated, devices, ...asked });
     this.#remember(kernel, devices);
-    if (keeper !== undefined && devices.length > 0) keeper.turn = ++this.#turns;
+    if (keeper !== undefined && devices.length > 0) keeper.turn = ++this.#leaseCount;
     return devices;
   }
 
@@ -140,50 +140,50 @@ export class HostGpus {
     return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
   }
 
-  #choose(kernel: string, booked: readonly number[], asked: Asked): Taken {
-    if (booked.length === 0) return [];
-    const sharing = asked.shared ? this.#sharedAs(kernel, booked) : [];
-    const allowed = sharing.length > 0 ? sharing : this.#freeFor(kernel, booked, asked);
-    if (allowed.length < booked.length) return 'busy';
-    const others = allowed.slice(0, booked.length).sort((a, b) => a - b);
+  #choose(kernel: string, allocated: readonly number[], asked: Asked): Taken {
+    if (allocated.length === 0) return [];
+    const sharing = asked.shared ? this.#sharedAs(kernel, allocated) : [];
+    const allowed = sharing.length > 0 ? sharing : this.#freeFor(kernel, allocated, asked);
+    if (allowed.length < allocated.length) return 'busy';
+    const others = allowed.slice(0, allocated.length).sort((a, b) => a - b);
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return others;
     // A process counts devices from the first that it sees.
-    const own = keeper.cards.slice(0, keeper.visible).slice(0, booked.length);
+    const own = keeper.cards.slice(0, keeper.visible).slice(0, allocated.length);
     const needed = keeper.isParked ? keeper.cards : own;
-    if (own.length === booked.length && needed.every((id) => allowed.includes(id))) return own;
-    // A booked GPU may be busy only briefly: a neighbour's cell has ended and the agent has not
+    if (own.length === allocated.length && needed.every((id) => allowed.includes(id))) return own;
+    // An allocated GPU may be busy only briefly: a neighbour's cell has ended and the agent has not
     // heard yet, or the neighbour runs a short cell without a GPU.
     const isLate = (id: number): boolean =>
-      booked.includes(id) &&
+      allocated.includes(id) &&
       [...this.#leasing(id), ...this.#residents(id)].some(
         (other) => other !== kernel && this.#isLeasing(other),
       );
-    if (own.length === booked.length && own.every((id) => allowed.includes(id) || isLate(id)))
+    if (own.length === allocated.length && own.every((id) => allowed.includes(id) || isLate(id)))
       if (!asked.shared && own.some(isLate)) return 'busy';
     if (
       this.#memory.moves &&
       keeper.isParked &&
       keeper.cards.length === own.length &&
-      own.length === booked.length
+      own.length === allocated.length
     )
       return others;
     // Waiting is no use if the process has too few GPUs, or one of them is dead.
-    const canWait = own.length === booked.length && !own.some((id) => this.#dead.includes(id));
+    const canWait = own.length === allocated.length && !own.some((id) => this.#dead.includes(id));
     return canWait && !keeper.canRestart ? 'busy' : 'restart-process';
   }
 
-  /** The actual devices of other kernels' shared leases that have the same booked ids. */
-  #sharedAs(kernel: string, booked: readonly number[]): number[] {
+  /** The actual devices of other kernels' shared leases that have the same allocated ids. */
+  #sharedAs(kernel: string, allocated: readonly number[]): number[] {
     const leases = [...this.#leases.values()].filter((each) => each.shared);
-    return booked.flatMap((id) => {
-      const other = leases.find((each) => each.kernel !== kernel && each.booked.includes(id));
-      return other?.devices[other.booked.indexOf(id)] ?? [];
+    return allocated.flatMap((id) => {
+      const other = leases.find((each) => each.kernel !== kernel && each.allocated.includes(id));
+      return other?.devices[other.allocated.indexOf(id)] ?? [];
     });
   }
 
   /** Devices that a cell of this kernel could have, the cheapest first. */
-  #freeFor(kernel: string, booked: readonly number[], asked: Asked): number[] {
+  #freeFor(kernel: string, allocated: readonly number[], asked: Asked): number[] {
     const { effort, turn } = survey(this.count, this.#keepers.values(), (keeper, id) => {
       if (!this.#inTheWay(id, kernel, asked).includes(keeper.kernel)) return 'stays';
       // A process cannot give way while a cell runs in it.
@@ -196,9 +196,9 @@ export class HostGpus {
       const cost = [
         this.#leasing(id).length > 0 ? 0 : 1,
         this.#unwelcome.includes(id) ? 1 : 0,
-        this.awaitedBy(id).length > 0 && !booked.includes(id) ? 1 : 0,
+        this.awaitedBy(id).length > 0 && !allocated.includes(id) ? 1 : 0,
         effort[id]!,
-        booked.includes(id) ? 0 : 1,
+        allocated.includes(id) ? 0 : 1,
         turn[id]!,
       ];
       free.push({ id, cost });
@@ -299,7 +299,7 @@ export class HostGpus {
     this.#had.set(kernel, { all, latest: devices });
   }
 
-  #note(kernel: string, work: Partial<CardWork>): void {
+  #note(kernel: string, work: Partial<GpuWork>): void {
     this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
   }
 
@@ -314,7 +314,7 @@ export class HostGpus {
   }
 
   /** Returns and resets the work done to start the kernel's cell. */
-  workFor(kernel: string): CardWork {
+  workFor(kernel: string): GpuWork {
     const work = this.#work.get(kernel) ?? NO_WORK;
     this.#work.delete(kernel);
     return work;
@@ -332,9 +332,8 @@ export class HostGpus {
   roomToSuspendMb(kernel: string, cell: number): number | undefined {
     const { parkedMb, contextMb } = this.#memory;
     if (parkedMb === undefined) return undefined;
-    const cards =
-      this.#keepers.get(kernel)?.cards ?? this.#leases.get(keyOf(kernel, cell))?.devices;
-    let roomMb = parkedMb - (cards?.length ?? 0) * contextMb;
+    const gpus = this.#keepers.get(kernel)?.cards ?? this.#leases.get(keyOf(kernel, cell))?.devices;
+    let roomMb = parkedMb - (gpus?.length ?? 0) * contextMb;
     // A suspended cell that will resume on these GPUs is about to free its host memory.
     let leavingMb = 0;
     for (const {
@@ -345,7 +344,7 @@ export class HostGpus {
       cards: theirs,
     } of this.#keepers.values()) {
       if (isParked && (!canRestart || this.isSuspended(other))) roomMb -= keptMb;
-      if (this.isSuspended(other) && theirs.some((id) => cards?.includes(id)))
+      if (this.isSuspended(other) && theirs.some((id) => gpus?.includes(id)))
         leavingMb = Math.max(leavingMb, keptMb);
     }
     return roomMb + leavingMb;
@@ -431,7 +430,7 @@ export class HostGpus {
       return;
     }
     const facts = { isParked: false, usedMb: 0, keptMb: 0, canPark: false, canRestart: true };
-    const turn = ++this.#turns;
+    const turn = ++this.#leaseCount;
     this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, visible });
     this.describe(kernel, {});
   }
@@ -451,7 +450,7 @@ export class HostGpus {
     this.#gaveWay(kernel, 'parkings');
   }
 
-  /** The GPU state of the process is on cards again: on those that `take` has given its cell. */
+  /** The process is back on GPUs: on those that `take` has given its cell. */
   restored(kernel: string, devices: readonly number[]): void {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return;
@@ -514,12 +513,12 @@ export class HostGpus {
   }
 
   /** The state of the kernel's process on its GPUs; undefined until CUDA has started in it. */
-  keptBy(kernel: string): KeptCards | undefined {
+  keptBy(kernel: string): KeptGpus | undefined {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return undefined;
     const { cards, isParked, keptMb, canPark, canRestart } = keeper;
-    const onCards = this.#wayOf(keeper) === undefined ? 'stuck' : 'resident';
-    const state = isParked ? 'parked' : onCards;
+    const onGpus = this.#wayOf(keeper) === undefined ? 'stuck' : 'resident';
+    const state = isParked ? 'parked' : onGpus;
     return { state, cards, keptMb, canPark, canRestart };
   }
 

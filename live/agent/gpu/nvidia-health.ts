@@ -3,7 +3,7 @@ import { askNvidia, fieldsOf, linesOf, type NvidiaPlaces, unusable } from './nvi
 import { busOf, KernelLog } from './xid-errors.ts';
 
 /**
- * Xid errors after which nothing runs on the card until it is reset. Those that a program causes by
+ * Xid errors after which nothing runs on the GPU until it is reset. Those that a program causes by
  * its own fault (13, 31, 43, 45, 109…) or that hit one program only (94) are left out. See
  * https://docs.nvidia.com/deploy/xid-errors/analyzing-xid-catalog.html
  */
@@ -17,9 +17,9 @@ const DEADLY_XIDS: ReadonlyMap<number, string> = new Map([
   [143, 'it could not be initialised'],
 ]);
 
-/** What nvidia-smi prints instead of a value when the card has failed. `[N/A]` is harmless. */
+/** What nvidia-smi prints instead of a value when the GPU has failed. `[N/A]` is harmless. */
 const FAILED = /GPU is lost|requires reset/i;
-/** A single sensor may fail while the card works. */
+/** A single sensor may fail while the GPU works. */
 const UNKNOWN = /Unknown Error/i;
 
 /** Health fields to query, the most informative first. Older drivers reject unknown fields. */
@@ -27,25 +27,25 @@ const ADVICE = ['gpu_recovery_action', 'ecc.errors.uncorrected.volatile.total', 
 
 const ECC = 'uncorrectable memory errors since its last reset';
 
-interface Card {
+interface Gpu {
   readonly uuid: string;
   readonly index: number;
 }
 
 /** Diagnoses NVIDIA GPUs from nvidia-smi and the Xid errors in the Linux log. */
 export class NvidiaHealth {
-  readonly #gpus: readonly Card[];
+  readonly #gpus: readonly Gpu[];
   readonly #uuids: readonly string[];
   readonly #places: NvidiaPlaces;
   readonly #log: KernelLog;
-  /** PCI address by UUID, remembered because a lost card no longer reports it. */
+  /** PCI address by UUID, remembered because a lost GPU no longer reports it. */
   readonly #buses = new Map<string, string>();
-  /** cards with a deadly Xid error; `isConfirmed`: the driver has asked for a reset too */
+  /** GPUs with a deadly Xid error; `isConfirmed`: the driver has asked for a reset too */
   readonly #halted = new Map<string, { readonly finding: GpuFinding; isConfirmed: boolean }>();
   readonly #lost = new Set<string>();
   #advice = 0;
 
-  constructor(gpus: readonly Card[], places: NvidiaPlaces) {
+  constructor(gpus: readonly Gpu[], places: NvidiaPlaces) {
     this.#gpus = gpus;
     this.#uuids = gpus.map(({ uuid }) => uuid);
     this.#places = places;
@@ -53,24 +53,24 @@ export class NvidiaHealth {
   }
 
   /**
-   * Findings by UUID: undefined for a healthy card, no entry for one that cannot be checked now.
-   * Rejects `gpu-unusable` if the driver reports on no card.
+   * Findings by UUID: undefined for a healthy GPU, no entry for one that cannot be checked now.
+   * Rejects `gpu-unusable` if the driver reports on no GPU.
    */
-  async look(): Promise<Map<string, GpuFinding | undefined>> {
+  async poll(): Promise<Map<string, GpuFinding | undefined>> {
     for (const { bus, number } of await this.#log.next()) {
       const [what, uuid] = [DEADLY_XIDS.get(number), this.#uuidAt(bus)];
       if (what === undefined || uuid === undefined) continue;
       const finding = dead(`Xid ${number}, ${what}; reset the card and restart the agent`);
       this.#halted.set(uuid, { finding, isConfirmed: false });
     }
-    // A card that is lost can keep the driver from answering at all.
+    // A GPU that is lost can keep the driver from answering at all.
     const told = await this.#askDriver().catch((error: unknown) => {
       if (this.#halted.size === 0) throw error;
       return [];
     });
     const found = new Map(told);
     for (const [uuid, halted] of this.#halted) {
-      // If the driver reported the fault and no longer does, the card was reset. If it never
+      // If the driver reported the fault and no longer does, the GPU was reset. If it never
       // reported the fault, its silence proves nothing.
       const isWell = found.has(uuid) && found.get(uuid) === undefined;
       if (halted.isConfirmed && isWell) this.#halted.delete(uuid);
@@ -83,7 +83,7 @@ export class NvidiaHealth {
     return found;
   }
 
-  /** Whether the driver could not reach the card at the last check. */
+  /** Whether the driver could not reach the GPU at the last check. */
   isLost(uuid: string): boolean {
     return this.#lost.has(uuid);
   }
@@ -93,7 +93,7 @@ export class NvidiaHealth {
     try {
       answer = await this.#answer();
     } catch (error) {
-      // One lost card can make nvidia-smi fail for all, but the error then names that card.
+      // One lost GPU can make nvidia-smi fail for all, but the error then names that GPU.
       const uuid = this.#namedIn((error as Error).message);
       if (uuid === undefined) throw error;
       this.#lost.add(uuid);
@@ -145,7 +145,7 @@ export class NvidiaHealth {
       }
   }
 
-  /** nvidia-smi names a lost card by its PCI address, or else as `GPU1`. */
+  /** nvidia-smi names a lost GPU by its PCI address, or else as `GPU1`. */
   #namedIn(message: string): string | undefined {
     const index = Number(/device handle for GPU(\d+):/.exec(message)?.[1]);
     if (busOf(message) !== '') return this.#uuidAt(busOf(message));
@@ -165,7 +165,7 @@ function doubtful(reason: string): GpuFinding {
   return { cause: 'doubtful', reason };
 }
 
-/** A program that holds memory of a card. */
+/** A program that holds memory of a GPU. */
 export interface NvidiaProgram {
   readonly pid: number;
   readonly uuid: string;

@@ -18,9 +18,9 @@ export interface NvidiaGpu {
 /** How to query the driver. Tests substitute their own program and paths. */
 export interface NvidiaPlaces {
   readonly program: string;
-  /** Timeout of one query. A failed card can block the driver for a long time. */
+  /** Timeout of one query. A failed GPU can block the driver for a long time. */
   readonly limitMs: number;
-  /** The driver's directory with one subdirectory per card. */
+  /** The driver's directory with one subdirectory per GPU. */
   readonly cards: string;
   /** The Linux kernel log; defaults to /dev/kmsg. */
   readonly kernelLog?: string;
@@ -35,13 +35,13 @@ export const NVIDIA_PLACES: NvidiaPlaces = {
 
 const FORMAT = '--format=csv,noheader,nounits';
 const MOST_OUTPUT_BYTES = 1_048_576;
-/** Matches the error that replaces nvidia-smi's whole output when one card is lost. */
+/** Matches the error that replaces nvidia-smi's whole output when one GPU is lost. */
 const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
 /** From this version on, the driver reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
 
-/** The usable cards, and one sentence for each of the others. */
-export interface NvidiaCards {
+/** The usable GPUs, and one sentence for each of the others. */
+export interface DetectedGpus {
   readonly gpus: NvidiaGpu[];
   readonly leftOut: string[];
 }
@@ -50,13 +50,13 @@ export interface NvidiaCards {
  * The NVIDIA GPUs of this host; none if there is no driver.
  * @throws NbosError gpu-unusable if the driver does not answer
  */
-export async function nvidiaCards(places = NVIDIA_PLACES): Promise<NvidiaCards> {
+export async function detectNvidiaGpus(places = NVIDIA_PLACES): Promise<DetectedGpus> {
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
   const { text = '', lost } = await askAroundLost(places, fields);
-  const all = await Promise.all(linesOf(text).map((line) => cardOf(places, line)));
-  const divided = all.length === 0 ? [] : await dividedCards(places);
+  const all = await Promise.all(linesOf(text).map((line) => gpuOf(places, line)));
+  const divided = all.length === 0 ? [] : await dividedGpus(places);
   const leftOut = [
-    ...lost.map((card) => `${card} is lost: the driver cannot reach it until a reboot`),
+    ...lost.map((gpu) => `${gpu} is lost: the driver cannot reach it until a reboot`),
     ...divided.map((uuid) => `${uuid} is in MIG mode, which is not supported`),
   ];
   const gpus = all.filter(({ uuid }) => !divided.includes(uuid));
@@ -64,10 +64,10 @@ export async function nvidiaCards(places = NVIDIA_PLACES): Promise<NvidiaCards> 
 }
 
 export async function nvidiaGpus(places = NVIDIA_PLACES): Promise<NvidiaGpu[]> {
-  return (await nvidiaCards(places)).gpus;
+  return (await detectNvidiaGpus(places)).gpus;
 }
 
-async function cardOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
+async function gpuOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
   const [index = '', uuid = '', bus = '', memory, ...name] = fieldsOf(line);
   if (line.includes('(nvgpu)'))
     throw new NbosError(
@@ -81,8 +81,8 @@ async function cardOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
   return { index: Number(index), uuid, memoryMb: Number(memory) || 0, name: name.join(', '), path };
 }
 
-/** UUIDs of cards in MIG mode: a process could use one instance, but not the card. */
-async function dividedCards(places: NvidiaPlaces): Promise<string[]> {
+/** UUIDs of GPUs in MIG mode: a process could use one instance, but not the GPU. */
+async function dividedGpus(places: NvidiaPlaces): Promise<string[]> {
   const answer = await askNvidia(places, '--query-gpu=uuid,mig.mode.current').catch((error) => {
     // Drivers before 450 know no MIG.
     if (!(error as Error).message.includes('not a valid field')) throw error;
@@ -127,8 +127,8 @@ async function minorOf({ cards }: NvidiaPlaces, bus: string, index: string): Pro
   return /^Device Minor:\s*(\d+)\s*$/m.exec(await informationOf(cards, folder))?.[1] ?? index;
 }
 
-function informationOf(cards: string, bus: string): Promise<string> {
-  return readFile(join(cards, bus, 'information'), 'utf8').catch(() => '');
+function informationOf(gpus: string, bus: string): Promise<string> {
+  return readFile(join(gpus, bus, 'information'), 'utf8').catch(() => '');
 }
 
 /**
@@ -139,7 +139,7 @@ export async function askNvidia(places: NvidiaPlaces, fields: string): Promise<s
   return (await askAroundLost(places, fields)).text;
 }
 
-/** One lost card fails every query as a whole, so the cards are then asked one by one. */
+/** One lost GPU fails every query as a whole, so the GPUs are then asked one by one. */
 async function askAroundLost(
   places: NvidiaPlaces,
   fields: string,
@@ -148,16 +148,16 @@ async function askAroundLost(
     return { text: await runQuery(places, [fields]), lost: [] };
   } catch (error) {
     if (!ONE_IS_LOST.test((error as Error).message)) throw error;
-    const cards = await cardNames(places);
-    const ask = (card: string) => runQuery(places, [fields, '-i', card]).catch(() => undefined);
-    const answers = await Promise.all(cards.map(ask));
+    const gpus = await gpuNames(places);
+    const ask = (gpu: string) => runQuery(places, [fields, '-i', gpu]).catch(() => undefined);
+    const answers = await Promise.all(gpus.map(ask));
     if (answers.every((answer) => answer === undefined)) throw error;
-    return { text: answers.join(''), lost: cards.filter((_, at) => answers[at] === undefined) };
+    return { text: answers.join(''), lost: gpus.filter((_, at) => answers[at] === undefined) };
   }
 }
 
-/** The UUID, or else the PCI address, of each card that the driver has detected. */
-async function cardNames({ cards }: NvidiaPlaces): Promise<string[]> {
+/** The UUID, or else the PCI address, of each GPU that the driver has detected. */
+async function gpuNames({ cards }: NvidiaPlaces): Promise<string[]> {
   const nameOf = async (bus: string): Promise<string> =>
     /^GPU UUID:\s*(GPU-[\w-]+)\s*$/m.exec(await informationOf(cards, bus))?.[1] ?? bus;
   return Promise.all((await readdir(cards).catch(() => [])).map(nameOf));

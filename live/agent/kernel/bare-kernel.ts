@@ -7,7 +7,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { isLarge, stringifyInTurns } from '../../log/json-in-turns.ts';
+import { isLarge, stringifyInChunks } from '../../log/json-in-turns.ts';
 import { OpenQuestions } from '../../open-questions.ts';
 import { type KernelChannel, KernelClient } from './client.ts';
 import { holdSockets, writeConnection } from './connection-file.ts';
@@ -243,8 +243,10 @@ export class BareKernel {
   }
 
   async #silent(): Promise<NbosError> {
-    const beats = await this.#client?.beats(this.#options.limits.interruptMs);
-    const what = beats ? 'its heartbeat answers, but its shell does not' : 'nothing of it answers';
+    const answersHeartbeat = await this.#client?.answersHeartbeat(this.#options.limits.interruptMs);
+    const what = answersHeartbeat
+      ? 'its heartbeat answers, but its shell does not'
+      : 'nothing of it answers';
     return new NbosError(
       'kernel-timeout',
       `kernel process ${this.pid}: after ${this.#options.limits.processStartMs} ms ${what}`,
@@ -295,7 +297,7 @@ export class BareKernel {
     content: object,
     ms = this.#options.limits.answerMs,
   ): Promise<Record<string, unknown>> {
-    const json = isLarge(content) ? await stringifyInTurns(content) : JSON.stringify(content);
+    const json = isLarge(content) ? await stringifyInChunks(content) : JSON.stringify(content);
     if (this.#dead !== '') throw died(this.#dead);
     const header = newHeader(type, this.session);
     const answer = this.#expect(header.msg_id, ms);

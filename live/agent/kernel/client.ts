@@ -3,7 +3,7 @@ import { Context, Dealer, Request, Subscriber } from 'zeromq';
 import { compact } from '../../jupyter/compact.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../jupyter/zmq-message.ts';
-import { turnBegins } from '../../wire/loop-turns.ts';
+import { iterationBegins } from '../../wire/loop-turns.ts';
 import { receiveAll } from '../../wire/receive.ts';
 import type { Connection } from './connection-file.ts';
 import type { KernelLimits } from './limits.ts';
@@ -17,7 +17,7 @@ const MAX_SOCKETS = 16_384;
 const RECONNECT_MS = 20;
 /** Messages that a socket holds for a kernel that does not read. The rest waits in an outbox. */
 const IN_SOCKET = 16;
-const BEAT_BYTES = 1024;
+const HEARTBEAT_BYTES = 1024;
 
 let shared: Context | undefined;
 
@@ -123,7 +123,7 @@ export class KernelClient {
 
   #take(channel: KernelChannel, frames: readonly Uint8Array[]): void {
     if (this.#closed) return;
-    turnBegins();
+    iterationBegins();
     // The peer of a connection cannot change, so only the first signature is checked.
     const key = this.#proven.has(channel) ? '' : this.#connection.key;
     const parsed = parseZmqFrames(frames, key);
@@ -133,11 +133,11 @@ export class KernelClient {
   }
 
   /** Whether the kernel's heartbeat answers within `ms`; it does so also while a cell runs. */
-  async beats(ms: number): Promise<boolean> {
+  async answersHeartbeat(ms: number): Promise<boolean> {
     const socket = new Request({
       context: context(),
       linger: 0,
-      maxMessageSize: BEAT_BYTES,
+      maxMessageSize: HEARTBEAT_BYTES,
       receiveTimeout: ms,
       sendTimeout: ms,
     });

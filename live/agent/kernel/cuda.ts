@@ -52,7 +52,7 @@ export interface KernelCuda {
    * stops the others. Neither this nor `restore`, which must follow `done`, works during a pause.
    */
   park(limitMs: number): Promise<ParkAnswer>;
-  /** `pairs`: the old and the new UUID of every visible card; none for the same cards. */
+  /** `pairs`: the old and the new UUID of every visible GPU; none for the same GPUs. */
   restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
   /**
    * The GPU memory of the kernel's own process, and why the tree cannot be parked, or ''. `heldMb`:
@@ -72,7 +72,12 @@ const LEND_MS = 1_000;
 const UNTRIED: CudaFacts = { ...NO_CUDA, canPark: true };
 
 type Answer = Record<string, unknown>;
-type Ask = (channel: 'shell' | 'control', type: string, of: object, ms?: number) => Promise<Answer>;
+type Ask = (
+  channel: 'shell' | 'control',
+  type: string,
+  content: object,
+  ms?: number,
+) => Promise<Answer>;
 
 /** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
 export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<string, unknown>;
@@ -98,13 +103,13 @@ interface ParkedTree {
 /** KernelCuda over the helper's messages and the checkpointer. */
 export class HelperCuda implements KernelCuda {
   readonly #ask: Ask;
-  readonly #of: CudaDependencies;
+  readonly #deps: CudaDependencies;
   #facts = UNTRIED;
   #tree: ParkedTree | undefined;
 
-  constructor(of: CudaDependencies) {
-    this.#ask = of.ask;
-    this.#of = of;
+  constructor(deps: CudaDependencies) {
+    this.#ask = deps.ask;
+    this.#deps = deps;
   }
 
   get facts(): CudaFacts {
@@ -148,7 +153,7 @@ export class HelperCuda implements KernelCuda {
 
   async park(limitMs: number): Promise<ParkAnswer> {
     if (this.#tree !== undefined) return this.#parkLatecomers(this.#tree, limitMs);
-    const isInCell = this.#of.isLeased();
+    const isInCell = this.#deps.isLeased();
     const plan = isInCell
       ? await this.#askBriefly('park', { isInCell }, limitMs)
       : await this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
@@ -167,7 +172,7 @@ export class HelperCuda implements KernelCuda {
     if (plan !== undefined && plan['state'] !== 'done') return answerOf(plan);
     const { roots } = plan ?? tree;
     const order = { roots, known: [], earlier: tree.parked, lock_ms: Math.ceil(limitMs / 2) };
-    const told = await this.#of.checkpoint(tree.python, { action: 'park', ...order }, limitMs);
+    const told = await this.#deps.checkpoint(tree.python, { action: 'park', ...order }, limitMs);
     const { state, parked } = told;
     if (state !== 'done' || !Array.isArray(parked)) return answerOf(told);
     // Finding no new CUDA process once is normal: the job may have ended since the poll. Twice
@@ -182,7 +187,7 @@ export class HelperCuda implements KernelCuda {
     const { roots, known } = plan;
     const python = String(plan['python']);
     const order = { roots, known, stops: isInCell, lock_ms: Math.ceil(limitMs / 2) };
-    const told = await this.#of.checkpoint(python, { action: 'park', ...order }, limitMs);
+    const told = await this.#deps.checkpoint(python, { action: 'park', ...order }, limitMs);
     const { parked, stopped, mayBeDamaged } = told;
     const answer = answerOf(told);
     if (answer.state === 'done') this.#tree = { python, isInCell, roots, parked, stopped };
@@ -202,7 +207,7 @@ export class HelperCuda implements KernelCuda {
     const { python, isInCell, parked, stopped } = this.#tree;
     if (!isInCell) await this.#askBriefly('restore', shown, LEND_MS);
     const order = { action: 'restore', parked, stopped, pairs } as const;
-    const answer = answerOf(await this.#of.checkpoint(python, order, limitMs));
+    const answer = answerOf(await this.#deps.checkpoint(python, order, limitMs));
     if (answer.state !== 'done') return { ...answer, state: 'failed' };
     this.#tree = undefined;
     if (!isInCell) await this.#ask('control', 'nbos_unparked_request', { isInCell, parked });
@@ -215,7 +220,7 @@ export class HelperCuda implements KernelCuda {
     let { reason } = answerOf(answer);
     const python = answer['checkWith'];
     if (reason === '' && typeof python === 'string')
-      ({ reason } = answerOf(await this.#of.checkpoint(python, { action: 'check' }, CHECK_MS)));
+      ({ reason } = answerOf(await this.#deps.checkpoint(python, { action: 'check' }, CHECK_MS)));
     this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
     return { usedMb, reason };
   }

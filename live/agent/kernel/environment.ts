@@ -138,7 +138,7 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   environment['PYTORCH_NVML_BASED_CUDA_CHECK'] ??= '1';
   // The helper makes GPUs visible once a cell has leased them.
   if (place !== undefined) environment['CUDA_VISIBLE_DEVICES'] = '';
-  // JAX and TensorFlow would take nearly all of a card, which parking must then copy.
+  // JAX and TensorFlow would take nearly all of a GPU, which parking must then copy.
   environment['XLA_PYTHON_CLIENT_PREALLOCATE'] ??= 'false';
   environment['TF_FORCE_GPU_ALLOW_GROWTH'] ??= 'true';
   if (packages !== '') environment['PYTHONUSERBASE'] = userBase(packages);

@@ -205,9 +205,9 @@ export class KernelProcess implements StartedProcess {
     await this.#files.remove();
   }
 
-  async end(patienceMs: number): Promise<void> {
+  async end(gracePeriodMs: number): Promise<void> {
     this.#killedBy ||= 'shut down';
-    if (await this.goneWithin(patienceMs)) return;
+    if (await this.goneWithin(gracePeriodMs)) return;
     if (this.running) for (const pid of this.#tree.members()) signalProcess(pid, 'SIGTERM');
     if (await this.goneWithin(1000)) return;
     await this.kill();

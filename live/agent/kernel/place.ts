@@ -98,8 +98,10 @@ export interface StartedProcess {
   standBy(isNext: boolean): void;
   /** Kills the process and its children, and resolves when they are gone. */
   kill(): Promise<void>;
-  /** Waits for it to end by itself, sends SIGTERM after `patienceMs` and SIGKILL a second later. */
-  end(patienceMs: number): Promise<void>;
+  /**
+   * Waits for it to end by itself, sends SIGTERM after `gracePeriodMs` and SIGKILL a second later.
+   */
+  end(gracePeriodMs: number): Promise<void>;
   /**
    * Called once the kernel answers. An isolated kernel may then no longer write beside its sockets.
    */

@@ -36,7 +36,7 @@ import type {
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
-import type { StartTurns } from './start-turns.ts';
+import type { StartQueue } from './start-turns.ts';
 import { StateExchange } from './state-exchange.ts';
 import { forMainShell, Subshells } from './subshells.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
@@ -73,8 +73,8 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #options: RuntimeOptions;
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
-  readonly #turns: StartTurns;
-  /** aborted once the start must not wait for its turn any longer */
+  readonly #startQueue: StartQueue;
+  /** aborted once the start must not wait in the queue any longer */
   readonly #hurry = new AbortController();
   readonly #stopped = new AbortController();
   #kernel: BareKernel | undefined;
@@ -116,11 +116,16 @@ export class ProcessRuntime implements KernelRuntime {
   };
 
   /** `taken`: a pooled kernel, started with the same argv and hash seed. */
-  constructor(options: RuntimeOptions, host: RuntimeHost, turns: StartTurns, taken?: BareKernel) {
+  constructor(
+    options: RuntimeOptions,
+    host: RuntimeHost,
+    startQueue: StartQueue,
+    taken?: BareKernel,
+  ) {
     this.#options = options;
     this.#host = host;
     this.#limits = { ...KERNEL_LIMITS, ...host.limits };
-    this.#turns = turns;
+    this.#startQueue = startQueue;
     this.#taken = taken;
   }
 
@@ -152,7 +157,7 @@ export class ProcessRuntime implements KernelRuntime {
       await pause(this.#limits.standbyDelayMs);
     if (!niced || this.#taken !== undefined) this.#hurry.abort();
     const grant = (await this.#options.grant?.(this.#stopped.signal)) ?? {};
-    await this.#turns.inTurn(this.#hurry.signal, () => this.#start(grant));
+    await this.#startQueue.run(this.#hurry.signal, () => this.#start(grant));
   }
 
   async #start({ secrets = {}, ...rights }: Grant): Promise<void> {
@@ -448,7 +453,7 @@ export class ProcessRuntime implements KernelRuntime {
       this.#options.events.message(channel, message);
     else if (running.reply !== undefined && running.idle) running.done();
     else if (running.reply !== undefined || running.idle)
-      running.timer ??= this.#impatience(running);
+      running.timer ??= this.#interruptTimeout(running);
   }
 
   /** Consumes the running cell's reply, idle status and saves. False for messages to forward. */
@@ -471,9 +476,9 @@ export class ProcessRuntime implements KernelRuntime {
   /**
    * Times out when only one of reply and idle has arrived. The other follows at once or is lost.
    */
-  #impatience(running: Running): NodeJS.Timeout {
+  #interruptTimeout(running: Running): NodeJS.Timeout {
     return setTimeout(() => {
-      if (this.#isPaused) running.timer = this.#impatience(running);
+      if (this.#isPaused) running.timer = this.#interruptTimeout(running);
       else if (running.reply !== undefined) running.done();
       else
         running.fail(

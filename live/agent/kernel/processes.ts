@@ -5,7 +5,7 @@ import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
-import { StartTurns } from './start-turns.ts';
+import { StartQueue } from './start-turns.ts';
 import { userOf } from './user-place.ts';
 
 /** A package installation counts as finished after this long without a change. */
@@ -14,11 +14,11 @@ const INSTALLED_MS = 3_000;
 /** Creates runtimes and prewarmed processes in a KernelPlace. */
 export class KernelFactory implements RuntimeFactory {
   readonly #host: RuntimeHost;
-  readonly #turns: StartTurns;
+  readonly #startQueue: StartQueue;
 
   constructor(host: RuntimeHost) {
     this.#host = host;
-    this.#turns = new StartTurns({ ...KERNEL_LIMITS, ...host.limits });
+    this.#startQueue = new StartQueue({ ...KERNEL_LIMITS, ...host.limits });
   }
 
   get hasContainers(): boolean {
@@ -28,7 +28,12 @@ export class KernelFactory implements RuntimeFactory {
   make(options: RuntimeOptions, pooled?: PooledKernel): ProcessRuntime {
     const fits = pooled instanceof PooledProcess && pooled.fits(options);
     if (pooled !== undefined && !fits) void pooled.stop();
-    return new ProcessRuntime(options, this.#host, this.#turns, fits ? pooled.take() : undefined);
+    return new ProcessRuntime(
+      options,
+      this.#host,
+      this.#startQueue,
+      fits ? pooled.take() : undefined,
+    );
   }
 
   async startPooled(options: PooledOptions): Promise<PooledKernel> {

@@ -7,7 +7,7 @@ import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Blob, Delta } from '../../log/entries.ts';
 import { isDelta } from '../../log/entry-shapes.ts';
-import { parseInTurns } from '../../log/json-in-turns.ts';
+import { parseInChunks } from '../../log/json-in-turns.ts';
 import { pinFields } from '../../log/pins.ts';
 import { areAll, isDuration, isText } from '../../log/value-checks.ts';
 import { KERNEL_LIMITS } from './limits.ts';
@@ -115,7 +115,7 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
   if (hasTooManyValues(Buffer.from(text))) throw damaged(file, 'it has too many values');
   let record: Partial<PickedRecord> & { v?: number };
   try {
-    record = (await parseInTurns(text)) as typeof record;
+    record = (await parseInChunks(text)) as typeof record;
   } catch {
     throw damaged(file, 'it is not JSON');
   }

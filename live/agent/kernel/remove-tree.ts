@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { OpenFolder } from '../../open-folder.ts';
 
 /** How long to keep trying while another process writes to the directory. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /**
  * Removes a directory recursively, if it exists. Safe while other processes write to it: links that
@@ -13,7 +13,7 @@ const PATIENCE_MS = 60_000;
 export async function removeTree(path: string): Promise<void> {
   const top = await OpenFolder.open(path).catch(unlessAbsent);
   if (top === undefined) return;
-  const until = performance.now() + PATIENCE_MS;
+  const until = performance.now() + TIMEOUT_MS;
   let moved = 0;
   try {
     for (;;) {

@@ -18,7 +18,7 @@ export interface BlobFolders {
 }
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
-const BLOBS_A_TURN = 32;
+const BLOBS_PER_ITERATION = 32;
 
 /**
  * Moves a record's blobs from the spool to the host's directory. Throws `kernel-failed` if one is
@@ -29,7 +29,7 @@ export async function takeBlobs(folders: BlobFolders, blobs: readonly Blob[]): P
   for (const hash of new Set(blobs.map((blob) => blob.hash))) {
     await takeBlob(folders, hash);
     // Yield to the event loop: known blobs are handled synchronously, and there may be thousands.
-    if (++taken % BLOBS_A_TURN === 0) await new Promise(setImmediate);
+    if (++taken % BLOBS_PER_ITERATION === 0) await new Promise(setImmediate);
   }
 }
 

@@ -5,20 +5,20 @@ import type { KernelLimits } from './limits.ts';
  * Lets the standbys of a host start a few at a time. A host that comes back may have hundreds: if
  * all started at once, all would miss their time limit together, and would be started again.
  */
-export class StartTurns {
+export class StartQueue {
   readonly #most: number;
-  readonly #turnMs: number;
+  readonly #slotMs: number;
   readonly #waiting = new Set<() => void>();
   readonly #starting = new Set<() => void>();
 
   constructor(limits: Pick<KernelLimits, 'standbysAtOnce' | 'standbyTurnMs'>) {
     this.#most = limits.standbysAtOnce || availableParallelism();
-    this.#turnMs = limits.standbyTurnMs;
+    this.#slotMs = limits.standbyTurnMs;
   }
 
-  /** Runs `start` in its turn, or as soon as `hurry` is aborted. */
-  async inTurn(hurry: AbortSignal, start: () => Promise<void>): Promise<void> {
-    const turn = await new Promise<() => void>((resolve) => {
+  /** Runs `start` when a slot is free, or as soon as `hurry` is aborted. */
+  async run(hurry: AbortSignal, start: () => Promise<void>): Promise<void> {
+    const slot = await new Promise<() => void>((resolve) => {
       const begin = (): void => {
         if (!this.#waiting.delete(begin)) return;
         this.#starting.add(begin);
@@ -29,17 +29,17 @@ export class StartTurns {
       else hurry.addEventListener('abort', begin, { once: true });
     });
     // A user's startup file may hang, and must not hold up the standbys of others.
-    const late = setTimeout(() => this.#end(turn), this.#turnMs);
+    const late = setTimeout(() => this.#end(slot), this.#slotMs);
     try {
       await start();
     } finally {
       clearTimeout(late);
-      this.#end(turn);
+      this.#end(slot);
     }
   }
 
-  #end(turn: () => void): void {
-    this.#starting.delete(turn);
+  #end(slot: () => void): void {
+    this.#starting.delete(slot);
     const [next] = this.#waiting;
     if (this.#starting.size < this.#most) next?.();
   }

@@ -40,7 +40,7 @@ export class Following {
    * End of the promise to follow only `#by`. Undefined if none was made since the agent started.
    */
   #until: number | undefined;
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
 
   private constructor(path: string, memory: Memory, now: () => number) {
     this.#path = path;
@@ -104,7 +104,7 @@ export class Following {
 
   /** Applies and persists changes one at a time. */
   #change(change: (memory: Memory) => Memory): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue(async () => {
       const next = change(this.#memory);
       if (next === this.#memory) return;
       await writeWhole(this.#path, `${JSON.stringify(next)}\n`);

@@ -45,8 +45,8 @@ export class GatewayLink {
   readonly #options: GatewayLinkOptions;
   readonly #client: LinkClient;
   readonly window: OutputWindow;
-  /** Notices batched in this event loop turn. */
-  #turn: AgentNotice[] = [];
+  /** Notices batched in this event loop iteration. */
+  #batch: AgentNotice[] = [];
   #held: Held[] = [];
   #heldBytes = 0;
   /** performance.now() of the last message from the gateway. */
@@ -89,24 +89,24 @@ export class GatewayLink {
     return this.#client.up;
   }
 
-  /** Never blocks; see Tell. Notices without frames are batched per event loop turn. */
+  /** Never blocks; see Tell. Notices without frames are batched per event loop iteration. */
   tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
-    if (notice.t === 'agent-beat') this.window.beat();
+    if (notice.t === 'agent-beat') this.window.heartbeat();
     if (frames.length === 0) {
       // A nextTick from a microtask runs after all microtasks, so an answer can carry the batch.
-      if (this.#turn.push(notice) === 1)
-        queueMicrotask(() => process.nextTick(() => this.#endTurn()));
+      if (this.#batch.push(notice) === 1)
+        queueMicrotask(() => process.nextTick(() => this.#flushBatch()));
       return;
     }
-    this.#endTurn();
+    this.#flushBatch();
     this.#say(notice, frames);
     if (notice.t === 'output') this.window.sent(frames);
   }
 
-  #endTurn(): void {
-    const notices = this.#turn;
+  #flushBatch(): void {
+    const notices = this.#batch;
     if (notices.length === 0) return;
-    this.#turn = [];
+    this.#batch = [];
     this.#say(notices.length === 1 ? notices[0]! : { t: 'many', notices }, []);
   }
 
@@ -118,15 +118,17 @@ export class GatewayLink {
     else faults.pass(() => void this.#client.send(notice, frames));
   }
 
-  /** Sends an answer with this turn's notices. Answers are not buffered while the link is down. */
+  /**
+   * Sends an answer with this iteration's notices. Answers are not buffered while the link is down.
+   */
   answer(answer: Head, request: Head): void {
     const { faults } = this.#options;
-    if (request.takesNotices && faults.none && this.#turn.length > 0) {
-      const both = { ...answer, notices: this.#turn };
-      if (this.#client.send(both)) this.#turn = [];
+    if (request.takesNotices && faults.none && this.#batch.length > 0) {
+      const both = { ...answer, notices: this.#batch };
+      if (this.#client.send(both)) this.#batch = [];
       return;
     }
-    this.#endTurn();
+    this.#flushBatch();
     if (faults.none) this.#client.send(answer);
     else faults.pass(() => void this.#client.send(answer));
   }

@@ -42,7 +42,7 @@ export class OutputWindow {
   }
 
   /** Called on each heartbeat. A mark can get lost, so a full window sends another. */
-  beat(): void {
+  heartbeat(): void {
     if (this.#isFull) this.mark();
   }
 

@@ -55,11 +55,11 @@ interface Peer {
   talk: LinkClient;
   /** The link for blob chunks. */
   bulk: LinkClient;
-  /** Raft messages batched in this event loop turn, by kernel. */
+  /** Raft messages batched in this event loop iteration, by kernel. */
   raft: Map<string, Message[]>;
   lastContact: number;
   /** `at` of the peer's last heartbeat, which is echoed back. */
-  lastBeat: number;
+  lastHeartbeat: number;
   /** When the peer last heard from the gateway, on this host's clock. */
   gatewayHeardAt: number;
   /** The peer supports `forward-large`, which older agents drop. */
@@ -83,7 +83,7 @@ export class PeerLinks implements Peers {
   readonly #peers = new Map<string, Peer>();
   readonly #forwarding = new OpenQuestions<string, ForwardAnswer>();
   readonly #describing = new OpenQuestions<string, string | undefined>();
-  readonly #beats: Periodic;
+  readonly #heartbeats: Periodic;
   #lastQuestion = 0;
   #flushing = false;
 
@@ -92,7 +92,7 @@ export class PeerLinks implements Peers {
     this.#options = options;
     this.#server = server;
     this.#speakers = speakers;
-    this.#beats = new Periodic(options.beatMs, () => this.#beat());
+    this.#heartbeats = new Periodic(options.beatMs, () => this.#heartbeat());
   }
 
   /** Throws `port-taken`. */
@@ -156,7 +156,7 @@ export class PeerLinks implements Peers {
         bulk: this.#connect(address),
         raft: new Map(),
         lastContact: Number.NEGATIVE_INFINITY,
-        lastBeat: 0,
+        lastHeartbeat: 0,
         gatewayHeardAt: Number.NEGATIVE_INFINITY,
       };
       this.#peers.set(host, peer);
@@ -250,7 +250,7 @@ export class PeerLinks implements Peers {
   }
 
   close(): void {
-    this.#beats.stop();
+    this.#heartbeats.stop();
     for (const peer of this.#peers.values()) {
       peer.talk.close();
       peer.bulk.close();
@@ -297,13 +297,13 @@ export class PeerLinks implements Peers {
     }
   }
 
-  #beat(): void {
+  #heartbeat(): void {
     const at = performance.now();
     const gatewayMs = at - this.#options.gatewayHeardAt();
     const heard = Number.isFinite(gatewayMs) ? { gatewayMs } : {};
     const more = { takesLarge: true, describes: true, ...heard };
     for (const [host, peer] of this.#peers) {
-      this.send(host, { t: 'peer-beat', at, echo: peer.lastBeat, resting: [], ...more });
+      this.send(host, { t: 'peer-beat', at, echo: peer.lastHeartbeat, resting: [], ...more });
       // Loading may take minutes, so the time limit of `describe` cannot detect a dead host.
       if (at - peer.lastContact > this.#options.forwardMs)
         for (const { resolve } of this.#describing.takeAll(host)) resolve(undefined);
@@ -316,7 +316,7 @@ export class PeerLinks implements Peers {
     switch (message.t) {
       case 'peer-beat':
         if (peer === undefined) return;
-        peer.lastBeat = message.at;
+        peer.lastHeartbeat = message.at;
         peer.takesLarge = message.takesLarge === true;
         peer.describes = message.describes === true;
         if (typeof message.gatewayMs === 'number')

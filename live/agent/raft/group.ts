@@ -25,14 +25,14 @@ import {
 } from './identity.ts';
 import { isAlone, MemberChange } from './member-change.ts';
 import type { GroupMachine, GroupOptions } from './options.ts';
-import { Proposals, type ProposalsOf } from './proposals.ts';
+import { Proposals, type ProposalsDependencies } from './proposals.ts';
 import { memoryOf, packed, stoppedError, updateOf } from './storage.ts';
 
 /** In a new group the lowest member campaigns for this many ticks, as its peers may start later. */
 const FRESH_TICKS = 40;
 const FRESH_EVERY_TICKS = 2;
 /** How long one group may process entries before yielding to the event loop. */
-const TURN_MS = 4;
+const YIELD_AFTER_MS = 4;
 
 /**
  * One kernel's Raft member on this host: drives the RaftNode, persists its log, sends its messages
@@ -46,7 +46,7 @@ export class Group {
   readonly #storage: MemoryStorage;
   readonly #machine: GroupMachine;
   readonly #proposals: Proposals;
-  readonly #of: ProposalsOf;
+  readonly #deps: ProposalsDependencies;
   readonly #addresses = new Map<number, string>();
   /**
    * The log's last index when this host opened it. Cells started up to there may already have run.
@@ -81,7 +81,7 @@ export class Group {
     for (const { member, host } of identity.members) this.#addresses.set(member, host);
     const first = this.lastAtOpen === 0 && membersOf(this.node.config)[0] === identity.member;
     this.#freshTicks = first ? FRESH_TICKS : 0;
-    this.#of = {
+    this.#deps = {
       kernel,
       node: this.node,
       peers: options.peers,
@@ -90,7 +90,7 @@ export class Group {
       hostOf: (member) => this.#addresses.get(member),
       pump: () => this.#pump(),
     };
-    this.#proposals = new Proposals(this.#of);
+    this.#proposals = new Proposals(this.#deps);
     for (const entry of stored.entries) this.#learn(entry);
   }
 
@@ -194,7 +194,7 @@ export class Group {
 
   async changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
     if (add !== undefined) this.#addresses.set(add.member, add.host);
-    await new MemberChange(this.#of, this.#proposals).run(add, remove);
+    await new MemberChange(this.#deps, this.#proposals).run(add, remove);
   }
 
   /** Transfers leadership if this member has it. The transfer lapses if the target is silent. */
@@ -250,16 +250,16 @@ export class Group {
   /** Handles Readys, synchronously up to the first write. Never rejects. */
   async #loop(): Promise<void> {
     const { now } = this.#options;
-    let turn = now();
+    let yieldedAt = now();
     try {
       while (!this.#stopped) {
         const ready = this.node.ready();
         if (ready === undefined) break;
         const waited = await this.#handle(ready);
-        if (waited) turn = now();
-        else if (now() - turn > TURN_MS) {
+        if (waited) yieldedAt = now();
+        else if (now() - yieldedAt > YIELD_AFTER_MS) {
           await new Promise(setImmediate);
-          turn = now();
+          yieldedAt = now();
         }
       }
     } catch (error) {

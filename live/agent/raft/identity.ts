@@ -9,7 +9,7 @@ import {
 import { refuseNewer } from '../../format-version.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
-import { parseInTurns, stringifyInTurns } from '../../log/json-in-turns.ts';
+import { parseInChunks, stringifyInChunks } from '../../log/json-in-turns.ts';
 import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
@@ -92,7 +92,7 @@ export interface SnapshotData {
 }
 
 export function encodeSnapshot({ members, state }: SnapshotData): Promise<string> {
-  return stringifyInTurns({ v: FORMAT, members, state });
+  return stringifyInChunks({ v: FORMAT, members, state });
 }
 
 /** Undefined for the empty snapshot that a group begins with. */
@@ -102,7 +102,7 @@ export async function parseSnapshot(
 ): Promise<SnapshotData | undefined> {
   if (data.length === 0) return undefined;
   const what = `a snapshot of kernel ${kernel}`;
-  const value = await parseInTurns(textOf(data)).catch(() => Promise.reject(corrupt(what)));
+  const value = await parseInChunks(textOf(data)).catch(() => Promise.reject(corrupt(what)));
   const { members, state } = ofKnownFormat(value, what);
   if (!areAll(members, isAddress)) throw corrupt(what);
   return { members: members as unknown as MemberAddress[], state };

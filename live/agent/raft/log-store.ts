@@ -37,7 +37,7 @@ interface Waiting {
 }
 
 /**
- * Stores the logs of all groups of a host in one LevelDB. Writes from one event loop turn, and
+ * Stores the logs of all groups of a host in one LevelDB. Writes from one event loop iteration, and
  * those that arrive while the disk is busy, share a batch and a sync.
  */
 export class LevelStore implements LogStore {

@@ -9,7 +9,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import { encodeChange } from './identity.ts';
-import { type Proposals, type ProposalsOf, passes } from './proposals.ts';
+import { type Proposals, type ProposalsDependencies, passes } from './proposals.ts';
 
 /** Whether `member` is the group's only member, and so needs no votes to lead. */
 export function isAlone({ config }: RaftNode, member: number): boolean {
@@ -18,14 +18,14 @@ export function isAlone({ config }: RaftNode, member: number): boolean {
 
 /** Changes a group's membership in steps, skipping those that are already done. */
 export class MemberChange {
-  readonly #of: ProposalsOf;
+  readonly #deps: ProposalsDependencies;
   readonly #proposals: Proposals;
   readonly #deadline: number;
 
-  constructor(of: ProposalsOf, proposals: Proposals) {
-    this.#of = of;
+  constructor(deps: ProposalsDependencies, proposals: Proposals) {
+    this.#deps = deps;
     this.#proposals = proposals;
-    this.#deadline = of.now() + of.limits.catchUpMs;
+    this.#deadline = deps.now() + deps.limits.catchUpMs;
   }
 
   /**
@@ -33,7 +33,7 @@ export class MemberChange {
    * continues where it stopped. Rejects `not-leader` (naming the leader), `change-refused`.
    */
   async run(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
-    const { node } = this.#of;
+    const { node } = this.#deps;
     if (add !== undefined) {
       const { member } = add;
       if (!isMember(node.config, member)) await this.#step({ type: 'add-learner', member }, add);
@@ -44,13 +44,13 @@ export class MemberChange {
   }
 
   async #step(change: ConfigChange, add: MemberAddress | undefined): Promise<void> {
-    const { node, now } = this.#of;
+    const { node, now } = this.#deps;
     for (;;) {
       if (this.#proposals.stopped !== undefined) throw this.#proposals.stopped;
       const answer = node.proposeChange(change, encodeChange(add));
       if (answer.ok) {
         const fate = this.#proposals.fateOf(answer.last, answer.term, this.#deadline);
-        this.#of.pump();
+        this.#deps.pump();
         const known = await fate;
         if (known === 'committed' || isDone(node, change)) return;
       } else if (answer.reason === 'not-leader') throw this.#notLeader();
@@ -61,7 +61,7 @@ export class MemberChange {
   }
 
   #notLeader(): NbosError {
-    const { kernel, node, hostOf } = this.#of;
+    const { kernel, node, hostOf } = this.#deps;
     const leader = hostOf(node.leader) ?? 'not known';
     return new NbosError(
       'not-leader',
@@ -71,7 +71,7 @@ export class MemberChange {
   }
 
   #refused({ type, member }: ConfigChange, why: string): NbosError {
-    const { kernel } = this.#of;
+    const { kernel } = this.#deps;
     return new NbosError(
       'change-refused',
       `kernel ${kernel}: ${type} of member ${member}: ${why}`,

@@ -8,7 +8,7 @@ import type { ForwardAnswer, Peers } from '../ports.ts';
 import type { GroupLimits } from './options.ts';
 
 /** The parts of a Group that Proposals uses. */
-export interface ProposalsOf {
+export interface ProposalsDependencies {
   readonly kernel: string;
   readonly node: RaftNode;
   readonly peers: Peers;
@@ -51,7 +51,7 @@ const MOST_CALLS = 4096;
  * are ignored.
  */
 export class Proposals {
-  readonly #of: ProposalsOf;
+  readonly #deps: ProposalsDependencies;
   #waiters: Waiter[] = [];
   #paused: (() => void)[] = [];
   #calls = 0;
@@ -59,8 +59,8 @@ export class Proposals {
   #starvingSince: number | undefined;
   #stopped: NbosError | undefined;
 
-  constructor(of: ProposalsOf) {
-    this.#of = of;
+  constructor(deps: ProposalsDependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -68,7 +68,7 @@ export class Proposals {
    * `replica-stopped`; after `no-quorum` the entries may be committed still.
    */
   async propose(entries: readonly LogEntry[], limitMs: number): Promise<void> {
-    const { now } = this.#of;
+    const { now } = this.#deps;
     if (this.#calls >= MOST_CALLS) throw this.#noQuorum('too many proposals wait');
     for (const entry of entries) checkEntry(entry);
     const payloads = isLarge(entries)
@@ -97,9 +97,9 @@ export class Proposals {
     deadline: number,
   ): Promise<string | undefined> {
     if (this.#stopped !== undefined) throw this.#stopped;
-    const { node, kernel, peers } = this.#of;
+    const { node, kernel, peers } = this.#deps;
     if (node.role === 'leader') return this.#here(payloads, deadline);
-    const host = this.#of.hostOf(node.leader);
+    const host = this.#deps.hostOf(node.leader);
     if (node.leader === NOBODY || host === undefined) {
       node.wake();
       return 'not-leader';
@@ -118,10 +118,10 @@ export class Proposals {
   }
 
   async #here(payloads: readonly string[], deadline: number): Promise<string | undefined> {
-    const answer = this.#of.node.propose(payloads);
+    const answer = this.#deps.node.propose(payloads);
     if (!answer.ok) return answer.reason;
     const fate = this.fateOf(answer.last, answer.term, deadline);
-    this.#of.pump();
+    this.#deps.pump();
     switch (await fate) {
       case 'committed':
         return undefined;
@@ -134,12 +134,12 @@ export class Proposals {
 
   /** Proposes if this member leads, for a peer that forwards. Never rejects. */
   async proposeHere(entries: readonly LogEntry[], limitMs: number): Promise<ForwardAnswer> {
-    const { node, now } = this.#of;
+    const { node, now } = this.#deps;
     if (!entries.every(isEntry)) return { ok: false, code: 'entry-invalid', leader: '' };
     const payloads = isLarge(entries)
       ? await encodeLargeEntries(entries)
       : entries.map(encodeEntry);
-    const leader = this.#of.hostOf(node.leader) ?? '';
+    const leader = this.#deps.hostOf(node.leader) ?? '';
     if (this.#stopped !== undefined) return { ok: false, code: 'unknown-kernel', leader: '' };
     if (node.role !== 'leader') {
       // The sender may have lost the leader, which an idle group would not notice.
@@ -167,7 +167,7 @@ export class Proposals {
   }
 
   onApplied(index: number, term: number): void {
-    if (this.#starvingSince !== undefined) this.#starvingSince = this.#of.now();
+    if (this.#starvingSince !== undefined) this.#starvingSince = this.#deps.now();
     if (this.#waiters.length === 0) return;
     this.#settleWhere((waiter) => {
       if (waiter.last > index) return undefined;
@@ -182,7 +182,7 @@ export class Proposals {
 
   /** On a change of role, leader or term: fails overwritten entries, and wakes paused retries. */
   onRole(): void {
-    const { node } = this.#of;
+    const { node } = this.#deps;
     this.#settleWhere(({ last, term }) => (node.termAt(last) === term ? undefined : 'lost'));
     this.#resume();
   }
@@ -192,7 +192,7 @@ export class Proposals {
   }
 
   tick(): void {
-    const { now, node } = this.#of;
+    const { now, node } = this.#deps;
     if (this.#waiters.length > 0)
       this.#settleWhere(({ last, term, deadline }) => {
         if (now() >= deadline) return 'late';
@@ -203,7 +203,7 @@ export class Proposals {
 
   /** How long proposals have been pending without a commit. */
   get starvingMs(): number {
-    return this.#starvingSince === undefined ? 0 : this.#of.now() - this.#starvingSince;
+    return this.#starvingSince === undefined ? 0 : this.#deps.now() - this.#starvingSince;
   }
 
   stop(error: NbosError): void {
@@ -236,7 +236,7 @@ export class Proposals {
   }
 
   #noQuorum(why: string): NbosError {
-    const { kernel } = this.#of;
+    const { kernel } = this.#deps;
     return new NbosError(
       'no-quorum',
       `the log of kernel ${kernel} could not take an entry: ${why}`,
@@ -245,7 +245,7 @@ export class Proposals {
   }
 
   #refused(reason: string): NbosError {
-    const { kernel } = this.#of;
+    const { kernel } = this.#deps;
     const why = REFUSALS[reason as Refusal] ?? reason;
     if (reason === 'too-large')
       return new NbosError(

@@ -9,7 +9,7 @@ import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 
-export interface ChangesOf {
+export interface ChangesDependencies {
   readonly kernel: string;
   readonly process: KernelProcess;
   readonly table: KernelTable;
@@ -38,22 +38,22 @@ const SLOW_COPY_MS = 5_000;
  * STATE and END includes all earlier unconfirmed changes.
  */
 export class Changes {
-  readonly #of: ChangesOf;
+  readonly #deps: ChangesDependencies;
   #unconfirmed: readonly Change[] = [];
   #n = 0;
   #failures = 0;
   #at: number | undefined;
   #asking = false;
   /** One STATE is under way at a time, also when a cell saves faster than hosts can copy. */
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
 
-  constructor(of: ChangesOf) {
-    this.#of = of;
+  constructor(deps: ChangesDependencies) {
+    this.#deps = deps;
   }
 
   /** The current process's changes that no applied entry contains yet. */
   #pending(): readonly Change[] {
-    const { generation } = this.#of.process;
+    const { generation } = this.#deps.process;
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.generation === generation);
     return this.#unconfirmed;
   }
@@ -76,12 +76,12 @@ export class Changes {
   /** An END of this process was applied, with the changes up to STATE `n` in it. */
   afterCell(n: number): void {
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.n > n);
-    this.#at = this.#of.now() + this.#of.limits.collectAfterMs;
+    this.#at = this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
   /** `isIdle`: this replica is the executor, and no cell runs. */
   tick(isIdle: boolean): void {
-    const { now, process, table, limits, log, kernel } = this.#of;
+    const { now, process, table, limits, log, kernel } = this.#deps;
     if (this.#at === undefined || now() < this.#at || this.#asking) return;
     if (!isIdle || process.state !== 'ready') return;
     this.#at = undefined;
@@ -103,12 +103,12 @@ export class Changes {
 
   /** Schedules a collection, because a widget message may run a callback that changes variables. */
   expectChange(): void {
-    this.#at ??= this.#of.now() + this.#of.limits.collectAfterMs;
+    this.#at ??= this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
   /** Commits all changes since the last cell to the log. Rejects on failure. */
   async collect(flush = false): Promise<void> {
-    const { process } = this.#of;
+    const { process } = this.#deps;
     const { generation, isCurrent } = process;
     if (!isCurrent) return;
     const delta = await process.use((runtime) => runtime.collect(flush));
@@ -118,12 +118,12 @@ export class Changes {
 
   /** A save that the user asked for inside a cell. */
   found(delta: Delta): void {
-    const { log, kernel } = this.#of;
+    const { log, kernel } = this.#deps;
     inBackground(log, 'a save was not kept', this.#propose(delta, true), { kernel });
   }
 
   #propose(delta: Delta, isOfRunningCell: boolean): Promise<void> {
-    const { process, table } = this.#of;
+    const { process, table } = this.#deps;
     this.#n = Math.max(this.#n + 1, table.log.applied);
     this.#unconfirmed = [
       ...this.#pending(),
@@ -133,11 +133,11 @@ export class Changes {
   }
 
   #send(): Promise<void> {
-    return this.#inTurn(() => this.#sendPending());
+    return this.#queue(() => this.#sendPending());
   }
 
   async #sendPending(): Promise<void> {
-    const { table, group, now } = this.#of;
+    const { table, group, now } = this.#deps;
     const pending = this.#pending();
     const n = pending.at(-1)?.n;
     if (n === undefined) return;

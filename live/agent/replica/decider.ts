@@ -21,7 +21,7 @@ import type { OutputGate } from './output-gate.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Ticks } from './ticks.ts';
 
-export interface DeciderOf {
+export interface DeciderDependencies {
   readonly kernel: string;
   readonly group: Group;
   readonly peers: Peers;
@@ -42,12 +42,12 @@ const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large'
 
 /** Commits the END, YIELD or ABORT of each cell that was started on this host, with retries. */
 export class Decider {
-  readonly #of: DeciderOf;
+  readonly #deps: DeciderDependencies;
   #abandoned: StartEntry | undefined;
   #stopped = false;
 
-  constructor(of: DeciderOf) {
-    this.#of = of;
+  constructor(deps: DeciderDependencies) {
+    this.#deps = deps;
   }
 
   /** Stops retrying. The reopened replica or other members decide the remaining cells. */
@@ -70,7 +70,7 @@ export class Decider {
 
   /** Aborts a cell that was started on this replica before the replica restarted. */
   abandonOld(): void {
-    const { group, table } = this.#of;
+    const { group, table } = this.#deps;
     const start = table.log.running?.start;
     if (start?.executor !== group.member || start === this.#abandoned) return;
     this.#abandoned = start;
@@ -80,7 +80,7 @@ export class Decider {
 
   async #end(start: StartEntry, outcome: Outcome & { type: 'end' }): Promise<void> {
     const { result, prepareMs, cards } = outcome;
-    const { group, table, changes, outputs, limits, now } = this.#of;
+    const { group, table, changes, outputs, limits, now } = this.#deps;
     const { reply, helperError, runMs, captureMs } = result;
     const own = result.delta ?? table.unchanged(helperError);
     const from = now();
@@ -105,7 +105,7 @@ export class Decider {
 
   /** A history command has not reached the process, so its outputs and reply are made here. */
   async #endCommand(start: StartEntry, result: CommandResult): Promise<void> {
-    const { kernel, group, table, changes, outputs } = this.#of;
+    const { kernel, group, table, changes, outputs } = this.#deps;
     const { cell, attempt, epoch, count } = start;
     let delta: Delta = { units: [], dropped: [], ...table.log.condition };
     if (result.delta !== undefined) delta = await table.keep(result.delta, group.voterHosts);
@@ -141,12 +141,12 @@ export class Decider {
   }
 
   #propose(start: StartEntry, ...entries: LogEntry[]): Promise<void> {
-    return this.#untilDecided(start, () => this.#of.group.propose(entries));
+    return this.#untilDecided(start, () => this.#deps.group.propose(entries));
   }
 
   /** Retries `work` for as long as this START is current. */
   async #untilDecided(start: StartEntry, work: () => Promise<void>): Promise<void> {
-    const { table, group, ticks } = this.#of;
+    const { table, group, ticks } = this.#deps;
     while (!this.#stopped && table.isInForce(start)) {
       try {
         group.checkRunning();
@@ -162,7 +162,7 @@ export class Decider {
 
   /** When the local log has failed, asks the other members to propose the ABORT until one does. */
   async #askOthers(entry: AbortEntry): Promise<void> {
-    const { kernel, group, peers, ticks } = this.#of;
+    const { kernel, group, peers, ticks } = this.#deps;
     for (let round = 0; round < MOST_ROUNDS; round++) {
       for (const { host } of group.members) {
         if (host === peers.host || this.#stopped) continue;
@@ -174,7 +174,7 @@ export class Decider {
   }
 
   #warn(error: unknown, message: string): void {
-    this.#of.log.warn({ kernel: this.#of.kernel, err: error }, message);
+    this.#deps.log.warn({ kernel: this.#deps.kernel, err: error }, message);
   }
 }
 

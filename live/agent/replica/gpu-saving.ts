@@ -17,7 +17,7 @@ export interface GpuSavingDependencies {
   readonly table: KernelTable;
   readonly changes: Changes;
   readonly verifier: Verifier;
-  readonly devices: Pick<KernelDevices, 'visit' | 'shown' | 'open' | 'copyMb'>;
+  readonly devices: Pick<KernelDevices, 'withAccess' | 'shown' | 'open' | 'copyMb'>;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
@@ -27,31 +27,31 @@ const MB = 2 ** 20;
 
 /** Commits the variables on a kernel's GPUs to the log, and decides how often that is worthwhile. */
 export class GpuSaving {
-  readonly #of: GpuSavingDependencies;
+  readonly #deps: GpuSavingDependencies;
   /** How long the last save of a large state took, and how long cells have run since. */
   #saveMs = 0;
   #ranMs = 0;
   /** How long the last cell spent copying its state to host memory. */
   #copyMs = 0;
 
-  constructor(of: GpuSavingDependencies) {
-    this.#of = of;
+  constructor(deps: GpuSavingDependencies) {
+    this.#deps = deps;
   }
 
   /** Describes what a restart of the process would lose, or ''. `_` and `Out` do not count. */
   get held(): string {
-    const { table, verifier } = this.#of;
+    const { table, verifier } = this.#deps;
     const unreplicated = table.log.unreplicated.filter(({ name }) => !isUnnamed(name));
     return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
   }
 
   /** The GPU parameters that the helper gets with a cell. */
   forCell(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
-    const { devices, limits, table } = this.#of;
+    const { devices, limits, table } = this.#deps;
     const { devices: shown, ...spare } = devices.shown(gpus);
     const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
-    // A visiting kernel's process ends with its cell.
+    // A per-cell kernel's process ends with its cell.
     const later = table.log.meta?.visits ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const saveAfterMs = this.#saveAfterMs;
@@ -59,7 +59,7 @@ export class GpuSaving {
   }
 
   #lostCells(): string[] {
-    const { table, process, changes } = this.#of;
+    const { table, process, changes } = this.#deps;
     const lag = lagOf(table.log);
     const hasThem = changes.isAhead || !['nothing', 'unchecked'].includes(process.cuda.unsaved);
     if (lag === '' || hasThem) return [];
@@ -68,7 +68,7 @@ export class GpuSaving {
 
   /** How long a cell must run before saving a large state is worth the time. */
   get #saveAfterMs(): number {
-    const { gpuSaveFreeMs, saveShare } = this.#of.limits;
+    const { gpuSaveFreeMs, saveShare } = this.#deps.limits;
     if (this.#saveMs <= gpuSaveFreeMs) return 0;
     const earnedAfterMs = Math.min(this.#saveMs / saveShare, Number.MAX_SAFE_INTEGER);
     return Math.max(0, earnedAfterMs - this.#ranMs);
@@ -76,7 +76,7 @@ export class GpuSaving {
 
   /** The END of a cell of this process was applied. */
   afterCell({ runMs, captureMs }: CellTimings): void {
-    const { process, changes, log, kernel } = this.#of;
+    const { process, changes, log, kernel } = this.#deps;
     this.#ranMs += runMs - captureMs;
     this.#copyMs = captureMs;
     if (process.cuda.unsaved !== 'copied' || process.cuda.state === 'broken') return;
@@ -86,30 +86,30 @@ export class GpuSaving {
 
   /** Saves the last cell's changes, of which some are still only on the GPUs. */
   finishSave(): Promise<void> {
-    const { process, changes, devices } = this.#of;
-    const saved = devices.visit(process.pid, () => changes.collect());
+    const { process, changes, devices } = this.#deps;
+    const saved = devices.withAccess(process.pid, () => changes.collect());
     return this.#timed(saved, this.#copyMs);
   }
 
   /** Commits all of the process's state to the log, including GPU state. Rejects on failure. */
   flush(): Promise<void> {
-    const { process, changes, devices } = this.#of;
+    const { process, changes, devices } = this.#deps;
     const { unsaved } = process.cuda;
     if (unsaved === 'nothing') return changes.collect();
-    const saved = devices.visit(process.pid, () => changes.collect(true));
+    const saved = devices.withAccess(process.pid, () => changes.collect(true));
     return unsaved === 'cells' ? this.#timed(saved, 0) : saved;
   }
 
   /** Call before ending the process voluntarily. Afterwards `held` says what would be lost. */
   async flushAndVerify(): Promise<void> {
     await this.flush();
-    await this.#of.verifier.verify();
+    await this.#deps.verifier.verify();
   }
 
   async #timed(saved: Promise<void>, copyMs: number): Promise<void> {
-    const from = this.#of.now();
+    const from = this.#deps.now();
     this.#ranMs = 0;
     await saved;
-    this.#saveMs = copyMs + this.#of.now() - from;
+    this.#saveMs = copyMs + this.#deps.now() - from;
   }
 }

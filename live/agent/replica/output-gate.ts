@@ -10,7 +10,7 @@ import type { Numbered, ReplicaOutputs } from './options.ts';
 /** How many recent cells are remembered for attributing late output from their threads. */
 const CELLS_KEPT = 16;
 
-export interface OutputsOf {
+export interface OutputGateDependencies {
   readonly kernel: string;
   readonly member: number;
   readonly outputs: ReplicaOutputs;
@@ -31,7 +31,7 @@ const NO_CELL: KnownCell = { cell: -1, attempt: 0 };
  * link's window is full, outputs are buffered and later sent in batches.
  */
 export class OutputGate {
-  readonly #of: OutputsOf;
+  readonly #deps: OutputGateDependencies;
   readonly #cells = new Map<string, KnownCell>();
   #latest = NO_CELL;
   #lastOfCell = -1;
@@ -42,8 +42,8 @@ export class OutputGate {
   /** Number of the next buffered output to send. */
   #from = 0;
 
-  constructor(of: OutputsOf) {
-    this.#of = of;
+  constructor(deps: OutputGateDependencies) {
+    this.#deps = deps;
   }
 
   /** Number of the last output of the cell that began last, -1 for none. */
@@ -61,7 +61,7 @@ export class OutputGate {
   }
 
   add(message: JupyterMessage): void {
-    const { kernel, outputs, room, log } = this.#of;
+    const { kernel, outputs, room, log } = this.#deps;
     const known = this.#cellOf(message.parent);
     const output = outputs.add(known.cell, known.attempt, message);
     if (known === this.#latest) this.#lastOfCell = output.seq;
@@ -79,7 +79,7 @@ export class OutputGate {
   }
 
   #tell({ message, ...numbers }: Numbered): void {
-    const { kernel, member, tell } = this.#of;
+    const { kernel, member, tell } = this.#deps;
     tell({ t: 'output', kernel, member, ...numbers }, framesOf(message));
   }
 
@@ -91,7 +91,7 @@ export class OutputGate {
   }
 
   async #catchUp(): Promise<void> {
-    const { outputs, room } = this.#of;
+    const { outputs, room } = this.#deps;
     try {
       do {
         await room();

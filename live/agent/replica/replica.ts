@@ -92,15 +92,15 @@ export class KernelReplica implements Replica, GroupMachine {
     const group = new Group({ ...options, limits: limits.group }, this, found);
     const ticks = new Ticks(now);
     this.#teller = new Teller({ group, peers, tell, now });
-    const of = { kernel, table, process, group, limits, log, now, ticks };
+    const deps = { kernel, table, process, group, limits, log, now, ticks };
     this.#table = table;
     this.#process = process;
     this.#group = group;
     this.#ticks = ticks;
     this.#outputs = new OutputGate({ ...options, member: group.member });
-    this.#changes = new Changes(of);
+    this.#changes = new Changes(deps);
     const verifier = new Verifier({
-      ...of,
+      ...deps,
       peers,
       changes: this.#changes,
       cellPhase: () => (!this.#cell ? 'none' : this.#isCellInProcess ? 'running' : 'preparing'),
@@ -114,11 +114,11 @@ export class KernelReplica implements Replica, GroupMachine {
       onChange: () => this.#dead || this.#reporter.tellState(),
     });
     this.#verifier = verifier;
-    this.#gpuSaving = new GpuSaving({ ...of, devices, verifier, changes: this.#changes });
-    this.#decider = new Decider({ ...of, peers, changes: this.#changes, outputs: this.#outputs });
-    const saving = new ReplicaSaving({ ...of, saver, blobs, changes: this.#changes });
+    this.#gpuSaving = new GpuSaving({ ...deps, devices, verifier, changes: this.#changes });
+    this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
+    const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
     this.#saving = saving;
-    this.#reporter = new Reporter({ ...of, meta: this.#meta, saving, verifier, outputs, tell });
+    this.#reporter = new Reporter({ ...deps, meta: this.#meta, saving, verifier, outputs, tell });
   }
 
   #supervisorDependencies(table: KernelTable): SupervisorDependencies {
@@ -159,7 +159,7 @@ export class KernelReplica implements Replica, GroupMachine {
     };
   }
 
-  /** Does not wait for the process. A reopened replica starts none if hibernated or visiting. */
+  /** Does not wait for the process. A reopened replica starts none if hibernated or per-cell. */
   start({ snapshot }: FoundGroup, isNew: boolean): void {
     this.#group.start(snapshot);
     if (isNew || !(this.#meta.visits || this.#options.rests))
@@ -274,9 +274,8 @@ export class KernelReplica implements Replica, GroupMachine {
       this.#verifier.forget();
       // A former executor's threads, unsaved changes and GPU state are obsolete, so restart it.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
-      const hasCards = this.#options.devices.kept() !== undefined;
-      if (hasCards || (former === this.member && lives))
-        this.#supervisor.send({ kind: 'outdated' });
+      const hasGpus = this.#options.devices.kept() !== undefined;
+      if (hasGpus || (former === this.member && lives)) this.#supervisor.send({ kind: 'outdated' });
       const standbys = this.#group.members.filter((each) => each.member !== executor);
       const isVoter = this.#group.node.config.voters.includes(this.member);
       this.#process.standBy(standbys[0]?.member === this.member, isVoter);

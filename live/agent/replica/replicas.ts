@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { filesOf } from '../../log/delta.ts';
-import { TurnsByKey } from '../../turns-by-key.ts';
+import { KeyedQueue } from '../../turns-by-key.ts';
 import type {
   AgentNotice,
   ForkedState,
@@ -24,7 +24,7 @@ import { type Ground, restoreGroup } from '../raft/restore.ts';
 import type { Saver } from '../saving/saver.ts';
 import { Resting } from './resting.ts';
 
-export interface ReplicasOf {
+export interface ReplicasDependencies {
   options: AgentOptions;
   store: LevelStore;
   peers: PeerLinks;
@@ -45,11 +45,11 @@ interface Asked {
 /** Log errors that a retry cannot fix. */
 const LASTING = ['log-corrupt', 'format-version'];
 /** Every Nth heartbeat carries all positions. The others carry only those that changed. */
-const WHOLE_EVERY_BEATS = 20;
+const FULL_REPORT_EVERY_HEARTBEATS = 20;
 
 /** The replicas on this host, by kernel. Starts and stops of one kernel run one at a time. */
 export class Replicas {
-  readonly #of: ReplicasOf;
+  readonly #deps: ReplicasDependencies;
   readonly #replicas = new Map<string, Replica>();
   /** kernels whose log is here and cannot be used, with the reason */
   readonly #unusable = new Map<string, NbosError>();
@@ -57,7 +57,7 @@ export class Replicas {
   readonly #stopped = new Set<string>();
   /** kernels whose removal has failed: deleting a log is a write, which a full disk refuses */
   readonly #unremoved = new Set<string>();
-  readonly #work = new TurnsByKey<string>();
+  readonly #work = new KeyedQueue<string>();
   /** Queued starts and stops, by kernel. */
   readonly #asked = new Map<string, Asked[]>();
   /** The prewarmed process to use for each kernel's next start. */
@@ -66,16 +66,16 @@ export class Replicas {
   /** By kernel, the log index up to which the gateway has sent the cells' replies. */
   readonly #replied = new Map<string, number>();
   readonly #resting: Resting;
-  #beats = 0;
+  #heartbeats = 0;
 
-  constructor(of: ReplicasOf) {
-    this.#of = of;
-    this.#resting = new Resting(of.options.folder);
+  constructor(deps: ReplicasDependencies) {
+    this.#deps = deps;
+    this.#resting = new Resting(deps.options.folder);
   }
 
   /** Reopens all kernels with a log on this host. One failure does not affect the others. */
   async recover(): Promise<void> {
-    const { store, options } = this.#of;
+    const { store, options } = this.#deps;
     const kernels = await store.kernels();
     await Promise.all(kernels.map((kernel) => this.#work.run(kernel, () => this.#reopen(kernel))));
     if (kernels.length > 0)
@@ -101,7 +101,7 @@ export class Replicas {
         work(replica);
       } catch (error) {
         const { kernel } = replica;
-        this.#of.options.log.error({ err: error, kernel }, 'a replica failed at its work');
+        this.#deps.options.log.error({ err: error, kernel }, 'a replica failed at its work');
       }
   }
 
@@ -147,7 +147,7 @@ export class Replicas {
       await this.#resting.add(kernel);
       await replica.rest(force).catch(async (error: unknown) => {
         await this.#resting.remove(kernel);
-        // The next beat tells the gateway that the process is still ready.
+        // The next heartbeat tells the gateway that the process is still ready.
         this.#told.delete(kernel);
         throw error;
       });
@@ -169,7 +169,7 @@ export class Replicas {
     return this.#asTold(kernel, { member, comes: false }, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica !== undefined && replica.member !== member) return;
-      await this.#purge(kernel).finally(() => closed && this.#of.saver?.ended(kernel));
+      await this.#purge(kernel).finally(() => closed && this.#deps.saver?.ended(kernel));
     });
   }
 
@@ -178,7 +178,7 @@ export class Replicas {
    */
   recoverFrom(kernel: string, member: number, as: number): Promise<void> {
     return this.#work.run(kernel, async () => {
-      const { store, options } = this.#of;
+      const { store, options } = this.#deps;
       if (this.#replicas.get(kernel)?.member === as) return;
       const replica = this.get(kernel, member);
       this.#replicas.delete(kernel);
@@ -200,7 +200,7 @@ export class Replicas {
     const { t: _t, pooled, ...beginning } = request;
     const { kernel } = beginning.meta;
     return this.#work.run(kernel, async () => {
-      const { store, blobs, options } = this.#of;
+      const { store, blobs, options } = this.#deps;
       const before = this.#replicas.get(kernel);
       refuseOlder(before, beginning.member);
       if (before === undefined) await this.#purge(kernel);
@@ -229,7 +229,7 @@ export class Replicas {
 
   /** Gives a fork's hosts the blobs of a state. This host need not be one of them. */
   async fork(request: Extract<GatewayRequest, { t: 'fork-replica' }>): Promise<ForkedState> {
-    const { blobs } = this.#of;
+    const { blobs } = this.#deps;
     const { kernel, member, to, hosts } = request;
     const state = await this.get(kernel, member).fork(request);
     await this.#work.run(to, async () => {
@@ -244,7 +244,7 @@ export class Replicas {
 
   /** Reads a kernel's metadata from the store. Undefined if the store does not have it. */
   async stored(kernel: string): Promise<StoredKernel | undefined> {
-    const saved = await this.#of.options.store?.latestTable(kernel);
+    const saved = await this.#deps.options.store?.latestTable(kernel);
     if (saved === undefined || saved.state.meta === null) return undefined;
     const { meta, epoch, executor, nextCell, nextAttempt, count } = saved.state;
     return { meta, applied: saved.index, epoch, executor, nextCell, nextAttempt, count };
@@ -296,7 +296,7 @@ export class Replicas {
 
   /** The positions for a heartbeat: those that changed, and periodically all. */
   positions(): KernelPosition[] {
-    const whole = this.#beats++ % WHOLE_EVERY_BEATS === 0;
+    const whole = this.#heartbeats++ % FULL_REPORT_EVERY_HEARTBEATS === 0;
     const found: KernelPosition[] = [];
     this.each((replica) => {
       const position = replica.position();
@@ -312,7 +312,7 @@ export class Replicas {
   /** Stops all replicas, keeping their logs and files. */
   async close(): Promise<void> {
     await this.#work.settled();
-    const { log } = this.#of.options;
+    const { log } = this.#deps.options;
     await Promise.all(
       [...this.#replicas.values()].map((replica) =>
         replica
@@ -324,7 +324,7 @@ export class Replicas {
   }
 
   async #reopen(kernel: string): Promise<void> {
-    const { options, tell } = this.#of;
+    const { options, tell } = this.#deps;
     try {
       await this.#open(kernel, true, '', undefined);
     } catch (error) {
@@ -343,7 +343,7 @@ export class Replicas {
     pooled: string,
     fresh: FreshReplica | undefined,
   ): Promise<void> {
-    const { options, store, peers, blobs, processes, saver, guard, tell, room } = this.#of;
+    const { options, store, peers, blobs, processes, saver, guard, tell, room } = this.#deps;
     await blobs.prepare(kernel);
     const directory = blobs.directory(kernel);
     this.#pooled.set(kernel, pooled);
@@ -376,7 +376,7 @@ export class Replicas {
   }
 
   async #purge(kernel: string): Promise<void> {
-    const { store, blobs, options } = this.#of;
+    const { store, blobs, options } = this.#deps;
     const replica = this.#replicas.get(kernel);
     this.#replicas.delete(kernel);
     this.#unusable.delete(kernel);
@@ -420,7 +420,7 @@ export class Replicas {
   #unknown(kernel: string): NbosError {
     return new NbosError(
       'kernel-unknown',
-      `host ${this.#of.options.host} has no replica of kernel ${kernel}`,
+      `host ${this.#deps.options.host} has no replica of kernel ${kernel}`,
       'It may have moved; `nbos kernels` shows where its replicas are.',
     );
   }

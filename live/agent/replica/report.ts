@@ -10,7 +10,7 @@ import type { ReplicaSaving } from './saving.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
-export interface ReporterOf {
+export interface ReporterDependencies {
   /** Used until the log has its CREATE entry. */
   readonly meta: KernelMeta;
   readonly group: Group;
@@ -29,17 +29,17 @@ const FAILURE_CHARS = 600;
 
 /** Builds a replica's positions and reports for the gateway. */
 export class Reporter {
-  readonly #of: ReporterOf;
+  readonly #deps: ReporterDependencies;
   #told = '';
   #toldSavedMs = 0;
 
-  constructor(of: ReporterOf) {
-    this.#of = of;
+  constructor(deps: ReporterDependencies) {
+    this.#deps = deps;
   }
 
   /** The replica's status for heartbeats. */
   position(): KernelPosition {
-    const { group, process, saving } = this.#of;
+    const { group, process, saving } = this.#deps;
     const { kernel, member, node, applied } = group;
     const learner = node.config.learners.includes(member);
     const role = learner ? 'learner' : node.role === 'pre-candidate' ? 'candidate' : node.role;
@@ -54,8 +54,8 @@ export class Reporter {
 
   /** All that the replica knows of its kernel. */
   report(): KernelReport {
-    const { group, table, outputs } = this.#of;
-    const { meta = this.#of.meta, resetAt, decided } = table.log;
+    const { group, table, outputs } = this.#deps;
+    const { meta = this.#deps.meta, resetAt, decided } = table.log;
     const { epoch, executor, nextCell, nextAttempt, count, activeAt } = table.log;
     const { first, next, seen } = outputs;
     return {
@@ -79,7 +79,7 @@ export class Reporter {
 
   /** Sends `kernel-state` if this replica is the executor and the report has changed. */
   tellState(savedMs = this.#toldSavedMs): void {
-    const { group, table, tell } = this.#of;
+    const { group, table, tell } = this.#deps;
     if (table.log.executor !== group.member) return;
     const state = this.state();
     const now = JSON.stringify(state);
@@ -90,7 +90,7 @@ export class Reporter {
   }
 
   state(): StateReport {
-    const { table, process, verifier } = this.#of;
+    const { table, process, verifier } = this.#deps;
     const { unreplicated, stateBytes, history } = table.log;
     const { status: verification, problem } = verifier;
     const pins =

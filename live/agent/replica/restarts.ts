@@ -38,7 +38,7 @@ export class Restarts {
    * Call periodically; cheap while no replica is stopped. Resolves when the current attempt has
    * ended, and never rejects.
    */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     if (this.#trying !== undefined) return this.#trying;
     const now = this.#now();
     if (this.#replicas.stopped === 0) {

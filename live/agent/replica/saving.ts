@@ -11,7 +11,7 @@ import type { Saver } from '../saving/saver.ts';
 import type { Changes } from './changes.ts';
 import type { KernelTable } from './state-table.ts';
 
-export interface SavingOf {
+export interface SavingDependencies {
   readonly kernel: string;
   readonly table: KernelTable;
   readonly group: Group;
@@ -26,15 +26,15 @@ const MOST_SAVES = 4;
 
 /** Has the leader's state saved to the store, and garbage-collects a replica's old blobs. */
 export class ReplicaSaving implements Savable {
-  readonly #of: SavingOf;
+  readonly #deps: SavingDependencies;
   #hasOldFiles = false;
   #isRemoving = false;
   #historyBytes = 0;
   /** Past units whose files this host has, or has tried to get. */
   readonly #fetched = new WeakSet<Unit>();
 
-  constructor(of: SavingOf) {
-    this.#of = of;
+  constructor(deps: SavingDependencies) {
+    this.#deps = deps;
   }
 
   /** Called for each entry that has changed the log. */
@@ -43,13 +43,13 @@ export class ReplicaSaving implements Savable {
     const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
     // A completed save may release old blobs that it was still using.
     if (hasFiles || type === 'saved') this.#hasOldFiles = true;
-    const { bytes } = this.#of.table.log.history;
+    const { bytes } = this.#deps.table.log.history;
     if (bytes < this.#historyBytes) this.outdated();
     this.#historyBytes = bytes;
     if (type === 'saved') return;
-    this.#look();
+    this.#saveIfChanged();
     // Save at once, or a restore could bring back the state that the user has discarded.
-    if (type === 'reset' && this.#leads) this.#of.saver?.hurry(this.#of.kernel, this);
+    if (type === 'reset' && this.#leads) this.#deps.saver?.hurry(this.#deps.kernel, this);
   }
 
   /**
@@ -57,7 +57,7 @@ export class ReplicaSaving implements Savable {
    * has one replica, because a move then removes the only other copy on a host. Never rejects.
    */
   async fetchHistory(): Promise<void> {
-    const { kernel, table, blobs, group, log } = this.#of;
+    const { kernel, table, blobs, group, log } = this.#deps;
     if (table.log.history.bytes === 0) return;
     const units = table.log.history.pastUnits().filter((unit) => !this.#fetched.has(unit));
     for (const unit of units) this.#fetched.add(unit);
@@ -68,11 +68,11 @@ export class ReplicaSaving implements Savable {
   }
 
   dropHistory(lost: readonly string[]): Promise<void> {
-    return this.#of.group.propose([{ v: 1, type: 'saved', index: 0, lost }]);
+    return this.#deps.group.propose([{ v: 1, type: 'saved', index: 0, lost }]);
   }
 
   onRole(): void {
-    if (this.#leads) this.#look();
+    if (this.#leads) this.#saveIfChanged();
     else this.stop();
   }
 
@@ -86,7 +86,7 @@ export class ReplicaSaving implements Savable {
     if (!this.#hasOldFiles || this.#isRemoving) return;
     this.#hasOldFiles = false;
     this.#isRemoving = true;
-    const { table, saver, kernel, changes, log } = this.#of;
+    const { table, saver, kernel, changes, log } = this.#deps;
     const kept = [...(saver?.pinned(kernel) ?? []), ...changes.files()];
     const removed = table.removeOldFiles(kept).finally(() => {
       this.#isRemoving = false;
@@ -95,34 +95,34 @@ export class ReplicaSaving implements Savable {
   }
 
   stop(): void {
-    this.#of.saver?.forget(this.#of.kernel);
+    this.#deps.saver?.forget(this.#deps.kernel);
   }
 
   /** Saving progress for heartbeats. Empty unless this member leads and there is a store. */
   standing(): Pick<KernelPosition, 'store'> {
-    const { saver, kernel } = this.#of;
+    const { saver, kernel } = this.#deps;
     return saver === undefined || !this.#leads ? {} : { store: saver.standing(kernel) };
   }
 
   unsaved(): ReturnType<Savable['unsaved']> {
-    const { log } = this.#of.table;
+    const { log } = this.#deps.table;
     if (!this.#leads || log.meta === undefined || log.saved >= log.changedAt) return undefined;
-    return { index: log.applied, state: log.state(), hosts: this.#of.group.hosts };
+    return { index: log.applied, state: log.state(), hosts: this.#deps.group.hosts };
   }
 
   expected(): ReturnType<Savable['expected']> {
-    const { meta, saved, changedAt, generation } = this.#of.table.log;
+    const { meta, saved, changedAt, generation } = this.#deps.table.log;
     if (!this.#leads || meta === undefined || saved < changedAt) return undefined;
-    return { changedAt, generation, files: this.#of.table.files() };
+    return { changedAt, generation, files: this.#deps.table.files() };
   }
 
   /**
    * Saves what the log holds and checks the store's copy, because the gateway may drop the log
-   * next. A visiting kernel's copy is only listed: its next host reads it before this log goes.
+   * next. A per-cell kernel's copy is only listed: its next host reads it before this log goes.
    * Rejects `change-refused` without a store, else as the store says.
    */
   async save(): Promise<SaveAnswer> {
-    const { saver, kernel, table } = this.#of;
+    const { saver, kernel, table } = this.#deps;
     if (saver === undefined)
       throw new NbosError(
         'change-refused',
@@ -144,27 +144,27 @@ export class ReplicaSaving implements Savable {
   }
 
   isSaved(changedAt: number): boolean {
-    return this.#of.table.log.saved >= changedAt;
+    return this.#deps.table.log.saved >= changedAt;
   }
 
   saved(index: number, generation?: number): Promise<void> {
     const claimed = generation === undefined ? {} : { generation };
-    return this.#of.group.propose([{ v: 1, type: 'saved', index, ...claimed }]);
+    return this.#deps.group.propose([{ v: 1, type: 'saved', index, ...claimed }]);
   }
 
   /** Reclaims the kernel in the store from any other group, when the gateway resumes it here. */
   takeBack(): void {
-    const { saver, kernel, table, log } = this.#of;
+    const { saver, kernel, table, log } = this.#deps;
     const asked = saver?.takeBack(kernel, this, table.log.generation);
     if (asked !== undefined) inBackground(log, 'the store was not asked', asked, { kernel });
   }
 
   get #leads(): boolean {
-    return this.#of.group.node.role === 'leader';
+    return this.#deps.group.node.role === 'leader';
   }
 
-  #look(): void {
-    const { saver, kernel, table } = this.#of;
+  #saveIfChanged(): void {
+    const { saver, kernel, table } = this.#deps;
     if (saver === undefined || !this.#leads) return;
     if (table.log.saved < table.log.changedAt) saver.changed(kernel, this);
     else saver.watch(kernel, this);

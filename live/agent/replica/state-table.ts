@@ -7,7 +7,7 @@ import { lagOf } from '../../log/pins.ts';
 import { writeWhole } from '../../write-whole.ts';
 import type { Blobs } from '../ports.ts';
 
-export interface TableOf {
+export interface StateTableDependencies {
   readonly kernel: string;
   readonly blobs: Blobs;
   /** A larger delta has its largest blobs moved to files. */
@@ -27,12 +27,12 @@ const NAMES_TOLD = 8;
  * a log. It knows nothing of processes or of other members.
  */
 export class KernelTable {
-  readonly #of: TableOf;
+  readonly #deps: StateTableDependencies;
   #log = new KernelLog();
   #counted = { revision: -1, bytes: 0 };
 
-  constructor(of: TableOf) {
-    this.#of = of;
+  constructor(deps: StateTableDependencies) {
+    this.#deps = deps;
   }
 
   get log(): KernelLog {
@@ -41,12 +41,12 @@ export class KernelTable {
 
   /** Why this kernel keeps no undo history, or ''. */
   get whyNoHistory(): string {
-    if (this.#of.undoStates === 0) return 'The operator has switched undo off (undoStates=0).';
+    if (this.#deps.undoStates === 0) return 'The operator has switched undo off (undoStates=0).';
     return this.#log.meta?.visits ? 'This scheduling policy does not support undo.' : '';
   }
 
   get historyLimits(): HistoryLimits {
-    const { undoStates, undoMb } = this.#of;
+    const { undoStates, undoMb } = this.#deps;
     const isOn = this.whyNoHistory === '' && this.#log.meta?.language === 'python';
     return { states: isOn ? Math.floor(undoStates) : 0, bytes: Math.floor(undoMb * 2 ** 20) };
   }
@@ -72,7 +72,7 @@ export class KernelTable {
 
   /** Shrinks a delta to fit an entry, and replicates its files to a majority of `voters`. */
   async keep(delta: Delta, voters: readonly string[]): Promise<Delta> {
-    const { kernel, blobs, entryBytes, tableBytes } = this.#of;
+    const { kernel, blobs, entryBytes, tableBytes } = this.#deps;
     const folder = blobs.directory(kernel);
     const most = Math.min(entryBytes, Math.max(0, tableBytes - this.#inlineBytes()));
     const fitting = await withFewerInline(delta, most, (blob, bytes) =>
@@ -88,7 +88,7 @@ export class KernelTable {
   /** The helper keeps far below this limit, but user code can forge the helper's records. */
   #checkRoom({ units, dropped }: Delta): void {
     if (units.length === 0) return;
-    const { mostTableBytes } = this.#of;
+    const { mostTableBytes } = this.#deps;
     const replaced = new Set([...dropped, ...units.map(({ id }) => id)]);
     let bytes = units.reduce((sum, unit) => sum + bytesOf(unit), 0);
     for (const unit of this.#log.units.values()) if (!replaced.has(unit.id)) bytes += bytesOf(unit);
@@ -150,7 +150,7 @@ export class KernelTable {
     for (const hash of also) keep.add(hash);
     const { running, activeAt } = this.#log;
     const cellMs = running === undefined ? 0 : Math.max(0, Date.now() - activeAt);
-    return this.#of.blobs.collect(this.#of.kernel, keep, cellMs);
+    return this.#deps.blobs.collect(this.#deps.kernel, keep, cellMs);
   }
 }
 

@@ -2,7 +2,7 @@ import type { AgentNotice } from '../../wire/messages.ts';
 import type { Peers, Tell } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 
-export interface TellerOf {
+export interface TellerDependencies {
   readonly group: Pick<Group, 'node' | 'leaderHost'>;
   readonly peers: Peers;
   readonly tell: Tell;
@@ -20,23 +20,23 @@ const KEPT_MS = 10_000;
  * ignores duplicates.
  */
 export class Teller {
-  readonly #of: TellerOf;
+  readonly #deps: TellerDependencies;
   readonly #kept: { readonly at: number; readonly notice: AgentNotice }[] = [];
   #askedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(of: TellerOf) {
-    this.#of = of;
+  constructor(deps: TellerDependencies) {
+    this.#deps = deps;
   }
 
   /** The gateway has proposed something to this member. */
   asked(): void {
-    this.#askedAt = this.#of.now();
+    this.#askedAt = this.#deps.now();
     this.tick();
   }
 
   applied(notice: AgentNotice): void {
     // Queue behind the buffered notices, because the gateway ignores older ones after a newer one.
-    this.#kept.push({ at: this.#of.now(), notice });
+    this.#kept.push({ at: this.#deps.now(), notice });
     this.tick();
   }
 
@@ -46,13 +46,13 @@ export class Teller {
 
   tick(): void {
     if (this.#kept.length === 0) return;
-    if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#of.tell(notice);
-    const since = this.#of.now() - KEPT_MS;
+    if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#deps.tell(notice);
+    const since = this.#deps.now() - KEPT_MS;
     while (this.#kept.length > 0 && this.#kept[0]!.at < since) this.#kept.shift();
   }
 
   #speaks(): boolean {
-    const { group, peers, now } = this.#of;
+    const { group, peers, now } = this.#deps;
     if (group.node.role === 'leader' || now() - this.#askedAt < ASKED_MS) return true;
     const { leaderHost } = group;
     return leaderHost !== '' && !peers.hearsGateway(leaderHost);

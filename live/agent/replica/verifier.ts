@@ -62,7 +62,7 @@ const temporarySlots = pLimit(2);
  * helper reports a difference as a pin in its next record.
  */
 export class Verifier {
-  readonly #of: VerifierDependencies;
+  readonly #deps: VerifierDependencies;
   /** Generation of the process whose changes are tracked, or -1. */
   #generation = -1;
   /** ids of units whose latest version is not compared yet, or cannot be compared */
@@ -76,13 +76,13 @@ export class Verifier {
   #nextRunAt = 0;
   #failures = 0;
 
-  constructor(of: VerifierDependencies) {
-    this.#of = of;
+  constructor(deps: VerifierDependencies) {
+    this.#deps = deps;
   }
 
-  /** Undefined if verification is off, as for visiting kernels, which have no idle process. */
+  /** Undefined if verification is off, as for per-cell kernels, which have no idle process. */
   get status(): Verification | undefined {
-    const { process, table, limits } = this.#of;
+    const { process, table, limits } = this.#deps;
     const { language, visits } = table.log.meta ?? {};
     if (language !== 'python' || visits || limits.verifyMs === 0 || !process.canVerify)
       return undefined;
@@ -101,7 +101,7 @@ export class Verifier {
 
   /** Whether the present process has made changes of its own, and did not only load them. */
   get hasOriginals(): boolean {
-    return this.#generation === this.#of.process.generation;
+    return this.#generation === this.#deps.process.generation;
   }
 
   get #hasWork(): boolean {
@@ -109,12 +109,12 @@ export class Verifier {
   }
 
   #isPinnedBy(...kinds: PinKind[]): boolean {
-    return pinsOf(this.#of.table.log).some(({ kind }) => kinds.includes(kind));
+    return pinsOf(this.#deps.table.log).some(({ kind }) => kinds.includes(kind));
   }
 
   /** The log has applied a change that this replica's process made. */
   recorded({ units: changed, dropped }: Delta, rechecks: readonly string[]): void {
-    const { process, table, limits, now } = this.#of;
+    const { process, table, limits, now } = this.#deps;
     if (!this.hasOriginals) {
       for (const id of this.#pending) this.#skipped.add(id);
       this.#pending.clear();
@@ -147,7 +147,7 @@ export class Verifier {
   }
 
   tick(): void {
-    const { now, process, cellPhase, kernel, log } = this.#of;
+    const { now, process, cellPhase, kernel, log } = this.#deps;
     const run = this.#run;
     if (run !== undefined) {
       run.temporary?.tick();
@@ -166,12 +166,12 @@ export class Verifier {
       this.#run.temporary?.process.prioritize();
       await this.#done;
       if (this.problem === '') await this.verify();
-    } else if (this.#hasWork && this.#of.cellPhase() !== 'running') await this.#start(true);
+    } else if (this.#hasWork && this.#deps.cellPhase() !== 'running') await this.#start(true);
   }
 
   /** The standby's part. Undefined when this replica has no process that could load the units. */
   async describe({ index, ids, isUrgent }: DescribeRequest): Promise<string | undefined> {
-    const { process, table, group, ticks, now } = this.#of;
+    const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
     while (table.log.applied < index && now() < until) await ticks.wait(0);
     const { state, isSpared } = process;
@@ -187,12 +187,12 @@ export class Verifier {
   }
 
   #isObsolete({ isUrgent }: Run): boolean {
-    const phase = this.#of.cellPhase();
+    const phase = this.#deps.cellPhase();
     return !this.hasOriginals || phase === 'running' || (phase === 'preparing' && !isUrgent);
   }
 
   #start(isUrgent: boolean): Promise<void> {
-    const { now, limits, table, onChange } = this.#of;
+    const { now, limits, table, onChange } = this.#deps;
     const abort = new AbortController();
     const aborted = new Promise<never>((_, reject) => {
       abort.signal.onabort = () => reject(new NbosError('kernel-timeout', 'it took too long'));
@@ -211,7 +211,7 @@ export class Verifier {
   }
 
   #failed(run: Run, error: Error): void {
-    const { log, kernel, limits, now } = this.#of;
+    const { log, kernel, limits, now } = this.#deps;
     if (this.#isObsolete(run)) return;
     log.warn({ kernel, err: error }, 'variables could not be verified');
     const doublings = Math.min(this.#failures++, MOST_DOUBLINGS);
@@ -220,7 +220,7 @@ export class Verifier {
   }
 
   async #verifyAll(run: Run): Promise<void> {
-    const { changes, table, limits, now } = this.#of;
+    const { changes, table, limits, now } = this.#deps;
     await changes.collect();
     for (let round = 0; round < MOST_ROUNDS && this.#pending.size > 0; round++) {
       const versions = new Map([...this.#pending].map((id) => [id, this.#versionOf(id)]));
@@ -245,11 +245,11 @@ export class Verifier {
   }
 
   #versionOf(id: string): number {
-    return this.#of.table.log.units.get(id)?.version ?? -1;
+    return this.#deps.table.log.units.get(id)?.version ?? -1;
   }
 
   #throwIfOver(run: Run): void {
-    if (run.abort.signal.aborted || this.#isObsolete(run) || !this.#of.process.isCurrent)
+    if (run.abort.signal.aborted || this.#isObsolete(run) || !this.#deps.process.isCurrent)
       throw new NbosError('change-refused', 'the process is busy, or has ended');
   }
 
@@ -262,7 +262,7 @@ export class Verifier {
       const ids = batch.map(([id]) => id);
       const copies = await this.#describeElsewhere(run, ids);
       if (copies === undefined) return undefined;
-      const answer = await this.#of.process.use((runtime) => {
+      const answer = await this.#deps.process.use((runtime) => {
         this.#throwIfOver(run);
         return runtime.compare!(copies, Object.fromEntries(batch));
       });
@@ -274,7 +274,7 @@ export class Verifier {
   }
 
   async #describeElsewhere(run: Run, ids: readonly string[]): Promise<string | undefined> {
-    const { kernel, group, peers, table, limits, log, now } = this.#of;
+    const { kernel, group, peers, table, limits, log, now } = this.#deps;
     const standbys = run.temporary ? [] : group.members.filter(({ host }) => host !== peers.host);
     // Prefer a standby that has loaded the kernel to one that must start or import first.
     for (const isUrgent of run.isUrgent ? [false, true] : [false])
@@ -295,7 +295,7 @@ export class Verifier {
 
   /** The process ends with the run. */
   #startTemporary(run: Run): Promise<Supervisor> {
-    const { makeTemporary, log, kernel } = this.#of;
+    const { makeTemporary, log, kernel } = this.#deps;
     return new Promise((resolve) => {
       const held = temporarySlots(async () => {
         if (run.abort.signal.aborted) return;

@@ -61,7 +61,7 @@ export interface Standing {
   bytes: number;
 }
 
-export interface SaverOf {
+export interface SaverDependencies {
   store: KernelStore;
   blobs: Blobs;
   log: {
@@ -93,7 +93,7 @@ export class SavedKernel {
   written: Promise<void> = Promise.resolve();
   /** Resolves when the latest operation has ended, including garbage collection. */
   ended: Promise<void> = Promise.resolve();
-  readonly #of: SaverOf;
+  readonly #deps: SaverDependencies;
   readonly #limits: SaverLimits;
   /** When the next save is due, on the saver's clock. Undefined if none is scheduled. */
   #dueAt: number | undefined;
@@ -121,13 +121,13 @@ export class SavedKernel {
   /** blobs of the table before the newest one */
   #before: ReadonlySet<string> = new Set();
 
-  constructor(kernel: string, savable: Savable, of: SaverOf, limits: SaverLimits) {
+  constructor(kernel: string, savable: Savable, deps: SaverDependencies, limits: SaverLimits) {
     this.kernel = kernel;
     this.savable = savable;
-    this.#of = of;
+    this.#deps = deps;
     this.#limits = limits;
-    this.#fence = new SavingFence(kernel, of.store);
-    this.#checkAt = of.now() + limits.checkMs;
+    this.#fence = new SavingFence(kernel, deps.store);
+    this.#checkAt = deps.now() + limits.checkMs;
   }
 
   get standing(): Standing {
@@ -173,7 +173,7 @@ export class SavedKernel {
    */
   check(depth: CheckDepth): Promise<'whole' | 'lost' | 'unsaved'> {
     const expected = this.savable.expected();
-    this.#checkAt = this.#of.now() + this.#limits.checkMs;
+    this.#checkAt = this.#deps.now() + this.#limits.checkMs;
     if (expected === undefined) return Promise.resolve('unsaved');
     this.#running = true;
     const work = this.#check(expected, depth).finally(() => this.#rest());
@@ -186,7 +186,7 @@ export class SavedKernel {
   }
 
   async #check(expected: Expected, depth: CheckDepth): Promise<'whole' | 'lost'> {
-    const { store, log } = this.#of;
+    const { store, log } = this.#deps;
     const { kernel } = this;
     const lost = await lossIn(store, kernel, expected, depth);
     if (lost === '') return 'whole';
@@ -246,7 +246,7 @@ export class SavedKernel {
   }
 
   async #write(table: Unsaved, files: readonly Blob[]): Promise<void> {
-    const from = this.#of.now();
+    const from = this.#deps.now();
     const { generation = 0 } = table.state;
     const blobs = await this.#known(generation);
     await this.#saveBlobs(blobs, filesOf(table.state.units), table.hosts, generation);
@@ -255,25 +255,28 @@ export class SavedKernel {
       throw error;
     });
     this.#checkWanted();
-    const { key } = await this.#of.store.saveTable(this.kernel, table, generation);
+    const { key } = await this.#deps.store.saveTable(this.kernel, table, generation);
     this.#tables.push(key);
     await this.#fence.check(generation);
     this.#checkWanted();
     await this.savable.saved(table.index);
     this.#writing = false;
     this.#failures = 0;
-    const now = this.#of.now();
+    const now = this.#deps.now();
     this.#notBefore = now + (now - from) * this.#limits.restRatio;
   }
 
   /** A past state whose blobs are gone must not keep the current state out of the store. */
   async #dropLostHistory(known: Map<string, Kept>, files: readonly Blob[]): Promise<void> {
     const { kernel } = this;
-    const folder = this.#of.blobs.directory(kernel);
+    const folder = this.#deps.blobs.directory(kernel);
     const lost = files
       .map(({ hash }) => hash)
       .filter((hash) => !known.has(hash) && !existsSync(join(folder, hash)));
-    this.#of.log.warn({ kernel, blobs: lost.length }, 'past states are dropped: no host has them');
+    this.#deps.log.warn(
+      { kernel, blobs: lost.length },
+      'past states are dropped: no host has them',
+    );
     await this.savable.dropHistory(lost);
   }
 
@@ -284,13 +287,16 @@ export class SavedKernel {
     this.#bytes = 0;
     if (!this.#again) return;
     this.#again = false;
-    this.due(this.#of.now());
+    this.due(this.#deps.now());
   }
 
   notChecked(error: unknown): void {
     if (error instanceof NbosError && QUIET.has(error.code)) return;
     const { kernel } = this;
-    this.#of.log.warn({ err: error, kernel }, 'the state of a kernel in the store was not checked');
+    this.#deps.log.warn(
+      { err: error, kernel },
+      'the state of a kernel in the store was not checked',
+    );
   }
 
   failed(error: unknown, now: number): void {
@@ -306,7 +312,10 @@ export class SavedKernel {
     this.#dueAt = now + backoffMs(retryMs, this.#failures, maxRetryMs);
     if (this.#failures++ > 0) return;
     const { kernel } = this;
-    this.#of.log.warn({ err: error, kernel }, 'the state of a kernel was not brought to the store');
+    this.#deps.log.warn(
+      { err: error, kernel },
+      'the state of a kernel was not brought to the store',
+    );
   }
 
   /**
@@ -315,7 +324,7 @@ export class SavedKernel {
    */
   async #known(generation: number): Promise<Map<string, Kept>> {
     if (this.#blobs !== undefined) return this.#blobs;
-    const { store } = this.#of;
+    const { store } = this.#deps;
     const { blobs, tables, claims } = await store.objects(this.kernel);
     const older = claims.filter((claim) => claim.generation <= generation);
     const begun = await store.claims.begun(this.kernel, older);
@@ -324,7 +333,7 @@ export class SavedKernel {
     const needed = begun === undefined ? undefined : await this.#needed(ours);
     const known = new Map<string, Kept>();
     this.#strays = [];
-    const now = this.#of.now();
+    const now = this.#deps.now();
     for (const { key, hash, bytes } of blobs) {
       const kept = { key, hash, bytes, unusedSince: now };
       // Among blobs with the same hash, the newest generation is listed last and wins.
@@ -342,7 +351,7 @@ export class SavedKernel {
 
   async #needed(tables: readonly StoredTable[]): Promise<ReadonlySet<string>> {
     const newest = tables.at(-1);
-    const state = newest && (await this.#of.store.readTable(this.kernel, newest));
+    const state = newest && (await this.#deps.store.readTable(this.kernel, newest));
     return new Set(filesOf(state ? allUnits(state) : []).map(({ hash }) => hash));
   }
 
@@ -357,7 +366,7 @@ export class SavedKernel {
     hosts: readonly string[],
     generation: number,
   ): Promise<void> {
-    const { store, blobs } = this.#of;
+    const { store, blobs } = this.#deps;
     const missing = files.filter(({ hash, bytes }) => known.get(hash)?.bytes !== bytes);
     this.#bytes = missing.reduce((sum, { bytes }) => sum + bytes, 0);
     // The leader need not be in the majority that received the blobs.
@@ -381,7 +390,7 @@ export class SavedKernel {
   async #collect(used: ReadonlySet<string>, { generation = 0 }: KernelLogState): Promise<void> {
     const { graceMs, garbageBytes } = this.#limits;
     const known = await this.#known(generation);
-    const now = this.#of.now();
+    const now = this.#deps.now();
     let live = 0;
     let garbage = 0;
     const unused: Kept[] = [];
@@ -407,7 +416,7 @@ export class SavedKernel {
       garbage -= kept.bytes;
       gone.push(kept);
     }
-    const { store } = this.#of;
+    const { store } = this.#deps;
     await store.removeObjects(this.#tables.slice(0, -TABLES_KEPT));
     this.#tables = this.#tables.slice(-TABLES_KEPT);
     await store.removeObjects(gone.map(({ key }) => key));

@@ -4,8 +4,8 @@ import { AGENT_LIMITS } from '../limits.ts';
 import {
   type Savable,
   SavedKernel,
+  type SaverDependencies,
   type SaverLimits,
-  type SaverOf,
   type Standing,
 } from './saved-kernel.ts';
 import type { CheckDepth } from './store-check.ts';
@@ -34,7 +34,7 @@ interface Removal {
  * most once and only its newest table is saved, so an outage builds up no backlog.
  */
 export class Saver {
-  readonly #of: SaverOf;
+  readonly #deps: SaverDependencies;
   readonly #limits: SaverLimits;
   readonly #kernels = new Map<string, SavedKernel>();
   /** kernels that ended and are to be removed from the store */
@@ -45,13 +45,13 @@ export class Saver {
   #outage: { since: number; tries: number; until: number } | undefined;
   #closed = false;
 
-  constructor(of: SaverOf) {
-    this.#of = of;
-    this.#limits = { ...SAVER_LIMITS, ...of.limits };
+  constructor(deps: SaverDependencies) {
+    this.#deps = deps;
+    this.#limits = { ...SAVER_LIMITS, ...deps.limits };
   }
 
   get storeName(): string {
-    return this.#of.store.name;
+    return this.#deps.store.name;
   }
 
   /** Whether a store operation is running. */
@@ -69,13 +69,13 @@ export class Saver {
     if (this.#closed) return;
     this.#ended.delete(kernel);
     if (this.#kernels.get(kernel)?.savable !== savable)
-      this.#kernels.set(kernel, new SavedKernel(kernel, savable, this.#of, this.#limits));
+      this.#kernels.set(kernel, new SavedKernel(kernel, savable, this.#deps, this.#limits));
   }
 
   /** Schedules a save of the kernel. */
   changed(kernel: string, savable: Savable): void {
     this.watch(kernel, savable);
-    this.#kernels.get(kernel)?.due(this.#of.now());
+    this.#kernels.get(kernel)?.due(this.#deps.now());
   }
 
   /**
@@ -84,7 +84,7 @@ export class Saver {
    */
   async save(kernel: string, savable: Savable, changedAt: number): Promise<void> {
     if (this.#kernels.get(kernel)?.savable !== savable) this.changed(kernel, savable);
-    for (let turn = 0; turn < MOST_JOINED && !this.#closed; turn++) {
+    for (let round = 0; round < MOST_JOINED && !this.#closed; round++) {
       if (savable.isSaved(changedAt)) return;
       const saving = this.#kernels.get(kernel);
       if (saving?.savable !== savable) break;
@@ -116,7 +116,7 @@ export class Saver {
   /** Schedules a save without the usual delay, as after a kernel restart. */
   hurry(kernel: string, savable: Savable): void {
     this.changed(kernel, savable);
-    this.#kernels.get(kernel)?.hurry(this.#of.now());
+    this.#kernels.get(kernel)?.hurry(this.#deps.now());
   }
 
   /** See SavedKernel.takeBack. */
@@ -149,7 +149,7 @@ export class Saver {
 
   /** Starts the saves, removals and checks that are due. Cheap when there are none. */
   tick(): void {
-    const now = this.#of.now();
+    const now = this.#deps.now();
     if (this.#closed || (this.#outage !== undefined && now < this.#outage.until)) return;
     // During an outage, one attempt at a time is enough.
     const most = this.#outage === undefined ? this.#limits.atOnce : 1;
@@ -180,15 +180,15 @@ export class Saver {
   #remove(kernel: string, { failures }: Removal): void {
     this.#ended.delete(kernel);
     this.#running++;
-    this.#of.store
+    this.#deps.store
       .remove(kernel)
       .catch((err: unknown) => {
         if (this.#closed || this.#kernels.has(kernel)) return;
         const { retryMs, maxRetryMs } = this.#limits;
-        const notBefore = this.#of.now() + backoffMs(retryMs, failures, maxRetryMs);
+        const notBefore = this.#deps.now() + backoffMs(retryMs, failures, maxRetryMs);
         this.#ended.set(kernel, { saving: undefined, failures: failures + 1, notBefore });
         if (failures === 0)
-          this.#of.log.warn(
+          this.#deps.log.warn(
             { err, kernel },
             'a deleted kernel stays in the store until it can be removed',
           );
@@ -199,7 +199,7 @@ export class Saver {
   #save(kernel: SavedKernel): void {
     this.#run(
       () => kernel.save(),
-      (error) => kernel.failed(error, this.#of.now()),
+      (error) => kernel.failed(error, this.#deps.now()),
     );
   }
 
@@ -209,12 +209,12 @@ export class Saver {
     blob: { hash: string; bytes: number },
     take: (piece: Uint8Array) => Promise<void>,
   ): Promise<boolean> {
-    return this.#of.store.readBlob(kernel, blob, take);
+    return this.#deps.store.readBlob(kernel, blob, take);
   }
 
   async close(): Promise<void> {
     this.#closed = true;
-    await this.#of.store.close();
+    await this.#deps.store.close();
   }
 
   #run(work: () => Promise<unknown>, failed: (error: unknown) => void): void {
@@ -233,19 +233,19 @@ export class Saver {
 
   #reached(): void {
     if (this.#outage === undefined || this.#closed) return;
-    const ms = Math.round(this.#of.now() - this.#outage.since);
+    const ms = Math.round(this.#deps.now() - this.#outage.since);
     this.#outage = undefined;
-    this.#of.log.info({ store: this.storeName, ms }, 'the store takes state again');
+    this.#deps.log.info({ store: this.storeName, ms }, 'the store takes state again');
   }
 
   #notReached(error: unknown): void {
     const ofStore = error instanceof NbosError && OF_STORE.has(error.code);
     if (!ofStore) return;
-    const now = this.#of.now();
+    const now = this.#deps.now();
     if (this.#outage === undefined) {
       this.#outage = { since: now, tries: 0, until: 0 };
       const { code, message, hint } = error as NbosError;
-      this.#of.log.warn(
+      this.#deps.log.warn(
         { code, reason: message, hint },
         'state cannot be brought to the store; kernels go on, and it is tried again',
       );

@@ -1,8 +1,8 @@
-import { PATIENCE } from '../../log/patience.ts';
+import { GRACE_PERIOD } from '../../log/patience.ts';
 import type { Context } from './context.ts';
 import type { Outcome } from './events.ts';
 import { Fence } from './fence.ts';
-import type { Cell, Preparing, TurnRequest } from './state.ts';
+import type { Cell, Preparing, SuspensionRequest } from './state.ts';
 
 export const YIELD: Outcome = { type: 'yield' };
 /** A cell is yielded if more processes than this end while it acquires its GPUs. */
@@ -16,7 +16,7 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
     start,
     submit,
     fault,
-    fence: new Fence({ patience: start.patience ?? PATIENCE, marginMs, contactMs }),
+    fence: new Fence({ gracePeriod: start.patience ?? GRACE_PERIOD, marginMs, contactMs }),
     acceptedAt: now,
     phase: {
       is: 'preparing',
@@ -85,7 +85,7 @@ function close(context: Context, cell: Cell): void {
 }
 
 /** Answers a request about a cell that is neither running nor suspended. */
-export function refuse({ effects }: Context, request: TurnRequest, isResumed: boolean): void {
+export function refuse({ effects }: Context, request: SuspensionRequest, isResumed: boolean): void {
   const answer = request.to === 'suspend' ? ({ refused: 'busy' } as const) : { isResumed };
   effects.push({ kind: 'answer', request, answer });
 }

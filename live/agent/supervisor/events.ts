@@ -1,10 +1,10 @@
-import type { CardWork } from '../../../core/cards/kept.ts';
+import type { GpuWork } from '../../../core/cards/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
 import type { ParkAnswer } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
-import type { Cell, Task, TurnRequest } from './state.ts';
+import type { Cell, SuspensionRequest, Task } from './state.ts';
 
 export type SupervisorEvent =
   | { kind: 'tick'; claim: DeviceClaim | undefined }
@@ -28,7 +28,7 @@ export type SupervisorEvent =
   /** The log has decided the cell. `isCommitted`: with an END, which holds its changes. */
   | { kind: 'cell-decided'; isCommitted: boolean }
   | { kind: 'interrupt' }
-  | { kind: 'turn-asked'; attempt: number; request: TurnRequest }
+  | { kind: 'suspension-asked'; attempt: number; request: SuspensionRequest }
   | { kind: 'task-ended'; task: Task; result: TaskResult };
 
 export interface Size {
@@ -63,7 +63,7 @@ export type SupervisorEffect =
   | { kind: 'pause' | 'resume' | 'interrupt' }
   | { kind: 'perform'; task: Task }
   | { kind: 'conclude'; cell: Cell; outcome: Outcome }
-  | { kind: 'answer'; request: TurnRequest; answer: SuspendAnswer | ResumeAnswer }
+  | { kind: 'answer'; request: SuspensionRequest; answer: SuspendAnswer | ResumeAnswer }
   | { kind: 'report-death'; why: string; wasUp: boolean }
   /** Starting has failed more than `maxStarts` times in a row. Retries continue with backoff. */
   | { kind: 'report-failure'; why: string; times: number }
@@ -75,7 +75,7 @@ export type Outcome =
       readonly type: 'end';
       readonly result: CellResult;
       readonly prepareMs: number;
-      readonly cards?: CardWork | undefined;
+      readonly cards?: GpuWork | undefined;
     }
   | { readonly type: 'command'; readonly result: CommandResult }
   /** The cell has not begun, so it may run elsewhere. `gpus`: its need, if it was given too few. */

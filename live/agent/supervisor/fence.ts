@@ -1,9 +1,9 @@
-import { type Patience, patienceMs } from '../../log/patience.ts';
+import { type GracePeriod, gracePeriodMs } from '../../log/patience.ts';
 import type { Peers } from '../ports.ts';
 
 export interface FenceLimits {
   /** The gateway's grace period for an unresponsive host. */
-  readonly patience: Patience;
+  readonly gracePeriod: GracePeriod;
   /**
    * The cell pauses this long before the grace period ends, to cover a heartbeat and clock skew.
    */
@@ -32,8 +32,8 @@ export class Fence {
 
   /** `silentMs`: see `silenceOf`. `ranMs`: how long the cell has run. */
   check(now: number, silentMs: number, ranMs: number): 'pause' | 'resume' | undefined {
-    const { patience, marginMs, contactMs } = this.#limits;
-    if (silentMs > patienceMs(patience, ranMs - silentMs) - marginMs) {
+    const { gracePeriod, marginMs, contactMs } = this.#limits;
+    if (silentMs > gracePeriodMs(gracePeriod, ranMs - silentMs) - marginMs) {
       this.#backAt = undefined;
       if (this.#isPaused) return undefined;
       this.#isPaused = true;

@@ -70,7 +70,7 @@ interface Loading {
  * about to run here. It reports failures to the supervisor, and never starts or ends a process.
  */
 export class KernelProcess {
-  readonly #of: ProcessDependencies;
+  readonly #deps: ProcessDependencies;
   readonly #supervised: Readonly<Supervised>;
   readonly #report: (event: SupervisorEvent) => void;
   #life: Life | undefined;
@@ -88,14 +88,14 @@ export class KernelProcess {
   #queued: { channel: ClientChannel; message: JupyterMessage }[] = [];
 
   constructor(
-    of: ProcessDependencies,
+    deps: ProcessDependencies,
     supervised: Readonly<Supervised>,
     report: (event: SupervisorEvent) => void,
   ) {
     this.#supervised = supervised;
     this.#report = report;
-    this.#of = of;
-    this.#spare = new Spare(of.table, of.limits);
+    this.#deps = deps;
+    this.#spare = new Spare(deps.table, deps.limits);
   }
 
   /** A number that identifies the current process, or 0 if there is none. */
@@ -122,7 +122,7 @@ export class KernelProcess {
   get isCurrent(): boolean {
     const { state } = this;
     if (state !== 'behind' || this.#life?.isSyncing) return state === 'ready';
-    return this.#units.lacksOnlyWaiting(this.#of.table.log.units);
+    return this.#units.lacksOnlyWaiting(this.#deps.table.log.units);
   }
 
   /** Whether the process is a spare that postpones loading. It can still be given a cell. */
@@ -179,7 +179,7 @@ export class KernelProcess {
   }
 
   get #isBehind(): boolean {
-    const { units, revision } = this.#of.table.log;
+    const { units, revision } = this.#deps.table.log;
     return this.#units.isBehind(units, revision);
   }
 
@@ -207,7 +207,7 @@ export class KernelProcess {
 
   /** Rejects the work that is queued for the process. Callers of `inStep` wait for the next one. */
   detach(why: string): void {
-    this.#life?.lane.end(new ProcessEnded(this.#of.kernel, why));
+    this.#life?.lane.end(new ProcessEnded(this.#deps.kernel, why));
     this.#life = undefined;
   }
 
@@ -216,7 +216,7 @@ export class KernelProcess {
     this.#syncAt = 0;
     this.#queued = [];
     this.#units.retryPutOff();
-    this.settle(new ProcessEnded(this.#of.kernel, 'it was ended'));
+    this.settle(new ProcessEnded(this.#deps.kernel, 'it was ended'));
   }
 
   get isBusy(): boolean {
@@ -224,7 +224,7 @@ export class KernelProcess {
   }
 
   tick(): void {
-    const now = this.#of.now();
+    const now = this.#deps.now();
     const loading = this.#life?.loading;
     loading?.watch.tick();
     if (loading?.watch.isStalled) this.#timedOut(loading, 'applyMs');
@@ -234,12 +234,12 @@ export class KernelProcess {
   /** Schedules loading changes that this process did not make, batched over `waitMs`. */
   changed(waitMs = STANDBY_MS): void {
     if (waitMs === 0) this.#sync();
-    else if (this.#syncAt === 0) this.#syncAt = this.#of.now() + waitMs;
+    else if (this.#syncAt === 0) this.#syncAt = this.#deps.now() + waitMs;
   }
 
   /** Loads an undo into the executor's process, whose excluded variables are still valid. */
   loadUndo(): void {
-    this.#undoRevision = this.#of.table.log.revision;
+    this.#undoRevision = this.#deps.table.log.revision;
     this.#sync();
   }
 
@@ -270,7 +270,7 @@ export class KernelProcess {
   async describe(ids: readonly string[]): Promise<string | undefined> {
     await this.inStep();
     return this.use(async (runtime) => {
-      const waiting = this.#units.waitingIn(this.#of.table.log.units);
+      const waiting = this.#units.waitingIn(this.#deps.table.log.units);
       const needed = waiting.filter(({ id, kind }) => kind === 'definition' || ids.includes(id));
       return runtime.describe?.(ids, needed);
     });
@@ -280,7 +280,7 @@ export class KernelProcess {
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     const life = this.#life;
     if (life !== undefined) return life.lane.use(() => work(life.runtime));
-    return Promise.reject(new ProcessEnded(this.#of.kernel, 'there is none'));
+    return Promise.reject(new ProcessEnded(this.#deps.kernel, 'there is none'));
   }
 
   #sync(): void {
@@ -295,7 +295,7 @@ export class KernelProcess {
     if (isSpared) this.#tellReady(life);
     life.isSyncing = true;
     this.use((runtime) =>
-      isSpared ? this.#spare.fetch(this.#of.ensure) : this.#takeOver(life, runtime),
+      isSpared ? this.#spare.fetch(this.#deps.ensure) : this.#takeOver(life, runtime),
     ).then(
       () => {
         life.isSyncing = false;
@@ -310,7 +310,7 @@ export class KernelProcess {
   }
 
   async #takeOver(life: Life, runtime: KernelRuntime): Promise<void> {
-    const { table, limits, devices, ensure, now } = this.#of;
+    const { table, limits, devices, ensure, now } = this.#deps;
     const { units, dropped, lost } = this.#units.wanted(table.log.units);
     const taken = this.#oneByOne ? units.slice(0, 1) : units;
     if (taken.length + dropped.length + lost.length === 0) return;
@@ -341,7 +341,7 @@ export class KernelProcess {
   #takeOverFailed(life: Life, error: unknown): void {
     if (life.loading === undefined) {
       this.#warn(error, 'state cannot be had yet');
-      this.#syncAt = this.#of.now() + this.#of.limits.restartMs;
+      this.#syncAt = this.#deps.now() + this.#deps.limits.restartMs;
     } else if (error instanceof NbosError && error.code === 'kernel-timeout')
       this.#timedOut(life.loading, 'loadMs');
     else {
@@ -390,7 +390,7 @@ export class KernelProcess {
   #tellReady(life: Life): void {
     if (life.isTold) return;
     life.isTold = true;
-    this.#of.tell({ type: 'ready' });
+    this.#deps.tell({ type: 'ready' });
   }
 
   /** Answers the callers of `inStep`. */
@@ -402,9 +402,9 @@ export class KernelProcess {
 
   send(channel: ClientChannel, message: JupyterMessage): void {
     if (this.#up !== undefined) this.#up.send(channel, message);
-    else if (isFull(this.#queued, this.#of.limits)) {
-      const [on, refusal] = refusalOf(channel, message, this.#of.kernel);
-      this.#of.tell({ type: 'message', channel: on, message: refusal });
+    else if (isFull(this.#queued, this.#deps.limits)) {
+      const [on, refusal] = refusalOf(channel, message, this.#deps.kernel);
+      this.#deps.tell({ type: 'message', channel: on, message: refusal });
     } else if (this.#supervised.mode !== 'resting') this.#queued.push({ channel, message });
   }
 
@@ -434,7 +434,7 @@ export class KernelProcess {
   }
 
   #warn(error: unknown, message: string): void {
-    this.#of.log.warn({ kernel: this.#of.kernel, err: error }, message);
+    this.#deps.log.warn({ kernel: this.#deps.kernel, err: error }, message);
   }
 }
 

@@ -8,22 +8,22 @@ import type { Cell } from './state.ts';
 const MILLIS_PER_GPU = 1_000;
 
 export function takeLease({ state, ledger, replica }: Context, cell: Cell): Taken {
-  const { devices: booked } = cell.start;
-  const { gpuMillis, vramMb } = needOf(cell.submit, booked.length, replica.log().meta);
-  const taken = ledger.take(cell.start.cell, booked, {
+  const { devices: allocated } = cell.start;
+  const { gpuMillis, vramMb } = needOf(cell.submit, allocated.length, replica.log().meta);
+  const taken = ledger.take(cell.start.cell, allocated, {
     shared: gpuMillis < MILLIS_PER_GPU,
-    vramMb: vramMb / Math.max(1, booked.length),
+    vramMb: vramMb / Math.max(1, allocated.length),
   });
   if (typeof taken !== 'string') state.lease = { cell, gpus: taken, allowsLoading: false };
   return taken;
 }
 
 /** A cell that got more GPUs than it asked for uses its kernel's usual share, or whole GPUs. */
-function needOf({ need }: SubmitEntry, booked: number, meta: KernelMeta | undefined) {
-  if (Math.ceil(need.gpuMillis / MILLIS_PER_GPU) >= booked) return need;
+function needOf({ need }: SubmitEntry, allocated: number, meta: KernelMeta | undefined) {
+  if (Math.ceil(need.gpuMillis / MILLIS_PER_GPU) >= allocated) return need;
   const usual = meta && usualNeed(meta);
-  const isUsual = usual !== undefined && Math.ceil(usual.gpuMillis / MILLIS_PER_GPU) === booked;
-  return isUsual ? usual : { gpuMillis: booked * MILLIS_PER_GPU, vramMb: 0 };
+  const isUsual = usual !== undefined && Math.ceil(usual.gpuMillis / MILLIS_PER_GPU) === allocated;
+  return isUsual ? usual : { gpuMillis: allocated * MILLIS_PER_GPU, vramMb: 0 };
 }
 
 /** Gives up the GPUs until `reclaimLease`. `parkedMb` is undefined if nothing was parked. */

@@ -1,6 +1,6 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import { defaultsOf, OR_ZERO } from '../../limits.ts';
-import { CARD_LIMITS } from '../limits.ts';
+import { GPU_LIMITS } from '../limits.ts';
 
 export const SUPERVISOR = {
   fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
@@ -26,5 +26,5 @@ export const SUPERVISOR = {
   maxYields: [2, 'yields after which a cell counts as started'],
 } as const;
 
-export const SUPERVISOR_LIMITS = { ...defaultsOf(SUPERVISOR), ...INBOX_LIMITS, ...CARD_LIMITS };
+export const SUPERVISOR_LIMITS = { ...defaultsOf(SUPERVISOR), ...INBOX_LIMITS, ...GPU_LIMITS };
 export type SupervisorLimits = typeof SUPERVISOR_LIMITS;

@@ -41,7 +41,7 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       return mayLack ? { to: 'count', code: String(contentOf(cell)['code']) } : 'book';
     }
     case 'book':
-      return book(context, cell, phase);
+      return allocate(context, cell, phase);
     case 'open':
       return hasDevices ? { to: 'open', gpus } : 'restore';
     case 'restore':
@@ -66,7 +66,7 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
   }
 }
 
-function book(context: Context, cell: Cell, phase: Preparing): Next {
+function allocate(context: Context, cell: Cell, phase: Preparing): Next {
   const { ledger, limits, now } = context;
   const taken = takeLease(context, cell);
   if (typeof taken !== 'string') return 'open';
@@ -153,7 +153,7 @@ function replaceForOtherGpus(context: Context, cell: Cell): void {
       `CUDA has started with ${own} GPU in this kernel, and a new process for more would lose ` +
         `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}"`,
     );
-  else if (ledger.hasDeadCard())
+  else if (ledger.hasDeadGpu())
     replaceProcess(context, { is: 'damaged', why: 'its GPU has failed' });
   else conclude(context, YIELD);
 }

@@ -8,7 +8,13 @@ import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts'
 import type { Context, ReplicaView } from './context.ts';
 import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
 import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
-import { type Cell, newSupervised, type Supervised, type Task, type TurnRequest } from './state.ts';
+import {
+  type Cell,
+  newSupervised,
+  type Supervised,
+  type SuspensionRequest,
+  type Task,
+} from './state.ts';
 import { step } from './step.ts';
 import { performTask, type Saving, type TaskParts } from './tasks.ts';
 
@@ -33,22 +39,22 @@ export type GpuParameters = Pick<CellRun, 'devices' | 'cards'>;
 export class Supervisor {
   readonly process: KernelProcess;
   readonly state: Readonly<Supervised> = newSupervised();
-  readonly #of: SupervisorDependencies;
+  readonly #deps: SupervisorDependencies;
   readonly #ledger: GpuLedger;
   /** The event being handled, and those that its effects have raised. */
   readonly #events: SupervisorEvent[] = [];
-  readonly #askers = new Map<TurnRequest, (answer: never) => void>();
+  readonly #askers = new Map<SuspensionRequest, (answer: never) => void>();
   #runtime: KernelRuntime | undefined;
   /** Resolves when all earlier processes are gone. */
   #ended: Promise<unknown> = Promise.resolve();
   #awaitingIdle: (() => void)[] = [];
 
-  constructor(of: SupervisorDependencies) {
-    this.#of = of;
-    this.process = new KernelProcess(of, this.state, (event) => this.send(event));
+  constructor(deps: SupervisorDependencies) {
+    this.#deps = deps;
+    this.process = new KernelProcess(deps, this.state, (event) => this.send(event));
     // The step's effects extend `#ended` before any promise settles.
-    const unbind = (): void => of.devices.unbind(Promise.resolve().then(() => this.#ended));
-    this.#ledger = Object.assign(Object.create(of.devices), { unbind });
+    const unbind = (): void => deps.devices.unbind(Promise.resolve().then(() => this.#ended));
+    this.#ledger = Object.assign(Object.create(deps.devices), { unbind });
   }
 
   send(event: SupervisorEvent): void {
@@ -64,7 +70,7 @@ export class Supervisor {
   }
 
   #step(event: SupervisorEvent): void {
-    const { replica, limits, devices, now, afterStep } = this.#of;
+    const { replica, limits, devices, now, afterStep } = this.#deps;
     const context: Context = {
       state: this.state,
       ledger: this.#ledger,
@@ -88,7 +94,7 @@ export class Supervisor {
   }
 
   tick(): void {
-    const { devices, now } = this.#of;
+    const { devices, now } = this.#deps;
     this.process.tick();
     this.send({ kind: 'tick', claim: devices.watch(this.process.pid, now()) });
   }
@@ -108,10 +114,10 @@ export class Supervisor {
     return this.#ask(attempt, { to: 'resume' });
   }
 
-  #ask<Answer>(attempt: number, request: TurnRequest): Promise<Answer> {
+  #ask<Answer>(attempt: number, request: SuspensionRequest): Promise<Answer> {
     return new Promise<Answer>((resolve) => {
       this.#askers.set(request, resolve);
-      this.send({ kind: 'turn-asked', attempt, request });
+      this.send({ kind: 'suspension-asked', attempt, request });
     });
   }
 
@@ -126,12 +132,12 @@ export class Supervisor {
   async stop(isGraceful: boolean): Promise<void> {
     this.process.retire();
     this.send({ kind: 'stop', isGraceful });
-    this.#of.devices.forget(this.#ended);
+    this.#deps.devices.forget(this.#ended);
     await this.#ended;
   }
 
   #apply(effect: SupervisorEffect): void {
-    const { kernel, log, limits, tell } = this.#of;
+    const { kernel, log, limits, tell } = this.#deps;
     switch (effect.kind) {
       case 'start-process':
         this.#start(effect.mayUsePrewarmed);
@@ -153,7 +159,7 @@ export class Supervisor {
         this.#perform(effect.task);
         break;
       case 'conclude':
-        this.#of.conclude(effect.cell.start, effect.outcome);
+        this.#deps.conclude(effect.cell.start, effect.outcome);
         break;
       case 'answer':
         this.#askers.get(effect.request)?.(effect.answer as never);
@@ -185,7 +191,7 @@ export class Supervisor {
   }
 
   #start(mayUsePrewarmed: boolean): void {
-    const { make, tell } = this.#of;
+    const { make, tell } = this.#deps;
     const { process } = this.state;
     const isCurrent = (): boolean => process === this.state.process;
     const runtime = make(mayUsePrewarmed, {
@@ -202,7 +208,7 @@ export class Supervisor {
   }
 
   #end(why: string, isGraceful: boolean): void {
-    const { kernel, log } = this.#of;
+    const { kernel, log } = this.#deps;
     this.process.detach(why);
     const ended = this.#runtime
       ?.stop(!isGraceful)
@@ -212,7 +218,7 @@ export class Supervisor {
   }
 
   #perform(task: Task): void {
-    const { kernel, log, devices, limits, saving, runCommand } = this.#of;
+    const { kernel, log, devices, limits, saving, runCommand } = this.#deps;
     const { process } = this;
     const failed = (err: unknown): void => {
       if (task !== this.state.task) return;
@@ -236,7 +242,7 @@ export class Supervisor {
       queueMicrotask(() => this.process.died('ended by a fault that was asked for'));
     try {
       const { cell: number, attempt, count } = cell.start;
-      const gpus = this.#of.saving().forCell(this.state.lease!.gpus, cell.run!.notes);
+      const gpus = this.#deps.saving().forCell(this.state.lease!.gpus, cell.run!.notes);
       const result = await runtime.run({
         cell: number,
         attempt,

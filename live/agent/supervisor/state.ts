@@ -1,4 +1,4 @@
-import type { CardWork } from '../../../core/cards/kept.ts';
+import type { GpuWork } from '../../../core/cards/kept.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';
@@ -61,7 +61,7 @@ export interface Cell {
   /** The code has ended. The outcome waits for a suspension that is under way. */
   result?: CellResult;
   /** Unanswered requests, oldest first. */
-  requests: TurnRequest[];
+  requests: SuspensionRequest[];
   /** Start of the current suspension and length of the earlier ones, with parking and restoring. */
   suspendedAt: number | undefined;
   suspendedMs: number;
@@ -73,7 +73,7 @@ export interface Run {
   readonly generation: number;
   readonly at: number;
   readonly notes: readonly string[];
-  readonly work: CardWork | undefined;
+  readonly work: GpuWork | undefined;
 }
 
 export type Phase =
@@ -103,7 +103,7 @@ export interface Suspended {
 }
 
 /** `resume-alone` is the supervisor's own request, made while the gateway is silent. */
-export type TurnRequest =
+export type SuspensionRequest =
   | { readonly to: 'suspend'; readonly mostMb: number }
   | { readonly to: 'resume' | 'resume-alone' };
 

@@ -8,7 +8,7 @@ import { checkpointed } from './park.ts';
 import { prepare, prepared } from './prepare.ts';
 import { hurry, replaceProcess, retire, settleProcess, wake } from './process.ts';
 import { runningTaskEnded, settleRunning, tickRunning } from './running.ts';
-import { isCellInProcess, type Task, type TurnRequest } from './state.ts';
+import { isCellInProcess, type SuspensionRequest, type Task } from './state.ts';
 
 /** The only entry: records one event, then does whatever has become possible. */
 export function step(context: Context, event: SupervisorEvent): void {
@@ -81,7 +81,7 @@ function record(context: Context, event: SupervisorEvent): void {
     case 'interrupt':
       interrupt(context);
       break;
-    case 'turn-asked':
+    case 'suspension-asked':
       asked(context, event.attempt, event.request);
       break;
     case 'task-ended':
@@ -115,7 +115,7 @@ function interrupt(context: Context): void {
   else context.effects.push({ kind: 'interrupt' });
 }
 
-function asked(context: Context, attempt: number, request: TurnRequest): void {
+function asked(context: Context, attempt: number, request: SuspensionRequest): void {
   const { cell } = context.state;
   if (cell?.start.attempt !== attempt) refuse(context, request, false);
   else if (cell.phase.is === 'preparing') refuse(context, request, true);

@@ -98,7 +98,7 @@ async function checkpoint(
   const limitMs = Math.round(limits.gpuParkMs + mb / SLOW_MB_PER_MS);
   try {
     // The driver opens all GPUs of the process, including those that no cell has leased.
-    return await devices.visit(pid, () => call(cards, limitMs), true);
+    return await devices.withAccess(pid, () => call(cards, limitMs), true);
   } catch (error) {
     const { code, message } = error as Error & { code?: string };
     if (code === 'gpu-lease-failed') throw error;

@@ -27,7 +27,7 @@ export class ProcessUnits {
   /** how often the import of a module has timed out since the process last rested */
   readonly #importTimeouts = new Map<string, number>();
   #imports: Unit | undefined;
-  /** units that the process loads only under a lease of enough cards */
+  /** units that the process loads only under a lease of enough GPUs */
   readonly #waiting = new Set<string>();
   #behind = false;
   /** Table revision for which `#behind` is valid, or -1 if the process's units have changed. */

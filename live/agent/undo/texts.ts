@@ -20,13 +20,13 @@ export function statesText({ history, condition }: KernelLog): string {
   const { states, head, limits, bytes } = history;
   if (limits.states === 0) return 'No earlier state is kept yet.';
   const notes: string[] = [];
-  const row = (state: string, { code, changed }: Origin, of: Condition): string[] => {
-    const gaps = gapsOf(of);
+  const row = (state: string, { code, changed }: Origin, condition: Condition): string[] => {
+    const gaps = gapsOf(condition);
     if (gaps.length > 0) notes.push(...gaps);
     const names = changed.length < CHANGED_NAMES ? changed : [...changed.slice(0, -1), '…'];
     return [
       `${state}${gaps.length > 0 ? ' *' : ''}`,
-      sizeText(of.stateBytes),
+      sizeText(condition.stateBytes),
       code,
       names.join(', '),
     ];

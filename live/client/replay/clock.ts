@@ -63,20 +63,21 @@ export class WorkloadClock {
       let timer: NodeJS.Timeout | undefined;
       const end = (): void => {
         clearTimeout(timer);
-        this.#waiting.delete(look);
+        this.#waiting.delete(check);
         signal.removeEventListener('abort', end);
         resolve(!signal.aborted);
       };
-      const look = (): void => {
+      const check = (): void => {
         clearTimeout(timer);
         const { rate } = this;
         const restMs = atMs - this.at();
         if (signal.aborted || (rate > 0 && restMs <= 0)) end();
-        else if (rate > 0) timer = setTimeout(look, Math.min(LONGEST_MS, Math.ceil(restMs / rate)));
+        else if (rate > 0)
+          timer = setTimeout(check, Math.min(LONGEST_MS, Math.ceil(restMs / rate)));
       };
-      this.#waiting.add(look);
+      this.#waiting.add(check);
       signal.addEventListener('abort', end);
-      look();
+      check();
     });
   }
 
@@ -86,6 +87,6 @@ export class WorkloadClock {
     change();
     if (!this.#isStarted) return;
     this.changes.push({ realMs: Date.now(), atMs: this.#base, rate: this.rate });
-    for (const look of [...this.#waiting]) look();
+    for (const check of [...this.#waiting]) check();
   }
 }

@@ -43,7 +43,7 @@ export interface Player {
   /** ends everything: Ctrl-C or the limit of time */
   readonly signal: AbortSignal;
   /** how long a reply may take beyond the cell's duration, in real ms */
-  readonly patienceMs: number;
+  readonly replyTimeoutMs: number;
   onCell(outcome: 'ok' | 'error' | 'lost'): void;
   /** `reason`: why its cell waits, '' when that is not known or it does not wait */
   onState(session: PlayedSession, state: UserState, cell?: PlayedCell, reason?: string): void;
@@ -100,7 +100,7 @@ async function runCell(
   { kernel, heard }: { kernel: PlayedKernel; heard: EventEmitter },
   session: PlayedSession,
   cell: PlayedCell,
-  { signal, patienceMs, clock, onState }: Player,
+  { signal, replyTimeoutMs, clock, onState }: Player,
 ): Promise<'ok' | 'error' | 'lost'> {
   const header = newHeader('execute_request', kernel.session);
   // The duration is fixed now: a later change of speed does not affect a running cell.
@@ -116,7 +116,7 @@ async function runCell(
   const metadata = { nbos: { gpus: cell.gpus, notices: true } };
   const ended = new AbortController();
   const end = (): void => ended.abort();
-  const late = setTimeout(end, realMs + patienceMs);
+  const late = setTimeout(end, realMs + replyTimeoutMs);
   signal.addEventListener('abort', end);
   try {
     const messages = on(heard, 'message', { signal: ended.signal }) as AsyncIterable<Heard>;

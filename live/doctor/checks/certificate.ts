@@ -10,7 +10,7 @@ const SOON_MS = 14 * 86_400_000;
 export const CERTIFICATE: Check = {
   name: 'tls',
   applies: ({ certificate }) => certificate !== undefined,
-  async look(subject) {
+  async run(subject) {
     const { cert, key, name } = subject.certificate!;
     const certificate = new X509Certificate(await readFile(cert));
     if (!certificate.checkPrivateKey(createPrivateKey(await readFile(key))))

@@ -22,7 +22,7 @@ export interface Room {
 export const DISK: Check = {
   name: 'disk',
   applies: () => true,
-  async look(subject) {
+  async run(subject) {
     const told: Told[] = [];
     for (const [what, path] of await placesOf(subject)) {
       const existing = await nearest(path);
@@ -35,7 +35,7 @@ export const DISK: Check = {
 export const SHARED_MEMORY: Check = {
   name: 'shared memory',
   applies: ({ engine }) => engine === undefined && process.platform === 'linux',
-  async look() {
+  async run() {
     const room = await statfs('/dev/shm').catch(() => undefined);
     const todo = 'Libraries that load data in several processes fail: mount a larger tmpfs there.';
     if (room === undefined) return [warning('/dev/shm does not exist', todo)];

@@ -19,7 +19,7 @@ const withEngine = ({ engine }: Subject): boolean => engine !== undefined;
 export const ENGINE: Check = {
   name: 'engine',
   applies: withEngine,
-  async look({ engine }) {
+  async run({ engine }) {
     const told: Told[] = [];
     let version: z.infer<typeof VERSION>;
     try {
@@ -80,7 +80,7 @@ export const CGROUPS: Check = {
   name: 'cgroups',
   after: 'engine',
   applies: withEngine,
-  async look({ engine }) {
+  async run({ engine }) {
     const { CgroupVersion: version, CgroupDriver: driver } = await infoOf(engine!);
     const found = `cgroup v${version} (${driver || 'no'} driver)`;
     const missing = version === '1' ? '' : missingBpftool();
@@ -99,7 +99,7 @@ export const ENGINE_LIMITS: Check = {
   name: 'limits',
   after: 'engine',
   applies: withEngine,
-  async look({ engine }) {
+  async run({ engine }) {
     const info = await infoOf(engine!);
     const lacks = [
       info.MemoryLimit ? '' : 'memory',
@@ -122,7 +122,7 @@ export const STORAGE: Check = {
   name: 'storage',
   after: 'engine',
   applies: withEngine,
-  async look({ engine }) {
+  async run({ engine }) {
     const { Driver: driver } = await infoOf(engine!);
     if (!SLOW_DRIVERS.has(driver)) return [ok(`storage driver ${driver}`)];
     const why = driver === 'vfs' ? 'copies the whole image for each kernel' : 'is outdated';
@@ -134,7 +134,7 @@ export const SECCOMP: Check = {
   name: 'seccomp',
   after: 'engine',
   applies: withEngine,
-  async look({ engine }) {
+  async run({ engine }) {
     const info = await infoOf(engine!);
     const names = (info.SecurityOptions ?? []).map((text) => /name=(\w+)/.exec(text)?.[1] ?? text);
     const more = names.filter((name) => name !== 'seccomp');

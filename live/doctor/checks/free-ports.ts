@@ -5,7 +5,7 @@ import { type Check, ok, problem, type Told } from '../finding.ts';
 export const PORTS: Check = {
   name: 'ports',
   applies: ({ ports }) => ports.length > 0,
-  async look({ ports }) {
+  async run({ ports }) {
     const told: Told[] = [];
     for (const port of ports) told.push(await freeTold(port));
     return told;

@@ -11,7 +11,7 @@ import { isFolderHere } from '../subject.ts';
 export const GATEWAY: Check = {
   name: 'gateway',
   applies: ({ gateway }) => gateway !== undefined,
-  async look({ gateway }) {
+  async run({ gateway }) {
     const { hosts, gateway: about } = await new AdminClient(gateway!).status();
     const found = `${about.url}, version ${about.version}, policy ${about.policy}`;
     const up = hosts.filter((host) => host.up);
@@ -46,7 +46,7 @@ export const SAME_WORKSPACE: Check = {
   name: 'same files',
   after: 'gateway',
   applies: (subject) => subject.gateway !== undefined && isFolderHere(subject),
-  async look({ gateway, workspace, grants }) {
+  async run({ gateway, workspace, grants }) {
     const mark = `.nbos-doctor-${randomBytes(6).toString('hex')}`;
     const file = join(workspace, mark);
     try {

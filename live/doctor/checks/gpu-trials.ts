@@ -5,7 +5,7 @@ import { recordTrial } from '../../agent/gpu/switched-off.ts';
 import { type Check, ok, problem } from '../finding.ts';
 import { starterOf } from '../gpu/starters.ts';
 import {
-  cardsInUse,
+  gpusInUse,
   type Outcome,
   type TrialHost,
   tryLease,
@@ -20,14 +20,14 @@ export const GPU_TRIALS: Check = {
   // Each step has its own, shorter timeout.
   limitMs: 600_000,
   applies: ({ triesGpus }) => triesGpus === true,
-  async look(subject) {
+  async run(subject) {
     const { nvidia, docker } = subject;
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     const { gpus } = inventory;
     if (gpus.length === 0) return [problem('there is no card to try', 'Leave --gpu out.')];
-    const inUse = await cardsInUse(nvidia);
+    const inUse = await gpusInUse(nvidia);
     // Try the last GPU first: a numbering bug would go unnoticed on GPU 0.
-    const idle = [...gpus.keys()].filter((card) => !inUse.has(gpus[card]!.uuid)).reverse();
+    const idle = [...gpus.keys()].filter((gpu) => !inUse.has(gpus[gpu]!.uuid)).reverse();
     if (idle.length === 0)
       return [problem('every card is in use', 'Drain this host, or end what runs on one card.')];
     const setting = { contained: docker !== undefined, ...(nvidia && { nvidia }) };
@@ -45,17 +45,17 @@ export const GPU_TRIALS: Check = {
 
 async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome[]> {
   const { gpus, access } = host;
-  const card = idle[0]!;
-  const lease = await tryLease(host, card).catch(({ message }: Error) => ({
-    told: [problem(`a process cannot use card ${card}: ${message}`, CANNOT_USE)],
+  const gpu = idle[0]!;
+  const lease = await tryLease(host, gpu).catch(({ message }: Error) => ({
+    told: [problem(`a process cannot use card ${gpu}: ${message}`, CANNOT_USE)],
     options: {},
   }));
   if (lease.told.some(({ level }) => level === 'problem')) return [lease];
-  const parking = await tryParking(host, card);
+  const parking = await tryParking(host, gpu);
   if (parking.options['parking'] === false) return [lease, parking];
-  const other = idle.find((each) => each !== card && gpus[each]!.name === gpus[card]!.name);
+  const other = idle.find((each) => each !== gpu && gpus[each]!.name === gpus[gpu]!.name);
   if (access.enforced === 'none' && other !== undefined)
-    return [lease, parking, await tryMove(host, card, other)];
+    return [lease, parking, await tryMove(host, gpu, other)];
   const why =
     other === undefined
       ? 'no second idle card is of the same model'

@@ -17,7 +17,7 @@ export const GPUS: Check = {
   after: 'engine',
   limitMs: 3 * NVIDIA_PLACES.limitMs,
   applies: () => true,
-  async look({ engine, nvidia, env }) {
+  async run({ engine, nvidia, env }) {
     const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
     const told = leftOut.map((why) => warning(`${why}; it is left out`, cureOf(why)));
     if (gpus.length === 0 && told.length > 0) return told;
@@ -49,8 +49,8 @@ export const GPUS: Check = {
 };
 
 function cureOf(why: string): string {
-  const [card] = why.split(' ');
-  return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${card} -mig 0` : 'Reboot.';
+  const [gpu] = why.split(' ');
+  return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
 }
 
 /** Whether containers can get the GPUs. Mirrors `creation` of HostGpuAccess. */

@@ -14,7 +14,7 @@ import type { Subject } from '../subject.ts';
 export const ACCOUNTS: Check = {
   name: 'accounts',
   applies: ({ grants }) => grants?.accounts !== undefined,
-  async look({ engine }) {
+  async run({ engine }) {
     if (process.getuid?.() !== 0)
       return [problem('only root can run kernels as their users', 'Start the agent as root.')];
     if (engine === undefined) findSetpriv();
@@ -27,7 +27,7 @@ export const ENVIRONMENTS: Check = {
   after: ['engine', 'volume'],
   limitMs: 600_000,
   applies: ({ grants }) => Object.keys(grants?.environments ?? {}).length > 0,
-  async look(subject) {
+  async run(subject) {
     const told: Told[] = [];
     for (const [name, environment] of Object.entries(subject.grants?.environments ?? {})) {
       const one = await environmentTold(subject, environment).catch(problemOf);
@@ -67,7 +67,7 @@ async function environmentTold(subject: Subject, wanted: EnvironmentSettings): P
 export const DATASETS: Check = {
   name: 'data sets',
   applies: ({ grants }) => Object.keys(grants?.datasets ?? {}).length > 0,
-  look: (subject) =>
+  run: (subject) =>
     Promise.all(
       Object.entries(subject.grants?.datasets ?? {}).map(([name, { path, writable }]) =>
         datasetTold(subject, { name, path, writable })

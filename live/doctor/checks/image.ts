@@ -10,7 +10,7 @@ export const IMAGE: Check = {
   // After `volume`, because starting a container would create a missing volume.
   after: ['engine', 'volume'],
   applies: ({ docker }) => docker !== undefined,
-  async look(subject) {
+  async run(subject) {
     const { workspace } = subject;
     const [engine, docker] = [subject.engine!, subject.docker!];
     const { image } = docker;

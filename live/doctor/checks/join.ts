@@ -11,7 +11,7 @@ const REACH_MS = 5_000;
 export const KEYS: Check = {
   name: 'keys',
   applies: ({ keys }) => keys !== '',
-  async look({ keys: file }) {
+  async run({ keys: file }) {
     const { host, hosts } = await readHostKeys(file);
     const whose = host === '' ? 'any host' : `host ${host}`;
     return [ok(`${file}: keys of ${whose}, which know ${Object.keys(hosts).length} other hosts`)];
@@ -23,7 +23,7 @@ export const JOIN: Check = {
   name: 'join',
   after: 'keys',
   applies: ({ join }) => join !== '',
-  look({ join, keys }) {
+  run({ join, keys }) {
     return Promise.all(join.split(',').map((each) => joinTold(each, keys)));
   },
 };

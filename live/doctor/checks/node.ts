@@ -10,7 +10,7 @@ const TOO_FEW_FILES = 1024;
 export const NODE: Check = {
   name: 'node',
   applies: () => true,
-  async look() {
+  async run() {
     for (const part of ['zeromq', 'classic-level']) {
       try {
         await import(part);
@@ -38,7 +38,7 @@ export function nodeTold(version: string) {
 export const OPEN_FILES: Check = {
   name: 'open files',
   applies: () => process.platform === 'linux',
-  async look() {
+  async run() {
     const limits = await readFile('/proc/self/limits', 'utf8');
     const soft = /^Max open files\s+(\w+)/m.exec(limits)?.[1] ?? 'unlimited';
     return [openFilesTold(soft === 'unlimited' ? Number.POSITIVE_INFINITY : Number(soft))];

@@ -6,7 +6,7 @@ import { localProbe, probeTold } from '../python-probe.ts';
 export const PYTHON: Check = {
   name: 'python',
   applies: ({ engine }) => engine === undefined,
-  async look({ python, env, workspace, grants }) {
+  async run({ python, env, workspace, grants }) {
     const hasAccounts = grants?.accounts !== undefined;
     const found = await findPython({ python, outer: env, cwd: hasAccounts ? '/' : workspace });
     const told = ok(`${found.path}: Python ${found.version}, ipykernel ${found.ipykernel}`);

@@ -35,7 +35,7 @@ export const RECORDING: Check = {
   // Each kernel start has its own, shorter timeout.
   limitMs: 600_000,
   applies: () => true,
-  async look(subject) {
+  async run(subject) {
     const parent = await nearest(subject.data);
     if (!(await succeeds(access(parent, constants.W_OK))))
       return [

@@ -12,7 +12,7 @@ const LIMITS = { tries: 1, stallMs: 10_000 };
 export const STORE: Check = {
   name: 'store',
   applies: ({ store }) => store !== '',
-  async look({ store: url, env }) {
+  async run({ store: url, env }) {
     const server = openStore(absoluteStore(url), env);
     const store = new CheckedStore(server, LIMITS);
     const key = `doctor/probe-${randomBytes(8).toString('hex')}`;

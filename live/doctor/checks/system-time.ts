@@ -12,7 +12,7 @@ const EARLIEST = Date.UTC(2024);
 export const CLOCK: Check = {
   name: 'clock',
   applies: () => true,
-  async look(subject) {
+  async run(subject) {
     const told: Told[] = [];
     const [engine, gateway] = [await engineSkew(subject), await gatewaySkew(subject)];
     if (engine !== undefined) told.push(skewTold('the clock of the engine', engine));

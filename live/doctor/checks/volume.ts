@@ -11,7 +11,7 @@ export const VOLUME: Check = {
   name: 'volume',
   after: 'engine',
   applies: (subject) => nameOf(subject) !== '',
-  async look(subject) {
+  async run(subject) {
     const name = nameOf(subject);
     const create = `docker volume create --driver local --opt type=nfs --opt o=addr=SERVER,rw`;
     const advice = `Create it on each host, as in: ${create} --opt device=:/PATH ${name}`;

@@ -21,7 +21,7 @@ const SHARED: Readonly<Record<number, string>> = {
 export const WORKSPACE: Check = {
   name: 'workspace',
   applies: isFolderHere,
-  async look({ workspace, join, engine, grants }) {
+  async run({ workspace, join, engine, grants }) {
     const folder = await stat(workspace).catch(() => undefined);
     if (folder === undefined)
       return [problem(`${workspace} does not exist`, 'Create or mount it, or name another.')];

@@ -21,20 +21,20 @@ export interface Outcome {
 
 /** Bounds of the memory used to measure speeds, which is otherwise a quarter of the GPU's. */
 const [LEAST_MB, MOST_MB] = [16, 1_024];
-/** How long the driver may go on listing a process that has left its card. */
+/** How long the driver may go on listing a process that has left its GPU. */
 const FREE_MS = 10_000;
 const POLL_MS = 20;
 const NO_PARKING =
   'Agents with this --data now start with parking=false: idle kernels give way by restarting.';
 
-/** Leases a card to a new process as an agent does, and copies memory to it and back. */
-export async function tryLease(host: TrialHost, card: number): Promise<Outcome> {
+/** Leases a GPU to a new process as an agent does, and copies memory to it and back. */
+export async function tryLease(host: TrialHost, gpu: number): Promise<Outcome> {
   const { access, gpus } = host;
-  const [{ uuid }, mb, from] = [gpus[card]!, trialMb(gpus[card]!), performance.now()];
+  const [{ uuid }, mb, from] = [gpus[gpu]!, trialMb(gpus[gpu]!), performance.now()];
   return withTrialProcess(host.start, async (process) => {
     const { lacks } = await process.ask('load');
-    const { uuids, number } = await startOn(host, process, card);
-    const where = `card ${card} is number ${number} ${placeOf(access)}`;
+    const { uuids, number } = await startOn(host, process, gpu);
+    const where = `card ${gpu} is number ${number} ${placeOf(access)}`;
     if (uuids.join() !== uuid) {
       const found = `${where}, but CUDA found ${uuids.join(', ')} there instead of ${uuid}`;
       const cure = `Cells would run on the wrong card. Give each agent one card: --gpu-device ${uuid}`;
@@ -44,7 +44,7 @@ export async function tryLease(host: TrialHost, card: number): Promise<Outcome> 
     const rebuildMs = Math.round(performance.now() - from);
     const [up, down] = [await process.ask('fill', mb), await process.ask('verify')];
     const told = [ok(`${where}, and CUDA finds it there`)];
-    if (access.enforced !== 'none') told.push(await afterLease(host, process, card));
+    if (access.enforced !== 'none') told.push(await afterLease(host, process, gpu));
     const killedAt = performance.now();
     await process.kill();
     await untilFree(host, uuid);
@@ -59,8 +59,8 @@ export async function tryLease(host: TrialHost, card: number): Promise<Outcome> 
 }
 
 /** Tests GPU access after the lease has ended, which saving state and user threads need. */
-async function afterLease(host: TrialHost, process: TrialProcess, card: number): Promise<Told> {
-  await host.access.end(userOf(process), [card]);
+async function afterLease(host: TrialHost, process: TrialProcess, gpu: number): Promise<Told> {
+  await host.access.end(userOf(process), [gpu]);
   try {
     await process.ask('fill', LEAST_MB);
     await process.ask('verify');
@@ -74,10 +74,10 @@ async function afterLease(host: TrialHost, process: TrialProcess, card: number):
 }
 
 /** Parks a process twice, without and with data, to separate fixed cost from throughput. */
-export async function tryParking(host: TrialHost, card: number): Promise<Outcome> {
-  const [{ uuid }, mb] = [host.gpus[card]!, trialMb(host.gpus[card]!)];
+export async function tryParking(host: TrialHost, gpu: number): Promise<Outcome> {
+  const [{ uuid }, mb] = [host.gpus[gpu]!, trialMb(host.gpus[gpu]!)];
   const trial = withTrialProcess(host.start, async (process) => {
-    const { canPark, uid } = await startOn(host, process, card);
+    const { canPark, uid } = await startOn(host, process, gpu);
     if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 575 or later');
     await process.ask('open');
     const parkAndRestore = async (): Promise<{ parkMs: number; restoreMs: number }> => {
@@ -144,21 +144,21 @@ export async function tryMove(host: TrialHost, from: number, to: number): Promis
   }));
 }
 
-/** The cards that some process uses, by UUID. */
-export async function cardsInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<string>> {
+/** The GPUs that some process uses, by UUID. */
+export async function gpusInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<string>> {
   return new Set([...(await nvidiaUsers(nvidia)).values()].flat());
 }
 
 /** With enforced leases, CUDA sees only the leased GPU, as number 0. */
-async function startOn({ access }: TrialHost, process: TrialProcess, card: number) {
-  await access.lease(userOf(process), [card]);
-  const number = access.enforced === 'none' ? access.numbers[card]! : 0;
+async function startOn({ access }: TrialHost, process: TrialProcess, gpu: number) {
+  await access.lease(userOf(process), [gpu]);
+  const number = access.enforced === 'none' ? access.numbers[gpu]! : 0;
   return { number, ...(await process.ask('start', String(number))) };
 }
 
 async function untilFree({ nvidia }: TrialHost, uuid: string): Promise<void> {
   const until = performance.now() + FREE_MS;
-  while ((await cardsInUse(nvidia)).has(uuid)) {
+  while ((await gpusInUse(nvidia)).has(uuid)) {
     if (performance.now() > until)
       throw new NbosError('gpu-unusable', `${uuid} was not free after ${FREE_MS} ms`);
     await pause(POLL_MS);

@@ -105,7 +105,7 @@ export class Streams {
       if (this.#isOver) await stream.writeSSE({ event: 'end', data: '' });
       const before = performance.now();
       if (!isBehind) await written;
-      // The dashboard renders only after the first beat, and reconnects if beats stop.
+      // The dashboard renders only after the first heartbeat, and reconnects if heartbeats stop.
       if (isBehind || performance.now() - before >= streamBeatMs - 1)
         await stream.writeSSE({ event: 'beat', data: String(Date.now()) });
       isBehind = false;

@@ -26,8 +26,8 @@ export class Allowance {
     return this.#options.loop.core.state.policy.dynamicRequests;
   }
 
-  get takesTurns(): boolean {
-    return this.#options.loop.core.state.takesTurns;
+  get isFairShare(): boolean {
+    return this.#options.loop.core.state.isFairShare;
   }
 
   most(kernel: LiveKernel): number {

@@ -15,7 +15,7 @@ export interface CellLimitsOptions extends Uses<'loop' | 'table' | 'limits'> {
   delivery: Delivery;
 }
 
-const LOOK_MS = 500;
+const POLL_MS = 500;
 const BYTES_PER_MB = 1e6;
 
 interface Watched {
@@ -45,7 +45,7 @@ export class CellLimits {
 
   constructor(options: CellLimitsOptions) {
     this.#options = options;
-    this.#timer = new Periodic(LOOK_MS, () => this.#look());
+    this.#timer = new Periodic(POLL_MS, () => this.#poll());
   }
 
   close(): void {
@@ -54,10 +54,10 @@ export class CellLimits {
 
   /** Counts output against the running cell's limit. */
   output({ running }: LiveKernel, bytes: number): void {
-    if (running !== undefined) this.#of(running).outputBytes += bytes;
+    if (running !== undefined) this.#watchedOf(running).outputBytes += bytes;
   }
 
-  #of(cell: Cell): Watched {
+  #watchedOf(cell: Cell): Watched {
     const known = this.#watched.get(cell);
     if (known !== undefined) return known;
     const watched = { outputBytes: 0, warned: new Set<string>(), interruptedAt: 0 };
@@ -65,7 +65,7 @@ export class CellLimits {
     return watched;
   }
 
-  #look(): void {
+  #poll(): void {
     const { maxCellMs, idleGpuMs, maxOutputMb, unattendedMs } = this.#options.limits;
     if (maxCellMs + idleGpuMs + maxOutputMb + unattendedMs === 0) return;
     for (const kernel of this.#options.table)
@@ -74,7 +74,7 @@ export class CellLimits {
 
   #check(kernel: LiveKernel, cell: Cell): void {
     const { limits } = this.#options;
-    const watched = this.#of(cell);
+    const watched = this.#watchedOf(cell);
     const { outputBytes } = watched;
     const idleMs = kernel.members.get(cell.executor)?.position?.gpuIdleMs ?? 0;
     const all: Limit[] = [
@@ -127,14 +127,14 @@ export class CellLimits {
     const execution = executionOf(loop, cell);
     const seenMs = execution === undefined ? 0 : stoodStillMs(execution, now);
     // Agents of 0.2.0 do not report suspended time, so count from this gateway's start (time 0).
-    const isUnknown = position.suspendedMs === undefined && loop.core.state.takesTurns;
+    const isUnknown = position.suspendedMs === undefined && loop.core.state.isFairShare;
     const since = isUnknown ? Math.max(0, cell.startedAt) : cell.startedAt;
     return now - since - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
   /** `rule` completes "cells may not ...". */
   interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {
-    const watched = this.#of(cell);
+    const watched = this.#watchedOf(cell);
     const now = performance.now();
     const isFirst = watched.interruptedAt === 0;
     if (!isFirst && now - watched.interruptedAt < this.#options.limits.interruptAgainMs) return;

@@ -8,8 +8,8 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
-import { needOfGpus, turnFieldsOf } from '../kernels/request.ts';
-import { patienceOf } from '../limits.ts';
+import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
+import { gracePeriodOf } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
 import { isSuspended, submittedAtOf } from './core-terms.ts';
@@ -120,14 +120,14 @@ export class Cells {
       case 'stop-queue':
         this.withdraw(kernel, effect);
         break;
-      case 'look':
+      case 'request-report':
         kernel.needsReport = true;
     }
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
     const { proposals, limits, log } = this.#options;
-    const patience = patienceOf(limits);
+    const patience = gracePeriodOf(limits);
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
       const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;
@@ -144,7 +144,7 @@ export class Cells {
     const moves = moveEveryCell() ? { moves: true } : {};
     const asked = { session: kernel.session, cell: cell.cell, need: cell.submit.need, ...moves };
     const submittedAt = submittedAtOf(loop, cell);
-    const turn = loop.core.state.takesTurns && turnFieldsOf(cell.submit);
+    const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
     loop.post({ kind: 'cell-submitted', ...asked, ...turn, expectedMs: -1, submittedAt });
     notices.watch(kernel);
   }
@@ -183,7 +183,7 @@ export class Cells {
 
   /** Whether the kernel has a Raft log that can decide a cell now. */
   #hasLog(kernel: LiveKernel): boolean {
-    return kernel.visits ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
+    return kernel.isPerCell ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
   }
 
   /** Handles core's allocation of GPUs to a cell. */
@@ -239,7 +239,11 @@ export class Cells {
    * others). That happens when an earlier gateway proposed the START, and the log accepted it only
    * after this gateway had collected the hosts' reports.
    */
-  lost(kernel: LiveKernel, member: number, isAlone = kernel.visits && !this.#hasLog(kernel)): void {
+  lost(
+    kernel: LiveKernel,
+    member: number,
+    isAlone = kernel.isPerCell && !this.#hasLog(kernel),
+  ): void {
     const cell = kernel.running;
     if (cell?.executor !== member || cell.ticket > 0) return;
     const message = 'its host was lost while the cell ran, and its variables with what it did';
@@ -251,7 +255,7 @@ export class Cells {
     for (const kernel of this.#options.table)
       for (const cell of kernel.cells.values()) {
         if (cell.ticket !== ticket) continue;
-        const isAlone = kernel.visits && !this.#hasLog(kernel);
+        const isAlone = kernel.isPerCell && !this.#hasLog(kernel);
         const host = kernel.members.get(cell.executor)?.host ?? 'its host';
         const kept = isAlone ? 'were saved last' : 'were after the last cell that ended';
         const message =
@@ -268,8 +272,8 @@ export class Cells {
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
     const { reason, slot } = execution;
-    const { restoring, visits, lastFailure } = kernel;
-    const isBegun = visits && reason === 'rejected-attempts' && lastFailure !== '';
+    const { restoring, isPerCell, lastFailure } = kernel;
+    const isBegun = isPerCell && reason === 'rejected-attempts' && lastFailure !== '';
     const isKept = reason === 'rejected-attempts' && kernel.isUnverified;
     const usual = isKept ? whyKept(kernel) : `${reason}: ${REASONS[reason]}`;
     const why = restoring || isBegun ? lastFailure : usual;

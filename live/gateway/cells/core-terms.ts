@@ -25,8 +25,8 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
 
 /** Core's record of the cell's run; undefined if core has none with the cell's ticket. */
 export function executionOf(loop: CoreLoop, { execution, ticket }: Cell): Execution | undefined {
-  const booked = loop.core.state.executions.slots[execution];
-  return ticket !== 0 && booked?.ticket === ticket ? booked : undefined;
+  const allocated = loop.core.state.executions.slots[execution];
+  return ticket !== 0 && allocated?.ticket === ticket ? allocated : undefined;
 }
 
 /** Whether the cell is suspended, or is being suspended or resumed. */

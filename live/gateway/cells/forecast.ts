@@ -44,10 +44,10 @@ export class Forecast {
   /** Does one burst of work if the forecast is outdated. */
   advance(): void {
     const { loop, log } = this.#options;
-    const { takesTurns, queue } = loop.core.state;
+    const { isFairShare, queue } = loop.core.state;
     const began = performance.now();
     if (queue.size === 0) this.#finish(new Map());
-    if (!takesTurns || queue.size === 0 || began < this.#restsUntil) return;
+    if (!isFairShare || queue.size === 0 || began < this.#restsUntil) return;
     if (this.#computing === undefined && began < this.#renewAt && queue.size === this.#turns.size)
       return;
     this.#computing ??= turnsAhead(loop.core, loop.now(), this.#turns);
@@ -108,10 +108,10 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
 }
 
 /** The next confirmation that a host owes. The forecast assumes that all come at once. */
-function hostAnswer({ state: { executions, now: at, keepsCards } }: Core): Event | undefined {
+function hostAnswer({ state: { executions, now: at, keepsGpus } }: Core): Event | undefined {
   for (const { state, turn, slot: execution, ticket } of executions.slots) {
     if (turn === undefined || turn.stoppedAt === -1) continue;
-    const usedMb = keepsCards || turn.usedMb > 0 ? turn.usedMb : undefined;
+    const usedMb = keepsGpus || turn.usedMb > 0 ? turn.usedMb : undefined;
     if (state === 'suspending') return { kind: 'execution-parked', at, execution, ticket, usedMb };
     if (state === 'running') return { kind: 'execution-resumed', at, execution, ticket };
   }

@@ -31,7 +31,7 @@ export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 
 
 /** An idle kernel accepts a request up to this size even if its user's queue limit is reached. */
 const SMALL_BYTES = 8_192;
-const NO_TURNS = 'this cell runs like any other: background cells need the policy fair.';
+const NEEDS_FAIR_SHARE = 'this cell runs like any other: background cells need the policy fair.';
 const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';
 
 /** Admits execute_requests: deduplicates them, checks limits and works out their GPU need. */
@@ -89,7 +89,7 @@ export class Intake {
   #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus, background }: Hints): void {
     const { delivery, allowance } = this.#options;
     const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
-    if (background && !allowance.takesTurns) all.push(NO_TURNS);
+    if (background && !allowance.isFairShare) all.push(NEEDS_FAIR_SHARE);
     const missed = missedNote(kernel, cell);
     if (missed !== '') all.push(missed);
     if (all.length === 0) return;

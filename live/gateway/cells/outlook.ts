@@ -3,7 +3,7 @@ import { devicesOf } from '../../../core/books/host-book.ts';
 import { userOf } from '../../../core/books/share-book.ts';
 import type { State } from '../../../core/books/state.ts';
 import { stuckGpus } from '../../../core/cards/keeping.ts';
-import { cardsToResume, isUnparkable } from '../../../core/cells/suspension.ts';
+import { gpusToResume, isUnparkable } from '../../../core/cells/suspension.ts';
 import { priorityOf, shareOfCell, standingOf } from '../../../core/turns/ranks.ts';
 import { outranks, verdictOn } from '../../../core/turns/victims.ts';
 import { type Forecast, HORIZON_MS } from './forecast.ts';
@@ -23,8 +23,8 @@ function rivalsOf(state: State, execution: Execution): Execution[] {
     ({ state: at, need }) => (at === 'running' || at === 'suspending') && need.gpuMillis > 0,
   );
   if (execution.state !== 'suspended') return running;
-  const cards = cardsToResume(state, execution);
-  return running.filter((each) => each.host === execution.ranOn && (devicesOf(each) & cards) !== 0);
+  const gpus = gpusToResume(state, execution);
+  return running.filter((each) => each.host === execution.ranOn && (devicesOf(each) & gpus) !== 0);
 }
 
 /** Why others on this kernel's hosts cannot give way, or ''. */
@@ -44,7 +44,7 @@ function causeOf(state: State, execution: Execution, rivals: readonly Execution[
       : '';
   const { turn } = execution;
   if (turn?.isBackground) return 'A background cell gets only GPUs that would otherwise be idle.';
-  if (!state.takesTurns || turn === undefined || state.config.timeSliceMs === 0)
+  if (!state.isFairShare || turn === undefined || state.config.timeSliceMs === 0)
     return 'On this cluster, running cells keep their GPUs until they end.';
   const owner = ({ session }: Execution): number => userOf(state.sessions[session]!);
   const others = rivals.filter((each) => owner(each) !== owner(execution));
@@ -81,7 +81,7 @@ function estimateOf(
   execution: Execution,
   rivals: readonly Execution[],
 ): string {
-  const ms = state.takesTurns ? forecast.waitMs(execution) : Number.POSITIVE_INFINITY;
+  const ms = state.isFairShare ? forecast.waitMs(execution) : Number.POSITIVE_INFINITY;
   if (ms === undefined) return 'Estimating the wait.';
   if (ms <= HORIZON_MS)
     return `Its turn comes in ${roughly(ms)}, unless other cells end or arrive.`;

@@ -33,7 +33,7 @@ const PASSING: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Saves a kernel's state before it leaves a host. A visiting kernel continues from the store, so a
+ * Saves a kernel's state before it leaves a host. A per-cell kernel continues from the store, so a
  * cell's changes are saved there before its GPUs are freed and its reply is sent.
  */
 export class SavedFirst {

@@ -83,7 +83,7 @@ export type CellEffect =
   /** Withdraws all cells that have not started. */
   | ({ kind: 'stop-queue' } & QueueEnding)
   /** Requests a report, because the log holds something that the gateway does not know. */
-  | { kind: 'look' };
+  | { kind: 'request-report' };
 
 const STOPPED: CellEffect = {
   kind: 'stop-queue',
@@ -255,7 +255,7 @@ function interrupted(cell: Cell): CellEffect[] {
 function submitted(line: Line, cell: Cell, { isRepeated }: Of<'submitted'>): CellEffect[] {
   if (isRepeated) {
     cell.state = 'answered';
-    return [release(line, cell), { kind: 'reply-as-before' }, { kind: 'look' }];
+    return [release(line, cell), { kind: 'reply-as-before' }, { kind: 'request-report' }];
   }
   if (cell.state === 'received') cell.state = cell.ticket > 0 ? 'waiting' : 'accepted';
   return [];
@@ -279,10 +279,10 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
 function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffect[] {
   const { attempt, running } = event;
   if (cell.attempt !== attempt || cell.ticket === 0) return [];
-  if (running === undefined) return [...reschedule(line, cell), { kind: 'look' }];
+  if (running === undefined) return [...reschedule(line, cell), { kind: 'request-report' }];
   // An earlier gateway started another cell, which must end first.
   if (running !== cell.cell) line.deferred = cell;
-  return running === line.running?.cell ? [] : [{ kind: 'look' }];
+  return running === line.running?.cell ? [] : [{ kind: 'request-report' }];
 }
 
 function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
@@ -321,7 +321,7 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
   cell.executor = entry.executor;
   line.executed++;
   const fails = isFailure(entry.reply.content) && stopsOnError(cell.submit);
-  const after: CellEffect[] = line.visits ? [{ kind: 'save' }] : ended(cell, now);
+  const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
   return fails ? [STOPPED, ...after] : after;
 }
 

@@ -1,4 +1,4 @@
-import { awaitsOwnCard, shutOut } from '../../../core/cards/own-card.ts';
+import { awaitsOwnGpu, shutOut } from '../../../core/cards/own-card.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';
@@ -12,7 +12,7 @@ import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
 import { NO_ESTIMATE, outlookOf } from './outlook.ts';
 
-const LOOK_MS = 500;
+const POLL_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
 
 /**
@@ -53,10 +53,10 @@ export class WaitNotices {
   /** Starts polling a kernel that has a waiting cell. */
   watch(kernel: LiveKernel): void {
     this.#kernels.add(kernel);
-    this.#timer ??= setInterval(() => this.#look(), LOOK_MS);
+    this.#timer ??= setInterval(() => this.#poll(), POLL_MS);
   }
 
-  #look(): void {
+  #poll(): void {
     this.#forecast.advance();
     for (const kernel of this.#kernels) {
       const { running } = kernel;
@@ -158,7 +158,7 @@ export class WaitNotices {
       const last = session!.replicas[session!.lastReplica];
       const own =
         last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
-      if (own?.canRestart === false || awaitsOwnCard(state, session!, execution))
+      if (own?.canRestart === false || awaitsOwnGpu(state, session!, execution))
         return `${WAITING}another notebook's cell runs on the GPUs of this kernel's process.`;
       let position = 1;
       for (const other of state.queue.inOrder()) {

@@ -209,7 +209,7 @@ export interface TreeLimits {
  */
 export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tree> {
   let [entries, bytes] = [-1, 0];
-  const look = async (place: Named, depth: number): Promise<Tree> => {
+  const scan = async (place: Named, depth: number): Promise<Tree> => {
     const stats = await lstat(place.folder.at(place.name));
     const tree: Tree = { name: place.name, stats, below: [] };
     if (++entries > limits.entries) throw tooMany(path, limits.entries);
@@ -224,11 +224,11 @@ export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tr
     await limits.check(stats);
     await inFolder(place, async (folder) => {
       for (const name of await namesIn(folder, path, limits.entries))
-        tree.below.push(await look({ folder, name }, depth + 1));
+        tree.below.push(await scan({ folder, name }, depth + 1));
     });
     return tree;
   };
-  return look(top, 0);
+  return scan(top, 0);
 }
 
 /** Links are copied as links. Sockets and pipes hold no data, and are left out. */

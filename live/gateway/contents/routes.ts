@@ -9,7 +9,7 @@ import { download } from './download.ts';
 import { ContentsThread, type ShownContent } from './json-thread.ts';
 import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
 import { TrustedNotebooks } from './trust.ts';
-import { FileTurns } from './turns.ts';
+import { FileRequestQueue } from './turns.ts';
 import { Uploads } from './uploads.ts';
 import type { Files, UserFiles } from './user-files.ts';
 import { isHidden, partsOf } from './walk.ts';
@@ -70,7 +70,7 @@ export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Rou
   const thread = new ContentsThread();
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
   const shared = { limits, thread, trust, uploads: new Uploads(limits.uploads) };
-  const turns = new FileTurns(limits);
+  const queue = new FileRequestQueue(limits);
   const handlers = { GET: get, PUT: save, POST: make, PATCH: rename, DELETE: remove };
   const methods = Object.keys(handlers) as (keyof typeof handlers)[];
   const answer = async (method: keyof typeof handlers, context: ApiContext): Promise<Response> => {
@@ -82,11 +82,11 @@ export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Rou
   const routes = ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
     methods.map((method) => ({
       ...{ method, path },
-      handle: (context: ApiContext) => turns.take(context, () => answer(method, context)),
+      handle: (context: ApiContext) => queue.take(context, () => answer(method, context)),
     })),
   );
   // Downloads have their own queue, so that long ones do not keep a user from saving.
-  const downloads = new FileTurns(limits);
+  const downloads = new FileRequestQueue(limits);
   const handle = (context: ApiContext) =>
     downloads.take(context, async () =>
       download(context, await files.of(context.get('user')), context.req.param('path') ?? ''),

@@ -40,13 +40,13 @@ export async function forExpired(
   most: number,
   remove: (expired: Named) => Promise<void>,
 ): Promise<void> {
-  const look = async (holder: OpenFolder, prefix: string): Promise<void> => {
+  const scan = async (holder: OpenFolder, prefix: string): Promise<void> => {
     for (const name of await namesIn(holder, '', most)) {
       const time = name.startsWith(prefix) ? /^(\d+)-/.exec(name.slice(prefix.length)) : null;
       if (time !== null && Number(time[1]) < Date.now() - KEPT_MS)
         await succeeds(remove({ folder: holder, name }));
     }
   };
-  await succeeds(look(folder, HIDDEN));
-  await succeeds(inFolder(trashIn(folder), (trash) => look(trash, '')));
+  await succeeds(scan(folder, HIDDEN));
+  await succeeds(inFolder(trashIn(folder), (trash) => scan(trash, '')));
 }

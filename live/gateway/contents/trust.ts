@@ -12,7 +12,7 @@ export class TrustedNotebooks {
   readonly #most: number;
   /** the oldest first */
   readonly #marks: Promise<Set<string>>;
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
 
   /** Without a `file`, trust is not persisted. */
   constructor(file: string | undefined, most: number) {
@@ -35,7 +35,7 @@ export class TrustedNotebooks {
     // Evict a quarter at once, so that the file is rarely rewritten.
     if (isFull) for (const old of [...marks].slice(0, Math.ceil(this.#most / 4))) marks.delete(old);
     if (file === undefined) return;
-    await this.#inTurn(() =>
+    await this.#queue(() =>
       isFull
         ? writeWhole(file, `${[...marks].join('\n')}\n`, { durable: false })
         : appendFile(file, `${mark}\n`, { mode: 0o600 }),

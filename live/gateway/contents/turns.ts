@@ -1,4 +1,4 @@
-import { TurnsByKey } from '../../turns-by-key.ts';
+import { KeyedQueue } from '../../turns-by-key.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 
@@ -6,13 +6,13 @@ import { type ApiContext, Refusal } from '../http/responses.ts';
  * Limits each user's concurrent file requests, and queues the rest. A small request can load a
  * large file, which stays in memory until the client has read it.
  */
-export class FileTurns {
+export class FileRequestQueue {
   readonly #limits: Pick<HttpLimits, 'filesAtOnce' | 'filesWaiting' | 'stalledMs'>;
-  readonly #turns: TurnsByKey<string>;
+  readonly #queue: KeyedQueue<string>;
 
   constructor(limits: Pick<HttpLimits, 'filesAtOnce' | 'filesWaiting' | 'stalledMs'>) {
     this.#limits = limits;
-    this.#turns = new TurnsByKey(limits.filesAtOnce);
+    this.#queue = new KeyedQueue(limits.filesAtOnce);
   }
 
   /**
@@ -23,10 +23,10 @@ export class FileTurns {
     const user = context.get('user').id;
     const { outgoing } = context.env;
     const { filesAtOnce, filesWaiting, stalledMs } = this.#limits;
-    if (this.#turns.count(user) >= filesAtOnce + filesWaiting)
+    if (this.#queue.count(user) >= filesAtOnce + filesWaiting)
       throw new Refusal(429, 'Too many files are asked for at once');
     return new Promise((resolve, reject) => {
-      const turn = async (): Promise<void> => {
+      const task = async (): Promise<void> => {
         if (outgoing.destroyed) throw new Refusal(400, 'The client has gone');
         await answer().then(resolve, reject);
         if (outgoing.destroyed) return;
@@ -34,7 +34,7 @@ export class FileTurns {
         outgoing.setTimeout(stalledMs);
         await new Promise((closed) => outgoing.once('close', closed));
       };
-      this.#turns.run(user, turn).catch(reject);
+      this.#queue.run(user, task).catch(reject);
     });
   }
 }

@@ -1,7 +1,7 @@
 import { basename } from 'node:path';
 import type { Account } from '../../grants/grant.ts';
 import { holdsFolders } from '../../open-folder.ts';
-import { TurnsByKey } from '../../turns-by-key.ts';
+import { KeyedQueue } from '../../turns-by-key.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Locate, locateIn } from '../kernels/notebook.ts';
 import type { User } from '../kernels/service.ts';
@@ -49,7 +49,7 @@ export class UserFiles {
   readonly #settings: WorkspaceSettings;
   readonly #isUser: (name: string) => boolean;
   readonly #accounts: FileAccounts | undefined;
-  readonly #turns = new TurnsByKey<string>();
+  readonly #queue = new KeyedQueue<string>();
 
   constructor(
     settings: WorkspaceSettings,
@@ -88,7 +88,7 @@ export class UserFiles {
       name,
       async (...args: unknown[]) =>
         ON_CONTENT.has(name)
-          ? this.#turns.run(partsOf(String(args[0])).join('/'), () => call(name, args))
+          ? this.#queue.run(partsOf(String(args[0])).join('/'), () => call(name, args))
           : call(name, args),
     ]);
     return { ...(Object.fromEntries(operations) as Operations), home };

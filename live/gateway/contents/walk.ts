@@ -90,7 +90,7 @@ export class Walk {
             await folder.close();
             folder = next;
           }
-          found = await this.look(folder, names[at]!, wanted);
+          found = await this.stat(folder, names[at]!, wanted);
           if (found?.isSymbolicLink() && (follow || at < parts.length - 1)) break;
         }
         if (at === parts.length)
@@ -135,7 +135,7 @@ export class Walk {
    * Stats a name.
    * @throws Refusal 404 for hidden folders, pipes, sockets and devices
    */
-  async look(
+  async stat(
     folder: OpenFolder,
     name: string,
     wanted: readonly string[],

@@ -109,7 +109,7 @@ export class Workspace {
   async #entryIn(folder: OpenFolder, parts: readonly string[]): Promise<Entry> {
     if (parts.length === 1 && this.#view.home !== undefined) return this.entry(parts[0]!);
     const name = parts.at(-1)!;
-    const found = await this.#walk.look(folder, name, parts);
+    const found = await this.#walk.stat(folder, name, parts);
     if (found?.isSymbolicLink()) return this.entry(parts.join('/'));
     return entryOf(parts, { folder, name }, found);
   }

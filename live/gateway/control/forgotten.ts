@@ -68,7 +68,7 @@ export class Forgotten {
   /** Lists an awake kernel too, where hosts may end with the gateway and never report it again. */
   track(kernel: LiveKernel): void {
     const { loop, log } = this.#options;
-    if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.visits || kernel.isOver)
+    if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.isPerCell || kernel.isOver)
       return;
     const { meta, count, resetAt, wasAwake } = this.#kernels.get(kernel.id) ?? {};
     if (wasAwake && meta === kernel.meta && count === kernel.count && resetAt === kernel.resetAt)

@@ -61,10 +61,10 @@ export async function forkKernel(
   }
 }
 
-function whyNot({ meta, visits }: LiveKernel, user: User): string {
+function whyNot({ meta, isPerCell }: LiveKernel, user: User): string {
   if (meta.userId !== user.id) return "only a kernel's owner can fork it";
   if (meta.language !== 'python') return 'only the variables of Python kernels can be forked';
-  if (visits) return 'this policy ends the process after each cell, and does not support forks';
+  if (isPerCell) return 'this policy ends the process after each cell, and does not support forks';
   if (meta.path === '') return "the client has not reported this kernel's notebook";
   return '';
 }

@@ -48,7 +48,7 @@ import type { Router } from './router.ts';
 
 export interface KernelsOptions
   extends Uses<
-    'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isVisiting' | 'isUp' | 'isDraining' | 'onNamed'
+    'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isPerCell' | 'isUp' | 'isDraining' | 'onNamed'
   > {
   cells: Cells;
   delivery: Delivery;
@@ -66,7 +66,7 @@ export interface KernelsOptions
   lifecycle: LifecycleRunner;
 }
 
-/** Notice for a visiting kernel in a language whose state cannot be saved. */
+/** Notice for a per-cell kernel in a language whose state cannot be saved. */
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
@@ -180,7 +180,7 @@ export class Kernels implements KernelService {
       isDeferred ? new Life('archived', true) : undefined,
     );
     kernel.claimedUntil = Number.POSITIVE_INFINITY;
-    const isCarried = !kernel.visits || meta.language === 'python';
+    const isCarried = !kernel.isPerCell || meta.language === 'python';
     kernel.notice = isCarried ? notice : `${notice}${FORGETS}`;
     table.add(kernel);
     this.#options.onNamed(kernel);
@@ -199,7 +199,7 @@ export class Kernels implements KernelService {
     loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
     try {
       const isPlaced = state.sessions[session]?.kernel === 'placed';
-      if (!(kernel.visits ? couldEverFit(state, need, gpuType) : isPlaced))
+      if (!(kernel.isPerCell ? couldEverFit(state, need, gpuType) : isPlaced))
         throw tooLarge(loop, meta);
       if (!request.isJob) await this.#started(kernel, request.signal);
     } catch (error) {
@@ -243,7 +243,7 @@ export class Kernels implements KernelService {
     request: CreateKernel,
     place: Pick<KernelMeta, 'cwd' | 'folders'>,
   ): Promise<KernelMeta> {
-    const { table, replicas, defaultGpus, isVisiting } = this.#options;
+    const { table, replicas, defaultGpus, isPerCell } = this.#options;
     const { user, env } = request;
     const offered = await this.#options.specs();
     const { specs, default: usual } = offered;
@@ -279,12 +279,12 @@ export class Kernels implements KernelService {
       need: needOfGpus(gpus),
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
       // Only Python state can be replicated.
-      replicas: language === 'python' && !isVisiting && !request.isJob ? replicas : 1,
+      replicas: language === 'python' && !isPerCell && !request.isJob ? replicas : 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
       createdAt: Date.now(),
       session: table.newSession(),
-      ...(isVisiting ? { visits: true as const } : {}),
+      ...(isPerCell ? { visits: true as const } : {}),
     };
   }
 
@@ -387,7 +387,7 @@ export class Kernels implements KernelService {
     lifecycle.step(kernel, event);
     if (!kernel.isDeleted) onNamed(kernel);
     // Without a log there is nothing to wait for: the next log gets the metadata.
-    const hasNoLog = kernel.restoring || (kernel.visits && !kernel.hasLog(isUp));
+    const hasNoLog = kernel.restoring || (kernel.isPerCell && !kernel.hasLog(isUp));
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
 

@@ -74,7 +74,7 @@ export class Router {
       notePage(kernel, readField(message.header, 'session') ?? '');
     if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
     const isAlone =
-      kernel.front() === undefined && (kernel.visits || (kernel.isAsleep && PASSIVE.has(type)));
+      kernel.front() === undefined && (kernel.isPerCell || (kernel.isAsleep && PASSIVE.has(type)));
     if (channel === 'stdin') {
       kernel.pendingInput = undefined;
       if (!isAlone) this.#forward(kernel, link, channel, message);

@@ -27,7 +27,7 @@ const EVALUE = 'the kernel has a process while a cell runs only';
 const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback: [] };
 
 /**
- * Answers requests for a visiting kernel while it has no process, instead of making clients wait
+ * Answers requests for a per-cell kernel while it has no process, instead of making clients wait
  * for a cell. Messages that are not requests, such as comm messages, are dropped.
  */
 export class WithoutProcess {

@@ -33,7 +33,7 @@ export class Secrets {
   readonly #file: string;
   readonly #seal: Seal;
   readonly #limits: Limits;
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
   /** the names of current and former secrets */
   readonly names: SecretNames;
   #all: readonly Secret[] = [];
@@ -76,14 +76,14 @@ export class Secrets {
   }
 
   list(user: string): SecretRecord[] {
-    return this.#of(user).map(({ name, changedAt }) => ({ name, changedAt }));
+    return this.#forUser(user).map(({ name, changedAt }) => ({ name, changedAt }));
   }
 
   valuesOf(user: string): Record<string, string> {
-    return Object.fromEntries(this.#of(user).map(({ name, value }) => [name, value]));
+    return Object.fromEntries(this.#forUser(user).map(({ name, value }) => [name, value]));
   }
 
-  #of(user: string): Secret[] {
+  #forUser(user: string): Secret[] {
     return this.#all.filter((each) => each.user === user);
   }
 
@@ -121,7 +121,7 @@ export class Secrets {
    * Moves the secrets of `from` to `to`. On a conflict the older is renamed; returns those names.
    */
   async merge(from: string, to: string): Promise<string[]> {
-    if (this.#of(from).length === 0) return [];
+    if (this.#forUser(from).length === 0) return [];
     const renamed: string[] = [];
     await this.#change((all) => {
       const isOfBoth = ({ user }: Secret): boolean => user === from || user === to;
@@ -141,7 +141,7 @@ export class Secrets {
   }
 
   #change(change: (all: readonly Secret[]) => Secret[]): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue(async () => {
       const all = change(this.#all);
       const pieces = this.#seal.close(SEALED_AS, [Buffer.from(JSON.stringify(all))]);
       const sealed = Buffer.concat([...pieces]).toString('base64');

@@ -33,7 +33,7 @@ export class Enrolment {
   readonly #options: EnrolmentOptions;
   readonly #invitations: InvitationList;
   /** Serializes joins, so that of two hosts with the same id only the first gets it. */
-  readonly #inTurn = pLimit(1);
+  readonly #queue = pLimit(1);
 
   constructor(options: EnrolmentOptions) {
     this.#options = options;
@@ -49,7 +49,7 @@ export class Enrolment {
   /** @throws NbosError token-invalid, change-refused */
   async answer(request: JoinRequest): Promise<JoinAnswer> {
     const { keysFolder, keys, allowed, site } = this.#options;
-    if (!hasTicket(keys, request)) await this.#inTurn(() => this.#allow(request));
+    if (!hasTicket(keys, request)) await this.#queue(() => this.#allow(request));
     if (allowed.keyOf(request.host) !== request.key) throw revoked(request.host);
     const others = [...allowed.names()].filter(([name]) => name !== request.host);
     return {

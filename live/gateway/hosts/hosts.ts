@@ -36,7 +36,7 @@ export interface LiveHost {
   readonly id: string;
   number: number;
   linked: boolean;
-  lastBeatAt: number;
+  lastHeartbeatAt: number;
   /** it missed heartbeats and has not reported since, so it gets no new work */
   isSuspect: boolean;
   /** time of its last loss, and the number of recent losses */
@@ -99,7 +99,7 @@ export class Hosts {
       id,
       number: -1,
       linked: false,
-      lastBeatAt: Number.NEGATIVE_INFINITY,
+      lastHeartbeatAt: Number.NEGATIVE_INFINITY,
       isSuspect: false,
       lostAt: Number.NEGATIVE_INFINITY,
       losses: 0,
@@ -187,7 +187,7 @@ export class Hosts {
     host.stale = false;
     host.isLost = false;
     host.linked = true;
-    host.lastBeatAt = this.#options.monotone();
+    host.lastHeartbeatAt = this.#options.monotone();
     if (host.number === -1) host.note = 'waits for a place in the cluster';
     this.#tellAddresses();
     if (host.number !== -1) {
@@ -199,12 +199,12 @@ export class Hosts {
     if (host.number === -1) this.#options.events.idle(host, hello);
   }
 
-  beat(id: string, positions: readonly KernelPosition[], vitals?: HostVitals): void {
+  heartbeat(id: string, positions: readonly KernelPosition[], vitals?: HostVitals): void {
     const host = this.#hosts.get(id);
     if (host === undefined || host.hello === undefined) return;
     host.vitals = vitals ?? host.vitals;
     if (vitals !== undefined) host.disk.add(this.#options.monotone(), vitals.diskFreeBytes);
-    host.lastBeatAt = this.#options.monotone();
+    host.lastHeartbeatAt = this.#options.monotone();
     host.linked = true;
     // Notices may have been lost while the host was silent, so ask for a full report.
     if (host.isSuspect) this.#askReport(host);
@@ -216,7 +216,7 @@ export class Hosts {
   /** Counts any message as a heartbeat, which can be stuck behind a flood of kernel output. */
   heard(id: string): void {
     const host = this.#hosts.get(id);
-    if (host !== undefined && host.number !== -1) host.lastBeatAt = this.#options.monotone();
+    if (host !== undefined && host.number !== -1) host.lastHeartbeatAt = this.#options.monotone();
   }
 
   /** Core gives a suspect host no new work until it has reported. */
@@ -307,7 +307,7 @@ export class Hosts {
   }
 
   #isHeard(host: LiveHost): boolean {
-    const age = this.#options.monotone() - host.lastBeatAt;
+    const age = this.#options.monotone() - host.lastHeartbeatAt;
     return host.linked && host.hello !== undefined && age < this.#options.suspectMs;
   }
 
@@ -319,10 +319,10 @@ export class Hosts {
     for (const host of this.#hosts.values()) {
       if (host.hello === undefined) continue;
       // Do not count time in which the gateway's own event loop was stalled.
-      if (late > beatMs) host.lastBeatAt = Math.min(now, host.lastBeatAt + late);
+      if (late > beatMs) host.lastHeartbeatAt = Math.min(now, host.lastHeartbeatAt + late);
       const moves = this.#options.events.isMovedFrom(host);
       if (host.linked) links.tell(host.id, { t: 'gateway-beat', at: Date.now(), moves });
-      const silentMs = now - host.lastBeatAt;
+      const silentMs = now - host.lastHeartbeatAt;
       if (host.number === -1 || silentMs <= suspectMs) continue;
       this.#suspect(host, true);
       if (!this.#options.events.awaits(host, silentMs)) this.#lose(host, now);

@@ -1,4 +1,4 @@
-import { agreesWithBooks } from '../../../core/cards/keeping.ts';
+import { agreesWithState } from '../../../core/cards/keeping.ts';
 import type { KernelPosition } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -11,6 +11,6 @@ export function reportKept(
   { member, kept }: KernelPosition,
 ): void {
   const replica = kernel.members.get(member);
-  if (replica?.host !== host || agreesWithBooks(loop.core.state, replica.container, kept)) return;
+  if (replica?.host !== host || agreesWithState(loop.core.state, replica.container, kept)) return;
   loop.post({ kind: 'cards-kept', container: replica.container, kept });
 }

@@ -1,7 +1,7 @@
-import { patienceMs } from '../../log/patience.ts';
+import { gracePeriodMs } from '../../log/patience.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import { patienceOf } from '../limits.ts';
+import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
 
@@ -16,16 +16,16 @@ export function isAwaited(
   silentMs: number,
   giveUp: (kernel: LiveKernel, member: Member) => void,
 ): boolean {
-  const patience = patienceOf(limits);
+  const gracePeriod = gracePeriodOf(limits);
   const over: [LiveKernel, Member][] = [];
-  let waits = silentMs < patience.leastMs;
+  let waits = silentMs < gracePeriod.leastMs;
   for (const kernel of table)
     for (const member of kernel.members.values()) {
       if (member.host !== id || member.givenUp) continue;
       const { running } = kernel;
       const runsHere = running?.state === 'running' && running.executor === member.member;
       const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
-      if (silentMs < patienceMs(patience, ranMs)) waits = true;
+      if (silentMs < gracePeriodMs(gracePeriod, ranMs)) waits = true;
       else over.push([kernel, member]);
     }
   if (waits) for (const [kernel, member] of over) giveUp(kernel, member);

@@ -1,16 +1,16 @@
 import type { Host } from '../../../core/books/host-book.ts';
 import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { HostState, HostStatus } from '../../admin-types.ts';
-import type { Brain } from '../brain.ts';
+import type { ControlPlane } from '../brain.ts';
 import type { LiveHost } from './hosts.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
 /** A host's status, for the admin API. */
-export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
+export function hostStatus(controlPlane: ControlPlane, host: LiveHost): HostStatus {
   const { id, number, hello } = host;
-  const booked = brain.loop.core.state.hosts[number];
-  const state = stateOf(brain, host);
-  const replicas = booked?.containers.length ?? 0;
+  const allocated = controlPlane.loop.core.state.hosts[number];
+  const state = stateOf(controlPlane, host);
+  const replicas = allocated?.containers.length ?? 0;
   const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
   return {
     id,
@@ -18,12 +18,16 @@ export function hostStatus(brain: Brain, host: LiveHost): HostStatus {
     up: number !== -1,
     state,
     gpus: hello?.gpus ?? 0,
-    gpusCommitted: booked === undefined ? 0 : booked.allocated.gpuMillis / 1000,
-    ...(booked === undefined ? {} : gpusOf(booked)),
-    ...(brain.drains.has(id) ? { isDrained: true } : {}),
+    gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
+    ...(allocated === undefined ? {} : gpusOf(allocated)),
+    ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
-    note: [noteOf(brain, host, state, replicas), unfitNote(host), diskNote(brain, host)]
+    note: [
+      noteOf(controlPlane, host, state, replicas),
+      unfitNote(host),
+      diskNote(controlPlane, host),
+    ]
       .filter(Boolean)
       .join('; '),
     ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
@@ -41,39 +45,44 @@ function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial
 }
 
 /** A warning if the disk is forecast to be full within `diskWarnDays`, or ''. */
-function diskNote({ limits }: Brain, { disk }: LiveHost): string {
+function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
   const days = disk.daysLeft();
   if (days > limits.diskWarnDays) return '';
   const left = days < 1 ? `${Math.ceil(days * 24)} hours` : `${Math.ceil(days)} days`;
   return `its disk will be full in about ${left}, as it fills now`;
 }
 
-function stateOf({ loop, hosts, drains }: Brain, { id, number }: LiveHost): HostState {
+function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostState {
   if (number !== -1) return loop.core.state.hosts[number]?.state === 'up' ? 'up' : 'draining';
   if (!hosts.isHeard(id)) return 'down';
   return drains.has(id) ? 'drained' : 'idle';
 }
 
-function noteOf(brain: Brain, host: LiveHost, state: HostState, replicas: number): string {
+function noteOf(
+  controlPlane: ControlPlane,
+  host: LiveHost,
+  state: HostState,
+  replicas: number,
+): string {
   const { note, hello } = host;
   if (host.isSuspect) return 'silent for a moment: it gets nothing new until it is heard again';
   switch (state) {
     case 'drained':
       return `out of service; nbos hosts enable ${host.id} ends that`;
     case 'draining': {
-      const runs = [...brain.table].filter(
+      const runs = [...controlPlane.table].filter(
         ({ running, members }) => members.get(running?.executor ?? -1)?.host === host.id,
       );
       if (replicas === 0) return 'is being given back';
       if (runs.length > 0) return `is being emptied; kernels whose cells run here: ${runs.length}`;
-      const kept = [...brain.table]
+      const kept = [...controlPlane.table]
         .filter(
           ({ original, verification }) => original?.host === host.id && verification === 'failed',
         )
         .map(({ id }) => id.slice(0, 8));
       if (kept.length > 0)
         return `is being emptied; kernels that cannot leave, because their variables are not saved correctly: ${kept.join(', ')}`;
-      return brain.loop.core.state.policy.migrates
+      return controlPlane.loop.core.state.policy.migrates
         ? 'is being emptied; a replica that stays has no other host to go to'
         : 'waits until its kernels are shut down: the policy moves none';
     }

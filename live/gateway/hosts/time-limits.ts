@@ -24,14 +24,14 @@ export class TimeLimits {
   announced(host: LiveHost, leftMs: number, limitMs: number): void {
     const { loop, limits, drains } = this.#options;
     const { state } = loop.core;
-    const booked = state.hosts[host.number];
-    if (booked === undefined || leftMs > Math.min(limits.successorMs, limitMs / 2)) return;
-    this.#expiring.add(booked);
+    const allocated = state.hosts[host.number];
+    if (allocated === undefined || leftMs > Math.min(limits.successorMs, limitMs / 2)) return;
+    this.#expiring.add(allocated);
     const expiring = state.up.filter((id) => this.#expiring.has(state.hosts[id]!)).length;
     const hasSuccessor = state.up.length - expiring >= state.config.replicas;
     const isLate = leftMs <= Math.min(limits.vacateMs, limitMs / 4);
     // A draining host starts no cells, so the host stays in service while its successor is queued.
-    if (hasSuccessor || isLate || booked.containers.length === 0) drains.leaves(host);
+    if (hasSuccessor || isLate || allocated.containers.length === 0) drains.leaves(host);
     else if (state.pending.length < expiring && mayProvision(state))
       loop.post({ kind: 'host-offered' });
     if (isLate) this.#vacate(host);

@@ -1,5 +1,5 @@
 import { devicesIn } from '../../../core/books/keeper-book.ts';
-import { awaitedCards } from '../../../core/cards/keeping.ts';
+import { awaitedGpus } from '../../../core/cards/keeping.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
@@ -45,12 +45,12 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
       if (cell?.cell === number && cell.ticket > 0 && cell.devices.length > 0)
         return cell.devices[0]!;
     }
-  const booked = state.hosts[host];
-  if (booked === undefined) return -1;
+  const allocated = state.hosts[host];
+  if (allocated === undefined) return -1;
   // Excluding a GPU that a suspended cell waits for would end that cell.
-  const awaited = awaitedCards(state, booked);
+  const awaited = awaitedGpus(state, allocated);
   const spared = cause === 'dead' ? awaited & ~(1 << gpu) : awaited;
-  const free = devicesIn(booked.freeDevices & ~spared);
+  const free = devicesIn(allocated.freeDevices & ~spared);
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);
 }
 

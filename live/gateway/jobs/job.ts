@@ -7,19 +7,19 @@ import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../.
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { patienceMs } from '../../log/patience.ts';
-import type { Brain } from '../brain.ts';
+import { gracePeriodMs } from '../../log/patience.ts';
+import type { ControlPlane } from '../brain.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
-import { patienceOf } from '../limits.ts';
+import { gracePeriodOf } from '../limits.ts';
 import { Waiters } from '../waiters.ts';
 import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
 import type { JobRecord } from './record.ts';
 
 export interface JobParts {
-  brain: Brain;
+  controlPlane: ControlPlane;
   log: Logger;
   /** Stores the records of all jobs. Returns false if that failed. */
   save: () => boolean;
@@ -66,7 +66,7 @@ export class Job {
   }
 
   get #kernel(): LiveKernel | undefined {
-    const kernel = this.#parts.brain.table.get(this.record.kernel);
+    const kernel = this.#parts.controlPlane.table.get(this.record.kernel);
     // Clients may choose kernel ids, so a kernel with this id could be another user's.
     return kernel?.meta.userId === this.record.user.id ? kernel : undefined;
   }
@@ -77,7 +77,7 @@ export class Job {
     if (end !== undefined) return end.exitCode === 0 ? 'succeeded' : 'failed';
     if (startedAt === undefined) return 'waiting';
     const cell = this.#kernel?.running;
-    return cell && isSuspended(this.#parts.brain.loop, cell) ? 'suspended' : 'running';
+    return cell && isSuspended(this.#parts.controlPlane.loop, cell) ? 'suspended' : 'running';
   }
 
   /** True while the job's kernel is starting and the scheduler does not have its cell yet. */
@@ -85,7 +85,7 @@ export class Job {
     const kernel = this.#kernel;
     if (this.#isCreating) return true;
     if (kernel === undefined || kernel.members.size === 0) return false;
-    return this.#parts.brain.loop.core.state.sessions[kernel.session]?.active === -1;
+    return this.#parts.controlPlane.loop.core.state.sessions[kernel.session]?.active === -1;
   }
 
   status(): JobStatus {
@@ -122,7 +122,7 @@ export class Job {
   /** Takes the next step that the record and the kernel call for, also after a restart. */
   advance(mayCreate: boolean, maySend: boolean): void {
     const { record } = this;
-    const { table, draining } = this.#parts.brain;
+    const { table, draining } = this.#parts.controlPlane;
     if (this.#reply !== undefined) this.#conclude(this.#reply);
     if (record.end === undefined) this.#checkClient();
     if (record.end === undefined) this.#checkCancelled();
@@ -140,22 +140,24 @@ export class Job {
   }
 
   async #create(): Promise<void> {
-    const { brain, changed } = this.#parts;
+    const { controlPlane, changed } = this.#parts;
     const { id, kernel, user, environment: spec, command, cwd, gpus } = this.record;
     // If the cell can ask for the GPUs, a job beyond its user's quota waits instead of failing.
-    const reserved = brain.loop.core.state.policy.dynamicRequests ? 0 : gpus;
+    const reserved = controlPlane.loop.core.state.policy.dynamicRequests ? 0 : gpus;
     const env = { KERNEL_WORKING_DIR: cwd, KERNEL_GPUS: `${reserved}` };
     const path = `job ${id} (${basename(command[0] ?? 'shell').slice(0, 60)})`;
     this.#isCreating = true;
     try {
       const session = { path, name: id, type: JOB_SESSION, id: '' };
-      await brain.kernels.create({ ...session, spec, user, env, kernel, isJob: true });
+      await controlPlane.kernels.create({ ...session, spec, user, env, kernel, isJob: true });
       const made = this.#kernel;
       if (made)
-        void brain.lifecycle.until(made, () => made.everReady, brain.limits.startMs).then(changed);
+        void controlPlane.lifecycle
+          .until(made, () => made.everReady, controlPlane.limits.startMs)
+          .then(changed);
     } catch (error) {
       const { message, hint = '' } = error as NbosError;
-      if (!brain.draining) this.end(`${message}. ${hint}`.trim());
+      if (!controlPlane.draining) this.end(`${message}. ${hint}`.trim());
     }
     this.#isCreating = false;
     changed();
@@ -172,7 +174,7 @@ export class Job {
 
   #attach(): void {
     const { record } = this;
-    const { brain, save } = this.#parts;
+    const { controlPlane, save } = this.#parts;
     if (!record.isSent) {
       record.isSent = true;
       // Without this record, the next gateway could run the command a second time.
@@ -181,7 +183,7 @@ export class Job {
         return;
       }
     }
-    this.#attachment = brain.kernels.attach(record.kernel, {
+    this.#attachment = controlPlane.kernels.attach(record.kernel, {
       user: record.user,
       session: JOB_SESSION,
       isAway: false,
@@ -199,19 +201,19 @@ export class Job {
 
   /** After a restart, gives the host as long to report as a silent host would get. */
   #awaitReport(): void {
-    const { limits } = this.#parts.brain;
+    const { limits } = this.#parts.controlPlane;
     const now = Date.now();
     this.#missingSince ??= now;
     const ranMs = this.#missingSince - (this.record.startedAt ?? now);
-    if (now - this.#missingSince > limits.majorityMs + patienceMs(patienceOf(limits), ranMs))
+    if (now - this.#missingSince > limits.majorityMs + gracePeriodMs(gracePeriodOf(limits), ranMs))
       this.#lost("its host did not come back after the gateway's restart");
   }
 
   /** A kernel's only replica takes its log with it, so the cell of a lost host gets no reply. */
   #checkHost(kernel: LiveKernel): void {
-    const { brain, save } = this.#parts;
+    const { controlPlane, save } = this.#parts;
     const lost = [...kernel.members.values()].find(
-      ({ joined, givenUp, host }) => joined && (givenUp || brain.hosts.get(host)?.isLost),
+      ({ joined, givenUp, host }) => joined && (givenUp || controlPlane.hosts.get(host)?.isLost),
     );
     const hasLog = !kernel.lacksMajority((host) => host !== lost?.host);
     if (lost === undefined || hasLog) return;
@@ -227,7 +229,7 @@ export class Job {
 
   #checkClient(): void {
     const { record } = this;
-    const isGone = Date.now() - this.#clientSeenAt > this.#parts.brain.limits.jobClientMs;
+    const isGone = Date.now() - this.#clientSeenAt > this.#parts.controlPlane.limits.jobClientMs;
     if (!isGone || record.cancelledAt !== undefined) return;
     if (record.terminal !== undefined) {
       this.note('the terminal is gone, so the job is cancelled.');
@@ -243,7 +245,7 @@ export class Job {
     const { cancelledAt, startedAt } = this.record;
     if (cancelledAt === undefined) return;
     if (startedAt === undefined) this.end('it had not started');
-    else if (Date.now() - cancelledAt >= this.#parts.brain.limits.jobKillMs)
+    else if (Date.now() - cancelledAt >= this.#parts.controlPlane.limits.jobKillMs)
       this.end('it was killed, because it did not exit in time');
     else if (!this.#isTerminated && this.#isReachable) {
       this.#isTerminated = true;
@@ -262,13 +264,16 @@ export class Job {
   async interrupt(): Promise<void> {
     if (this.state === 'waiting') this.cancel();
     else if (this.record.terminal !== undefined) this.#interruptShell();
-    else if (!this.record.end) await this.#parts.brain.kernels.interrupt(this.record.kernel);
+    else if (!this.record.end) await this.#parts.controlPlane.kernels.interrupt(this.record.kernel);
   }
 
   /** An interrupt of the cell would hang the shell up, which is for limits such as `maxCellMs`. */
   #interruptShell(): void {
     if (this.state === 'suspended')
-      this.#parts.brain.loop.post({ kind: 'cell-interrupted', session: this.#kernel!.session });
+      this.#parts.controlPlane.loop.post({
+        kind: 'cell-interrupted',
+        session: this.#kernel!.session,
+      });
     this.#control({ interrupt: true });
   }
 
@@ -413,12 +418,13 @@ export class Job {
   }
 
   #removeKernel(): void {
-    const { brain, log } = this.#parts;
+    const { controlPlane, log } = this.#parts;
     this.#attachment?.detach();
     this.#attachment = undefined;
     this.#reply = undefined;
     const id = this.#kernel?.id;
-    if (id) inBackground(log, "a job's kernel was not removed", brain.kernels.remove(id, true));
+    if (id)
+      inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
 }
 

@@ -6,7 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../background.ts';
 import { JOB_SESSION } from '../../job-types.ts';
 import { Periodic } from '../../periodic.ts';
-import type { Brain } from '../brain.ts';
+import type { ControlPlane } from '../brain.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import type { User } from '../kernels/service.ts';
@@ -16,7 +16,7 @@ import { JobLog } from './job-log.ts';
 import { type JobRecord, type JobRequest, type JobsFile, jobsFile } from './record.ts';
 
 export interface JobsOptions {
-  brain: Brain;
+  controlPlane: ControlPlane;
   /** DATA/gateway */
   folder: string;
   users: Pick<Users, 'nameFor' | 'hasLeft'>;
@@ -39,7 +39,7 @@ export class Jobs {
 
   /** @throws NbosError format-version */
   constructor(options: JobsOptions) {
-    const { folder, log, users, brain } = options;
+    const { folder, log, users, controlPlane } = options;
     this.#options = options;
     this.#file = jobsFile(folder, log);
     this.#logs = join(folder, 'job-logs');
@@ -50,7 +50,7 @@ export class Jobs {
     for (const id of stored && existsSync(this.#logs) ? readdirSync(this.#logs) : [])
       if (!this.#jobs.has(id)) rmSync(join(this.#logs, id), { recursive: true, force: true });
     this.#timer = new Periodic(CHECK_MS, () => this.#advance()).unref();
-    void brain.recovery.done.then(() => this.#advance());
+    void controlPlane.recovery.done.then(() => this.#advance());
   }
 
   /** Jobs keep running, and the next gateway takes them over. */
@@ -72,7 +72,7 @@ export class Jobs {
 
   /** @throws NbosError request-invalid, quota, account-refused, file-unwritable */
   async submit(request: JobRequest, user: User): Promise<Job> {
-    const { brain, locate } = this.#options;
+    const { controlPlane, locate } = this.#options;
     const { environment, gpus } = await this.#environmentOf(request);
     const env = { KERNEL_WORKING_DIR: request.cwd };
     const { folder } = await locate({ spec: '', user, env, path: '', name: '', type: '', id: '' });
@@ -81,7 +81,7 @@ export class Jobs {
     if (folder.notice !== '' && request.terminal === undefined)
       throw new NbosError('request-invalid', missing, `Name another, such as --cwd ${folder.cwd}`);
     const open = this.list({ ...user, admin: false }).filter(({ record }) => !record.end).length;
-    if (open >= brain.limits.jobsPerUser)
+    if (open >= controlPlane.limits.jobsPerUser)
       throw new NbosError(
         'quota',
         `${user.id} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,
@@ -116,7 +116,7 @@ export class Jobs {
   }
 
   async #environmentOf(request: JobRequest): Promise<{ environment: string; gpus: number }> {
-    const { kernels, loop } = this.#options.brain;
+    const { kernels, loop } = this.#options.controlPlane;
     const { specs, default: usual } = await kernels.specs();
     const environment = request.environment || usual;
     const names = Object.keys(specs).filter((name) => specs[name]!.spec['language'] === 'python');
@@ -126,7 +126,7 @@ export class Jobs {
         `no Python environment is called "${environment}"`,
         `Give --environment one of: ${names.join(', ')}.`,
       );
-    if (request.background && !loop.core.state.takesTurns)
+    if (request.background && !loop.core.state.isFairShare)
       throw new NbosError(
         'request-invalid',
         'background jobs need the policy fair, which can suspend them',
@@ -151,10 +151,13 @@ export class Jobs {
   }
 
   #add(record: JobRecord): Job {
-    const { brain, log } = this.#options;
-    const output = new JobLog(join(this.#logs, record.id), () => brain.limits.jobLogMb * 1e6);
+    const { controlPlane, log } = this.#options;
+    const output = new JobLog(
+      join(this.#logs, record.id),
+      () => controlPlane.limits.jobLogMb * 1e6,
+    );
     const changed = (): void => queueMicrotask(() => this.#advance());
-    const job = new Job(record, output, { brain, log, changed, save: () => this.#save() });
+    const job = new Job(record, output, { controlPlane, log, changed, save: () => this.#save() });
     this.#jobs.set(record.id, job);
     return job;
   }
@@ -171,8 +174,8 @@ export class Jobs {
   }
 
   #advance(): void {
-    const { brain, log } = this.#options;
-    if (this.#isClosed || !brain.recovery.isDone) return;
+    const { controlPlane, log } = this.#options;
+    if (this.#isClosed || !controlPlane.recovery.isDone) return;
     try {
       const lines = new Map<string, Job[]>();
       for (const job of this.#jobs.values())
@@ -186,9 +189,9 @@ export class Jobs {
 
   /** `lines` collects the waiting jobs, grouped by which jobs must wait behind each other. */
   #advanceInLine(job: Job, lines: Map<string, Job[]>): void {
-    const { limits, loop } = this.#options.brain;
+    const { limits, loop } = this.#options.controlPlane;
     const { user, gpus, background, kind, environment } = job.record;
-    const isOrdered = loop.core.state.takesTurns && gpus > 0 && kind !== 'shell';
+    const isOrdered = loop.core.state.isFairShare && gpus > 0 && kind !== 'shell';
     const key = [user.id, background, ...(isOrdered ? [] : [gpus, kind, environment])].join('\0');
     const ahead = lines.get(key) ?? [];
     lines.set(key, ahead);
@@ -205,19 +208,19 @@ export class Jobs {
 
   /** A host that was given up may return with the kernel of an earlier attempt. */
   #removeStrayKernels(): void {
-    const { brain, log } = this.#options;
-    for (const { id, meta, cells } of brain.table) {
+    const { controlPlane, log } = this.#options;
+    for (const { id, meta, cells } of controlPlane.table) {
       if (meta.sessionType !== JOB_SESSION) continue;
       const record = this.#jobs.get(meta.name)?.record;
       // A job that a restored backup does not list may finish.
       if (record === undefined ? cells.size === 0 : record.end || record.kernel !== id)
-        inBackground(log, "a job's kernel was not removed", brain.kernels.remove(id, true));
+        inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
     }
   }
 
   #expired(): Job[] {
-    const { brain, users } = this.#options;
-    const { jobDays, jobsPerUser, userJobLogsMb } = brain.limits;
+    const { controlPlane, users } = this.#options;
+    const { jobDays, jobsPerUser, userJobLogsMb } = controlPlane.limits;
     const now = Date.now();
     const endOf = ({ record }: Job): number => record.end?.at ?? now;
     const kept = new Map<string, { jobs: number; bytes: number }>();

@@ -87,7 +87,7 @@ export interface Cell {
 export interface Line {
   readonly session: number;
   /** the kernel has a process only while a cell runs, and moves between hosts via the store */
-  readonly visits: boolean;
+  readonly isPerCell: boolean;
   /** the cell that has started and is not answered yet */
   running: Cell | undefined;
   /** the cell that is placed, and starts once `running` is answered */

@@ -121,11 +121,11 @@ export class LiveKernel implements Line {
     this.id = meta.kernel;
     this.session = session;
     this.lastActivityMs = meta.createdAt;
-    this.everReady = this.visits;
+    this.everReady = this.isPerCell;
   }
 
-  /** Whether this is a visiting kernel: one that has a process only while a cell runs. */
-  get visits(): boolean {
+  /** Whether this is a per-cell kernel: one that has a process only while a cell runs. */
+  get isPerCell(): boolean {
     return this.meta.visits === true;
   }
 
@@ -173,7 +173,7 @@ export class LiveKernel implements Line {
   lacksMajority(isUp: (host: string) => boolean): boolean {
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     const away = voters.filter(({ host }) => !isUp(host)).length;
-    const needsThem = !this.visits && !this.restoring && !this.isKept;
+    const needsThem = !this.isPerCell && !this.restoring && !this.isKept;
     return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
   }
 

@@ -129,7 +129,7 @@ export class Life {
   /** A running cell whose host has not reported. Replacing its replica would end the cell. */
   absent: { readonly cell: number; readonly until: number } | undefined;
 
-  /** A request to start a visit's process is in flight. */
+  /** A request to start a per-cell run's process is in flight. */
   isWaking = false;
   /** by container: runs that core has begun, which wait until the kernel has a process there */
   readonly runs = new Map<number, Execute>();

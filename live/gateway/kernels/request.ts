@@ -54,7 +54,7 @@ export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
 }
 
 /** The fields that mark background cells and jobs in core's events. */
-export function turnFieldsOf(submit: SubmitEntry): { background?: true; isJob?: true } {
+export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJob?: true } {
   return {
     ...(hintsOf(submit).background && { background: true }),
     ...((nbosOf(parse(submit.metadata)) as { job?: unknown }).job === true && { isJob: true }),

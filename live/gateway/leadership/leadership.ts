@@ -72,7 +72,7 @@ export class Leadership {
   #nextKeep: Promise<void> | undefined;
   #lose: ((why: NbosError) => void) | undefined;
   /** a standby asks for votes until this time, even without a majority */
-  #patientUntil = 0;
+  #campaignUntil = 0;
   #isClosed = false;
 
   constructor(options: LeadershipOptions) {
@@ -86,7 +86,7 @@ export class Leadership {
       if (this.#lose !== undefined)
         inBackground(log, 'changes are on this machine only', this.keep());
     };
-    this.#timers = [setInterval(() => this.#look(), followMs / ASKS), setInterval(keep, KEEP_MS)];
+    this.#timers = [setInterval(() => this.#poll(), followMs / ASKS), setInterval(keep, KEEP_MS)];
   }
 
   /**
@@ -99,7 +99,7 @@ export class Leadership {
     this.#seal = new StateSeal(keys);
     const onHello = (): void => {
       // Campaign for a random time only, so that a split vote cannot last for ever.
-      this.#patientUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
+      this.#campaignUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
     };
     const standby = await Standby.open({
       ...{ ...at, data, keys, log, onHello },
@@ -154,7 +154,7 @@ export class Leadership {
     for (const timer of this.#timers) clearInterval(timer);
   }
 
-  #look(): void {
+  #poll(): void {
     const [links, lose] = [this.#links, this.#lose];
     if (lose !== undefined && !this.#voters.isMajority) {
       this.#lose = undefined;
@@ -162,7 +162,7 @@ export class Leadership {
       lose(new NbosError('no-quorum', 'most voters do not follow this gateway any more'));
     } else if (
       links !== undefined &&
-      (lose !== undefined || performance.now() < this.#patientUntil)
+      (lose !== undefined || performance.now() < this.#campaignUntil)
     )
       for (const host of links.hosts()) void this.#ask(host, links);
   }

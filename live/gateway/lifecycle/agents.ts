@@ -8,16 +8,16 @@ import { announce, died, failed, leave, loseContainer, rest } from './replica.ts
 import { restarted } from './restart.ts';
 import { found } from './starts.ts';
 import { isBoundToProcess, isOnItsWay } from './status.ts';
-import { type Turn, tellCore } from './turn.ts';
+import { type Context, tellCore } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
 /** Handles an agent's notice about a known replica. */
 
-export function noticed(turn: Turn, notice: ReplicaNotice): void {
-  const { kernel } = turn;
+export function noticed(context: Context, notice: ReplicaNotice): void {
+  const { kernel } = context;
   if (notice.t === 'kernel-state') {
     kernel.savedMs = notice.savedMs;
-    takeStateReport(turn, notice);
+    takeStateReport(context, notice);
     return;
   }
   const replica = kernel.members.get(notice.member);
@@ -25,33 +25,33 @@ export function noticed(turn: Turn, notice: ReplicaNotice): void {
   switch (notice.t) {
     case 'replica-ready':
       if (replica.position !== undefined) replica.position.pid = notice.pid;
-      ready(turn, replica);
+      ready(context, replica);
       break;
     case 'replica-failed':
-      failed(turn, replica, notice.message);
+      failed(context, replica, notice.message);
       break;
     case 'process-died':
-      died(turn, replica);
-      if (isBoundToProcess(kernel)) stateDied(turn, notice.exit);
+      died(context, replica);
+      if (isBoundToProcess(kernel)) stateDied(context, notice.exit);
       break;
     case 'lost-quorum':
       kernel.stall = { index: kernel.appliedIndex, hasLeader: false };
   }
 }
 
-function ready(turn: Turn, replica: Member): void {
-  if (replica.ready || (turn.kernel.visits && replica.container === -1)) return;
+function ready(context: Context, replica: Member): void {
+  if (replica.ready || (context.kernel.isPerCell && replica.container === -1)) return;
   replica.ready = true;
   replica.founders = undefined;
   replica.rest.isCold = false;
   if (!replica.joined) return;
-  announce(turn, replica);
+  announce(context, replica);
   // The replica that this one replaced may have come back meanwhile.
-  dismissSurplus(turn);
+  dismissSurplus(context);
 }
 
 /** A non-Python kernel loses its state with its process. Clients are told as in plain Jupyter. */
-function stateDied({ kernel, effects }: Turn, exit: string): void {
+function stateDied({ kernel, effects }: Context, exit: string): void {
   if (!kernel.everReady || kernel.restarting) return;
   // With a running cell, that cell's error explains the loss instead.
   const [how] = exit.split(LAST_WORDS);
@@ -64,26 +64,26 @@ function stateDied({ kernel, effects }: Turn, exit: string): void {
 }
 
 /** Handles a RESET at log index `index`: each replica must report ready again. */
-export function resetApplied(turn: Turn, index: number, epoch: number): void {
-  const { kernel } = turn;
+export function resetApplied(context: Context, index: number, epoch: number): void {
+  const { kernel } = context;
   const { restart } = kernel.life;
   kernel.resetAt = index;
   for (const replica of kernel.members.values()) {
     replica.readyFrom = index;
-    died(turn, replica);
+    died(context, replica);
   }
   if (restart === undefined || epoch < restart.epoch) return;
   restart.isApplied = true;
-  // A visiting kernel has no process to wait for.
-  if (kernel.visits) restarted(turn);
+  // A per-cell kernel has no process to wait for.
+  if (kernel.isPerCell) restarted(context);
 }
 
-export function heartbeat(turn: Turn, { host, position }: Of<'position'>): void {
-  const { kernel, view, effects } = turn;
+export function heartbeat(context: Context, { host, position }: Of<'position'>): void {
+  const { kernel, view, effects } = context;
   const { member } = position;
   const { strangers } = kernel.life;
   const replica = kernel.members.get(member);
-  if (replica?.host === host) positioned(turn, replica, position);
+  if (replica?.host === host) positioned(context, replica, position);
   const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
   if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
   // An unknown replica, from a start or restore that an earlier gateway had requested.
@@ -91,77 +91,78 @@ export function heartbeat(turn: Turn, { host, position }: Of<'position'>): void 
   strangers.set(host, member);
   // A host has only one replica per kernel, so the newer one has replaced the older.
   for (const each of kernel.reachable(view.isUp))
-    if (each.host === host && each.member < member) missing(turn, each);
+    if (each.host === host && each.member < member) missing(context, each);
 }
 
-function positioned(turn: Turn, replica: Member, position: KernelPosition): void {
-  const { kernel } = turn;
+function positioned(context: Context, replica: Member, position: KernelPosition): void {
+  const { kernel } = context;
   const { process, applied, role } = position;
   replica.position = { ...position };
   replica.founders = undefined;
   if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
-  if (kernel.visits && replica.container === -1) {
+  if (kernel.isPerCell && replica.container === -1) {
     const isIdle = replica.joined && kernel.running?.executor !== replica.member;
-    if (isIdle && process !== 'resting' && process !== 'dead') rest(turn, replica);
-  } else if (kernel.visits && process === 'resting' && !isOnItsWay(kernel)) {
+    if (isIdle && process !== 'resting' && process !== 'dead') rest(context, replica);
+  } else if (kernel.isPerCell && process === 'resting' && !isOnItsWay(kernel)) {
     // The process has ended, and the notice of that was lost with a link or an agent.
-    loseContainer(turn, replica);
+    loseContainer(context, replica);
   }
   const isEnding = replica.rest.isCold || replica.rest.endingSince !== undefined;
-  if (process === 'ready' && !isEnding && applied >= replica.readyFrom) ready(turn, replica);
-  else if (replica.ready && ['dead', 'starting', 'resting'].includes(process)) died(turn, replica);
+  if (process === 'ready' && !isEnding && applied >= replica.readyFrom) ready(context, replica);
+  else if (replica.ready && ['dead', 'starting', 'resting'].includes(process))
+    died(context, replica);
 }
 
 /** Handles a replica in the report of a host that has reconnected. */
-export function returned(turn: Turn, host: string, report: KernelReport): void {
-  const { kernel, effects } = turn;
+export function returned(context: Context, host: string, report: KernelReport): void {
+  const { kernel, effects } = context;
   const replica = kernel.members.get(report.member);
   if (replica?.host !== host) effects.push({ kind: 'discard', host, member: report.member });
-  else if (kernel.visits && kernel.life.beginsEmpty && replica.joined) leave(turn, replica);
+  else if (kernel.isPerCell && kernel.life.beginsEmpty && replica.joined) leave(context, replica);
   else {
     replica.givenUp = false;
     if (report.process !== 'ready') replica.ready = false;
     // It hibernated before this gateway started, and is woken like the others.
-    if (report.process === 'resting' && !kernel.visits) replica.rest.isCold = true;
-    positioned(turn, replica, report);
+    if (report.process === 'resting' && !kernel.isPerCell) replica.rest.isCold = true;
+    positioned(context, replica, report);
     const isExecutor = report.member === kernel.executor && report.executor === kernel.executor;
-    if (isExecutor && report.verification !== undefined) takeStateReport(turn, report);
-    if (!replica.ready) announce(turn, replica);
-    dismissSurplus(turn);
+    if (isExecutor && report.verification !== undefined) takeStateReport(context, report);
+    if (!replica.ready) announce(context, replica);
+    dismissSurplus(context);
   }
 }
 
 /** Handles a replica that its host does not report: it is lost with its log, or not started yet. */
-export function missing(turn: Turn, replica: Member): void {
-  const { kernel, view } = turn;
+export function missing(context: Context, replica: Member): void {
+  const { kernel, view } = context;
   // Start a founding member again: without it the group may have no majority to replace it.
   if (replica.founders !== undefined && replica.joined && replica.container === -1) {
-    found(turn, replica, '', true);
+    found(context, replica, '', true);
     return;
   }
   const isNew = replica.position === undefined && !replica.ready;
-  if (isRestoredBy(turn, replica)) return;
-  if (isNew && turn.now - replica.startedAt < view.limits.startMs) return;
+  if (isRestoredBy(context, replica)) return;
+  if (isNew && context.now - replica.startedAt < view.limits.startMs) return;
   replica.joined = false;
-  loseContainer(turn, replica);
-  if (kernel.visits) kernel.members.delete(replica.member);
+  loseContainer(context, replica);
+  if (kernel.isPerCell) kernel.members.delete(replica.member);
 }
 
-export function hostLost(turn: Turn, { kind, replica }: Of<'host-lost' | 'given-up'>): void {
+export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | 'given-up'>): void {
   const { container } = replica;
   replica.container = -1;
   replica.givenUp ||= kind === 'given-up';
-  died(turn, replica);
-  if (isRestoredBy(turn, replica)) {
-    turn.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
-    failed(turn, replica, turn.kernel.life.restoreError);
+  died(context, replica);
+  if (isRestoredBy(context, replica)) {
+    context.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
+    failed(context, replica, context.kernel.life.restoreError);
   }
   // It never became a voter, so remove it from the group.
-  else if (!replica.joined) dismiss(turn, replica);
+  else if (!replica.joined) dismiss(context, replica);
   if (kind === 'given-up' && container !== -1)
-    tellCore(turn, { kind: 'container-lost', container });
+    tellCore(context, { kind: 'container-lost', container });
 }
 
-function isRestoredBy({ kernel: { life } }: Turn, replica: Member): boolean {
+function isRestoredBy({ kernel: { life } }: Context, replica: Member): boolean {
   return life.log.is === 'restoring' && life.log.replica === replica;
 }

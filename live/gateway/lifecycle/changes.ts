@@ -3,7 +3,7 @@ import type { Change, Member } from '../kernels/life.ts';
 import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
 import { newProcessNotice } from './status.ts';
-import { ask, type Turn, tellCore } from './turn.ts';
+import { ask, type Context, tellCore } from './turn.ts';
 import { askToVerify } from './verification.ts';
 
 /**
@@ -13,11 +13,11 @@ import { askToVerify } from './verification.ts';
 
 const RETRY_MS = 500;
 
-export function admit({ kernel }: Turn, add: Member): void {
+export function admit({ kernel }: Context, add: Member): void {
   kernel.life.changes.push({ add, remove: undefined, attempts: 0, isBusy: false });
 }
 
-export function dismiss({ kernel: { life } }: Turn, remove: Member): void {
+export function dismiss({ kernel: { life } }: Context, remove: Member): void {
   if (life.changes.some((each) => each.add === undefined && each.remove === remove)) return;
   life.changes.push({ remove, attempts: 0, isBusy: false });
 }
@@ -26,37 +26,37 @@ export function dismiss({ kernel: { life } }: Turn, remove: Member): void {
  * Removes surplus replicas, which a host loss or gateway restart during a migration leaves behind.
  * Those without a log go first, because the group may need the others' votes.
  */
-export function dismissSurplus(turn: Turn): void {
-  const { members, meta, visits } = turn.kernel;
-  if (visits) return;
+export function dismissSurplus(context: Context): void {
+  const { members, meta, isPerCell } = context.kernel;
+  if (isPerCell) return;
   const forgotten = [...members.values()].filter(({ container }) => container === -1);
   const used = [...members.values()].filter(({ joined, container }) => joined && container !== -1);
   const surplus = Math.max(0, used.length + forgotten.length - meta.replicas);
   forgotten.sort((a, b) => Number(a.joined) - Number(b.joined));
-  for (const replica of forgotten.slice(0, surplus)) dismiss(turn, replica);
+  for (const replica of forgotten.slice(0, surplus)) dismiss(context, replica);
 }
 
 /** Whether this replica is the target of a migration in core. */
-export function isMove({ kernel, view }: Turn, { container }: Member): boolean {
+export function isMove({ kernel, view }: Context, { container }: Member): boolean {
   const { migrations = [] } = view.core.sessions[kernel.session] ?? {};
   return migrations.some((migration) => migration.container === container);
 }
 
 /** Sends the oldest membership change that is still needed to a host. */
-export function changeMembers(turn: Turn): void {
-  const { kernel, view, effects } = turn;
+export function changeMembers(context: Context): void {
+  const { kernel, view, effects } = context;
   const { changes, isFrozen } = kernel.life;
-  while (changes[0]?.isBusy === false && !isWanted(turn, changes[0])) {
+  while (changes[0]?.isBusy === false && !isWanted(context, changes[0])) {
     const { remove } = changes.shift()!;
     if (remove !== undefined) remove.leaving = false;
   }
   const [change] = changes;
   if (change === undefined || change.isBusy || isFrozen || kernel.restoring) return;
   const { add } = change;
-  if (add !== undefined && change.remove?.leaving !== true && !isMove(turn, add))
-    change.remove = othersOf(turn, add).find(({ container }) => container === -1);
+  if (add !== undefined && change.remove?.leaving !== true && !isMove(context, add))
+    change.remove = othersOf(context, add).find(({ container }) => container === -1);
   const { remove } = change;
-  const voters = votersToAsk(turn, remove);
+  const voters = votersToAsk(context, remove);
   const asked = voters[change.attempts++ % voters.length];
   change.isBusy = true;
   if (asked === undefined) {
@@ -70,13 +70,13 @@ export function changeMembers(turn: Turn): void {
     ...(add && { add: { member: add.member, host: add.host } }),
     ...(remove && { remove: remove.member }),
   };
-  ask(turn, asked.host, request, { kind: 'changed', change }, view.limits.changeMs);
+  ask(context, asked.host, request, { kind: 'changed', change }, view.limits.changeMs);
 }
 
-function isWanted(turn: Turn, { add, remove }: Change): boolean {
-  const { members } = turn.kernel;
+function isWanted(context: Context, { add, remove }: Change): boolean {
+  const { members } = context.kernel;
   if (add !== undefined) return members.has(add.member) && add.container !== -1 && !add.joined;
-  const isLast = remove!.joined && !othersOf(turn, remove!).some(({ joined }) => joined);
+  const isLast = remove!.joined && !othersOf(context, remove!).some(({ joined }) => joined);
   return members.has(remove!.member) && remove!.container === -1 && !isLast;
 }
 
@@ -85,7 +85,7 @@ function isWanted(turn: Turn, { add, remove }: Change): boolean {
  * gateway hears that it was added. The one to be removed is asked only if it leads, since no other
  * can make the change then.
  */
-function votersToAsk({ kernel, view }: Turn, remove: Member | undefined): Member[] {
+function votersToAsk({ kernel, view }: Context, remove: Member | undefined): Member[] {
   const leads = ({ position }: Member): boolean => position?.role === 'leader';
   const rank = (each: Member): number => (view.isHeard(each.host) ? Number(!leads(each)) : 2);
   return [...kernel.members.values()]
@@ -94,30 +94,30 @@ function votersToAsk({ kernel, view }: Turn, remove: Member | undefined): Member
     .sort((a, b) => rank(a) - rank(b) || a.member - b.member);
 }
 
-export function changed(turn: Turn, { change, error }: Of<'changed'>): void {
-  const { kernel, effects } = turn;
+export function changed(context: Context, { change, error }: Of<'changed'>): void {
+  const { kernel, effects } = context;
   if (error !== undefined) {
     effects.push({ kind: 'wait', ms: RETRY_MS, outcome: { kind: 'change-due', change } });
     return;
   }
   kernel.life.changes.shift();
   const { add, remove } = change;
-  if (remove !== undefined) leave(turn, remove);
+  if (remove !== undefined) leave(context, remove);
   if (add === undefined || !kernel.members.has(add.member)) return;
   add.joined = true;
-  if (add.catchUp === undefined) announce(turn, add);
+  if (add.catchUp === undefined) announce(context, add);
   else {
-    if (add.ready) use(turn, add);
+    if (add.ready) use(context, add);
     awaitFiles(kernel, add);
   }
-  if (add.ready) dismissSurplus(turn);
+  if (add.ready) dismissSurplus(context);
 }
 
 /** Adds a migration's target to the group. Core waits until it has caught up. */
-export function join(turn: Turn, replica: Member): void {
-  replica.catchUp = { container: replica.container, at: turn.coreMs };
-  if (replica.joined) awaitFiles(turn.kernel, replica);
-  else admit(turn, replica);
+export function join(context: Context, replica: Member): void {
+  replica.catchUp = { container: replica.container, at: context.coreMs };
+  if (replica.joined) awaitFiles(context.kernel, replica);
+  else admit(context, replica);
 }
 
 /** With one replica, the source has the only copy of the files: the target must catch up first. */
@@ -126,7 +126,7 @@ function awaitFiles({ meta, heardIndex }: LiveKernel, replica: Member): void {
 }
 
 /** The executor, if core would end its process as soon as it hears that `replica` has joined. */
-function replacedOriginal({ kernel, view }: Turn, replica: Member): Member | undefined {
+function replacedOriginal({ kernel, view }: Context, replica: Member): Member | undefined {
   const { original } = kernel;
   const { migrations = [], replicas = [] } = view.core.sessions[kernel.session] ?? {};
   const move = migrations.find(({ container }) => container === replica.container);
@@ -135,27 +135,28 @@ function replacedOriginal({ kernel, view }: Turn, replica: Member): Member | und
 }
 
 /** Tells core that a migration's target has joined, once it votes, is ready and is verified. */
-export function reportJoined(turn: Turn): void {
-  for (const replica of turn.kernel.members.values()) {
+export function reportJoined(context: Context): void {
+  for (const replica of context.kernel.members.values()) {
     const { catchUp, container, joined, ready } = replica;
     if (catchUp === undefined || (catchUp.container === container && !(joined && ready))) continue;
-    const original = catchUp.container === container ? replacedOriginal(turn, replica) : undefined;
+    const original =
+      catchUp.container === container ? replacedOriginal(context, replica) : undefined;
     if (original !== undefined && catchUp.verification !== 'answered') {
-      if (catchUp.verification === undefined) askToVerify(turn, original, replica);
+      if (catchUp.verification === undefined) askToVerify(context, original, replica);
       catchUp.verification = 'asked';
       continue;
     }
     replica.catchUp = undefined;
     if (catchUp.container !== container) continue;
-    if (original !== undefined && turn.kernel.isUnverified) {
-      turn.kernel.lastFailure = `the kernel must keep its process: ${turn.kernel.saving.reason}`;
-      loseContainer(turn, replica);
-      dismiss(turn, replica);
+    if (original !== undefined && context.kernel.isUnverified) {
+      context.kernel.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
+      loseContainer(context, replica);
+      dismiss(context, replica);
       continue;
     }
-    turn.kernel.notice = newProcessNotice(turn.kernel, replica.host) || turn.kernel.notice;
-    const migrationMs = turn.coreMs - catchUp.at;
-    tellCore(turn, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
-    dismissSurplus(turn);
+    context.kernel.notice = newProcessNotice(context.kernel, replica.host) || context.kernel.notice;
+    const migrationMs = context.coreMs - catchUp.at;
+    tellCore(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
+    dismissSurplus(context);
   }
 }

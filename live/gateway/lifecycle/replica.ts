@@ -4,7 +4,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { restarted } from './restart.ts';
 import { isBoundToProcess } from './status.ts';
-import { ask, type Turn, tellCore } from './turn.ts';
+import { ask, type Context, tellCore } from './turn.ts';
 import { pinEventOf } from './verification.ts';
 
 /** State transitions of one replica, shared by all event handlers. */
@@ -12,7 +12,7 @@ import { pinEventOf } from './verification.ts';
 const NO_PROCESS = { process: 'starting', pid: 0 } as const;
 
 /** Adds a replica as a voter that core does not know yet, as when an earlier gateway started it. */
-export function knownReplica({ kernel }: Turn, member: number, host: string): Member {
+export function knownReplica({ kernel }: Context, member: number, host: string): Member {
   const replica: Member = {
     member,
     host,
@@ -31,25 +31,25 @@ export function knownReplica({ kernel }: Turn, member: number, host: string): Me
 }
 
 /** Adds a replica with a fresh member number. It has not joined the group yet. */
-export function newReplica(turn: Turn, host: string, container: number): Member {
-  const replica = knownReplica(turn, turn.kernel.nextMember++, host);
-  return Object.assign(replica, { container, joined: false, startedAt: turn.now });
+export function newReplica(context: Context, host: string, container: number): Member {
+  const replica = knownReplica(context, context.kernel.nextMember++, host);
+  return Object.assign(replica, { container, joined: false, startedAt: context.now });
 }
 
 /** Tells core and clients whether a voter has a usable process. */
-export function announce(turn: Turn, replica: Member): void {
-  const { kernel } = turn;
+export function announce(context: Context, replica: Member): void {
+  const { kernel } = context;
   const { container, ready } = replica;
-  if (ready) use(turn, replica);
-  if (container === -1 || (!ready && kernel.visits)) return;
-  tellCore(turn, { kind: ready ? 'container-started' : 'replica-recovering', container });
+  if (ready) use(context, replica);
+  if (container === -1 || (!ready && kernel.isPerCell)) return;
+  tellCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
 }
 
 /** A voter's process is ready: resumes everything that was waiting for one. */
-export function use(turn: Turn, replica: Member): void {
-  const { kernel, effects } = turn;
+export function use(context: Context, replica: Member): void {
+  const { kernel, effects } = context;
   const { life } = kernel;
-  if (isBoundToProcess(kernel)) tellCore(turn, pinEventOf(kernel));
+  if (isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
   effects.push({ kind: 'use', replica });
   const run = life.runs.get(replica.container);
   if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
@@ -58,30 +58,30 @@ export function use(turn: Turn, replica: Member): void {
   if (!kernel.everReady && !kernel.isFounded) return;
   if (!kernel.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
   kernel.everReady = true;
-  if (life.restart?.isApplied === true) restarted(turn);
+  if (life.restart?.isApplied === true) restarted(context);
 }
 
 /** The replica's process has died. Its agent starts another. */
-export function died(turn: Turn, replica: Member): void {
+export function died(context: Context, replica: Member): void {
   replica.ready = false;
   if (replica.position !== undefined) Object.assign(replica.position, NO_PROCESS);
-  announce(turn, replica);
+  announce(context, replica);
 }
 
 /** Ends the process and keeps the log. Core goes on counting the log, but runs no cell there. */
-export function rest(turn: Turn, replica: Member, force = false): void {
+export function rest(context: Context, replica: Member, force = false): void {
   const { member, host, givenUp } = replica;
   replica.ready = false;
-  if (replica.rest.endingSince !== undefined || givenUp || !turn.view.isUp(host)) return;
-  replica.rest.endingSince = turn.now;
-  announce(turn, replica);
-  const request = { t: 'rest-replica' as const, kernel: turn.kernel.id, member, force };
-  ask(turn, host, request, { kind: 'rest-ended', replica });
+  if (replica.rest.endingSince !== undefined || givenUp || !context.view.isUp(host)) return;
+  replica.rest.endingSince = context.now;
+  announce(context, replica);
+  const request = { t: 'rest-replica' as const, kernel: context.kernel.id, member, force };
+  ask(context, host, request, { kind: 'rest-ended', replica });
 }
 
 /** Takes the container from the replica, and tells core unless core already knows. */
-export function loseContainer(turn: Turn, replica: Member): void {
-  const { kernel, view, effects } = turn;
+export function loseContainer(context: Context, replica: Member): void {
+  const { kernel, view, effects } = context;
   const { life } = kernel;
   const { container } = replica;
   replica.ready = false;
@@ -95,26 +95,27 @@ export function loseContainer(turn: Turn, replica: Member): void {
     return;
   }
   life.starts = life.starts.filter((start) => start.container !== container);
-  tellCore(turn, { kind: 'container-lost', container });
+  tellCore(context, { kind: 'container-lost', container });
 }
 
 /** The replica's process failed to start. */
-export function failed(turn: Turn, replica: Member, why: NbosError | string): void {
-  const { kernel } = turn;
+export function failed(context: Context, replica: Member, why: NbosError | string): void {
+  const { kernel } = context;
   kernel.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
   kernel.failedStarts++;
-  const neverWas = kernel.meta.replicas === 1 && !kernel.visits && replica.position === undefined;
+  const neverWas =
+    kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
   if (replica.position !== undefined) replica.position.process = 'dead';
-  if (!replica.joined || neverWas) leave(turn, replica);
-  loseContainer(turn, replica);
+  if (!replica.joined || neverWas) leave(context, replica);
+  loseContainer(context, replica);
 }
 
 /**
  * Discards a replica's process, log and files without a Raft membership change. Cancels a restore
  * on that replica.
  */
-export function leave({ kernel, view, effects }: Turn, replica: Member): void {
-  const { life, members, visits } = kernel;
+export function leave({ kernel, view, effects }: Context, replica: Member): void {
+  const { life, members, isPerCell } = kernel;
   const { member, host } = replica;
   if (!members.delete(member)) return;
   kernel.streams.forget(member);
@@ -123,20 +124,20 @@ export function leave({ kernel, view, effects }: Turn, replica: Member): void {
     const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
     life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
   }
-  if (!visits) effects.push({ kind: 'executor-lost', member });
+  if (!isPerCell) effects.push({ kind: 'executor-lost', member });
   else if (members.size === 0) effects.push({ kind: 'log-gone' });
   if (view.isUp(host)) effects.push({ kind: 'discard', host, member });
 }
 
-/** Removes these replicas from the kernel. A visit's container outlives its replica. */
-export function evict(turn: Turn, replicas: Iterable<Member>): void {
+/** Removes these replicas from the kernel. A per-cell run's container outlives its replica. */
+export function evict(context: Context, replicas: Iterable<Member>): void {
   for (const replica of [...replicas]) {
-    leave(turn, replica);
-    if (!turn.kernel.visits) loseContainer(turn, replica);
+    leave(context, replica);
+    if (!context.kernel.isPerCell) loseContainer(context, replica);
   }
 }
 
-export function othersOf({ kernel }: Turn, replica: Member): Member[] {
+export function othersOf({ kernel }: Context, replica: Member): Member[] {
   return [...kernel.members.values()].filter((each) => each !== replica);
 }
 

@@ -1,18 +1,18 @@
 import { isListed } from './status.ts';
-import type { Turn } from './turn.ts';
+import type { Context } from './turn.ts';
 
 /** A RESET entry cannot be taken back, so a restart stays pending until its log has a majority. */
-export function restart(turn: Turn): void {
-  const { kernel, effects } = turn;
+export function restart(context: Context): void {
+  const { kernel, effects } = context;
   effects.push({ kind: 'tell-state', state: 'restarting' });
-  // The log that a visit is about to begin will take the entry.
+  // The log that a per-cell run is about to begin will take the entry.
   if (
-    kernel.visits
-      ? !kernel.moving && kernel.reachable(turn.view.isUp).length === 0
+    kernel.isPerCell
+      ? !kernel.moving && kernel.reachable(context.view.isUp).length === 0
       : kernel.restoring
   ) {
     effects.push({ kind: 'withdraw-cells' });
-    beginEmpty(turn);
+    beginEmpty(context);
     return;
   }
   const epoch = ++kernel.epoch;
@@ -22,18 +22,18 @@ export function restart(turn: Turn): void {
 }
 
 /** Restarts a kernel that has no log: its next log begins without variables. */
-export function beginEmpty(turn: Turn): void {
-  const { kernel } = turn;
+export function beginEmpty(context: Context): void {
+  const { kernel } = context;
   kernel.life.beginsEmpty = kernel.created;
   kernel.count = 0;
   kernel.stateBytes = 0;
   if (!kernel.history.hasNamedStates) kernel.history = {};
   kernel.lastFailure = '';
-  restarted(turn);
-  if (isListed(kernel)) turn.effects.push({ kind: 'update-list' });
+  restarted(context);
+  if (isListed(kernel)) context.effects.push({ kind: 'update-list' });
 }
 
-export function restarted({ kernel, effects }: Turn): void {
+export function restarted({ kernel, effects }: Context): void {
   kernel.life.restart = undefined;
   effects.push({ kind: 'tell-state' });
 }

@@ -7,7 +7,7 @@ import { isCounted } from '../kernels/request.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
 import { newProcessNotice } from './status.ts';
-import { ask, type Turn } from './turn.ts';
+import { ask, type Context } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
 /**
@@ -21,11 +21,11 @@ const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied
 /** Errors from saving the old log which mean that there is nothing left to save. */
 const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
 
-export function beginRestore(turn: Turn, start: Omit<Start, 'isOccupied'>): void {
-  const { kernel, view, effects } = turn;
+export function beginRestore(context: Context, start: Omit<Start, 'isOccupied'>): void {
+  const { kernel, view, effects } = context;
   const { life } = kernel;
-  const [old] = kernel.visits && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
-  const replica = newReplica(turn, start.host, start.container);
+  const [old] = kernel.isPerCell && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
+  const replica = newReplica(context, start.host, start.container);
   const wasArchived = life.log.is === 'archived';
   const phase = old === undefined ? 'due' : 'saving';
   const { pooled } = start;
@@ -35,24 +35,24 @@ export function beginRestore(turn: Turn, start: Omit<Start, 'isOccupied'>): void
 }
 
 /** Handles an operator's request to abandon the kernel's logs and restore it from the store. */
-export function restoreAsked(turn: Turn, { host }: Of<'restore-asked'>): void {
-  const { life, members } = turn.kernel;
+export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): void {
+  const { life, members } = context.kernel;
   life.restoreError = undefined;
   if (life.log.is === 'restoring') return;
-  if (host !== undefined) beginRestore(turn, { host, container: -1, pooled: '' });
+  if (host !== undefined) beginRestore(context, { host, container: -1, pooled: '' });
   else {
     if (life.log.is !== 'archived') life.log = { is: 'lost' };
-    turn.kernel.minority = undefined;
-    evict(turn, members.values());
+    context.kernel.minority = undefined;
+    evict(context, members.values());
   }
 }
 
-/** Requests the restore, once clients have all outputs from the previous visit's host. */
-export function askStore(turn: Turn): void {
-  const { kernel, view } = turn;
+/** Requests the restore, once clients have all outputs from the previous per-cell run's host. */
+export function askStore(context: Context): void {
+  const { kernel, view } = context;
   const { log, beginsEmpty: empty } = kernel.life;
   if (log.is !== 'restoring' || log.phase !== 'due') return;
-  const old = kernel.visits ? kernel.reachable(view.isUp) : [];
+  const old = kernel.isPerCell ? kernel.reachable(view.isUp) : [];
   if (old.some(({ member }) => kernel.waitsFor(member))) return;
   const { replica, pooled, isStored } = log;
   log.phase = empty ? 'asked-empty' : 'asked';
@@ -68,14 +68,14 @@ export function askStore(turn: Turn): void {
     pooled,
     isStored,
   };
-  ask(turn, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
+  ask(context, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
 }
 
 export function restoring(
-  turn: Turn,
+  context: Context,
   { kind, replica, error, answer }: Of<'old-log-saved' | 'store-read' | 'restore-ended'>,
 ): void {
-  const { kernel, effects } = turn;
+  const { kernel, effects } = context;
   const { life } = kernel;
   const { log } = life;
   const ended = { kind: 'restore-ended', replica } as const;
@@ -89,21 +89,21 @@ export function restoring(
   } else if (error !== undefined) {
     life.restoreError = error;
     kernel.lastFailure = `${error.code}: ${error.message}`;
-    if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(turn, replica, error);
+    if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(context, replica, error);
     else effects.push({ kind: 'wait', ms: REST_MS, outcome: { ...ended, error } });
   } else if (life.beginsEmpty && log.phase !== 'asked-empty') {
     const why = 'the kernel was restarted while the store was read';
-    restoring(turn, { ...ended, error: new NbosError('change-refused', why) });
+    restoring(context, { ...ended, error: new NbosError('change-refused', why) });
   } else if (kind === 'store-read') effects.push({ kind: 'unlist', outcome: { ...ended, answer } });
-  else restored(turn, log, answer as RestoreAnswer);
+  else restored(context, log, answer as RestoreAnswer);
 }
 
-function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void {
-  const { kernel, effects } = turn;
+function restored(context: Context, { replica }: Restore, answer: RestoreAnswer): void {
+  const { kernel, effects } = context;
   const { life } = kernel;
   const { report } = answer;
-  const old = othersOf(turn, replica);
-  if (replica.container === -1 && !kernel.visits) {
+  const old = othersOf(context, replica);
+  if (replica.container === -1 && !kernel.isPerCell) {
     // An operator's restore takes the container that core has on its host.
     const isHere = ({ host, container }: Start | Member) =>
       host === replica.host && container !== -1;
@@ -120,26 +120,28 @@ function restored(turn: Turn, { replica }: Restore, answer: RestoreAnswer): void
       newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
   const { unreplicated, stateBytes } = kernel;
-  takeStateReport(turn, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
+  takeStateReport(context, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
   kernel.count = Math.max(kernel.count, report.count);
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });
-  evict(turn, old);
-  if (kernel.visits && replica.container === -1) rest(turn, replica);
-  else announce(turn, replica);
+  evict(context, old);
+  if (kernel.isPerCell && replica.container === -1) rest(context, replica);
+  else announce(context, replica);
 }
 
 const NAMES_TOLD = 8;
 
 /** Tells the user which cells ended after the store's copy was made; '' if nothing was lost. */
 function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string {
-  const { executed, resetAt, visits } = kernel;
+  const { executed, resetAt, isPerCell } = kernel;
   const saved = Math.max(index, kernel.savedIndex);
   const lost = [...kernel.decided.values(), ...kernel.cells.values()]
     .filter(({ decision }) => decision?.type === 'end')
     .filter(({ decidedAt, submit }) => decidedAt > saved && isCounted(submit))
     .sort((a, b) => a.count - b.count);
-  const hosts = visits ? 'the host that had this kernel is' : 'all hosts that had this kernel are';
+  const hosts = isPerCell
+    ? 'the host that had this kernel is'
+    : 'all hosts that had this kernel are';
   const gone = `NotebookOS: ${hosts} lost.`;
   if (index === -1) {
     if (executed === 0 || (resetAt > 0 && lost.length === 0)) return '';

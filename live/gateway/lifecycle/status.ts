@@ -3,15 +3,15 @@ import type { View } from './turn.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 export function cannotSleep(kernel: LiveKernel): boolean {
-  const { visits, meta, restoring, minority, everReady, created } = kernel;
+  const { isPerCell, meta, restoring, minority, everReady, created } = kernel;
   // Only the variables of Python kernels are in the log too.
-  if (visits || meta.language !== 'python' || !everReady || !created) return true;
+  if (isPerCell || meta.language !== 'python' || !everReady || !created) return true;
   return restoring || minority !== undefined;
 }
 
 /** Whether the kernel's process has the only copy of its variables, since it is not Python. */
-export function isBoundToProcess({ meta, visits }: LiveKernel): boolean {
-  return meta.language !== 'python' && !visits;
+export function isBoundToProcess({ meta, isPerCell }: LiveKernel): boolean {
+  return meta.language !== 'python' && !isPerCell;
 }
 
 /** Tells the user of such a kernel that a new process has no variables; '' if nothing was lost. */
@@ -27,16 +27,16 @@ export function newProcessNotice(kernel: LiveKernel, host: string): string {
 export function whyAwake(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
-  if (kernel.visits) return 'It has a process only while a cell runs.';
+  if (kernel.isPerCell) return 'It has a process only while a cell runs.';
   if (kernel.meta.language !== 'python') return 'Only variables of Python can be brought back.';
   return cannotSleep(kernel) ? 'It is still starting, or coming back.' : '';
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
-export function isWorthKeeping({ meta, count, visits, minority }: LiveKernel): boolean {
+export function isWorthKeeping({ meta, count, isPerCell, minority }: LiveKernel): boolean {
   // A minority of the replicas may not know of the cells that have run.
   const mayHaveState = count > 0 || minority !== undefined;
-  return mayHaveState && meta.language === 'python' && !visits && meta.file !== undefined;
+  return mayHaveState && meta.language === 'python' && !isPerCell && meta.file !== undefined;
 }
 
 /** An archived kernel stays on the list of such kernels until a host has its log again. */
@@ -52,7 +52,7 @@ export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
     .some(({ position }) => position?.process !== 'dead' || position.startFailure !== undefined);
 }
 
-/** Whether a visiting kernel is being started in a container, or is about to be. */
+/** Whether a per-cell kernel is being started in a container, or is about to be. */
 export function isOnItsWay({ life, moving }: LiveKernel): boolean {
   return moving || life.isWaking || life.starts.length > 0;
 }

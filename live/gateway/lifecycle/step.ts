@@ -16,42 +16,42 @@ import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
 import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
-import { type Turn, tellCore } from './turn.ts';
+import { type Context, tellCore } from './turn.ts';
 import { verified } from './verification.ts';
 
-const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => void } = {
+const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
   tick,
   needed,
-  'sleep-asked': (turn, { force }) => {
-    turn.kernel.life.sleep = force ? 'forced' : 'asked';
-    turn.kernel.life.sleepAgainAt = 0;
-    reconcile(turn);
+  'sleep-asked': (context, { force }) => {
+    context.kernel.life.sleep = force ? 'forced' : 'asked';
+    context.kernel.life.sleepAgainAt = 0;
+    reconcile(context);
   },
   'rest-ended': restEnded,
-  verified: (turn, event) => {
-    verified(turn, event);
-    reconcile(turn);
+  verified: (context, event) => {
+    verified(context, event);
+    reconcile(context);
   },
   woken,
   'read-back': archiving,
   listed: archiving,
   'shut-down': shutDown,
-  deleted: (turn) => {
-    turn.kernel.isDeleted = true;
-    for (const replica of [...turn.kernel.members.values()]) leave(turn, replica);
+  deleted: (context) => {
+    context.kernel.isDeleted = true;
+    for (const replica of [...context.kernel.members.values()]) leave(context, replica);
   },
-  annotated: (turn, { fields }) => annotated(turn, fields),
+  annotated: (context, { fields }) => annotated(context, fields),
   'annotation-ended': ({ kernel: { life } }) => {
     life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
   },
-  'restart-asked': (turn) => {
-    const { kernel } = turn;
-    restart(turn);
-    if (kernel.restarting) needed(turn);
+  'restart-asked': (context) => {
+    const { kernel } = context;
+    restart(context);
+    if (kernel.restarting) needed(context);
     // Evict the replicas, so that no host can bring the old variables back.
-    else if (!kernel.visits)
+    else if (!kernel.isPerCell)
       evict(
-        turn,
+        context,
         [...kernel.members.values()].filter(({ joined }) => joined),
       );
   },
@@ -68,10 +68,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
   },
   founded,
   started,
-  stop: (turn, { container }) => stop(turn, container),
-  join: (turn, { container }) => {
-    const replica = turn.kernel.memberOfContainer(container);
-    if (replica !== undefined) join(turn, replica);
+  stop: (context, { container }) => stop(context, container),
+  join: (context, { container }) => {
+    const replica = context.kernel.memberOfContainer(container);
+    if (replica !== undefined) join(context, replica);
   },
   changed,
   'change-due': (_, { change }) => {
@@ -82,11 +82,11 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
   'store-read': restoring,
   'restore-ended': restoring,
 
-  notice: (turn, { notice }) => noticed(turn, notice),
-  applied: (turn, { notice: { entry, index } }) => {
-    const { kernel } = turn;
+  notice: (context, { notice }) => noticed(context, notice),
+  applied: (context, { notice: { entry, index } }) => {
+    const { kernel } = context;
     const { life } = kernel;
-    if (entry.type === 'reset') resetApplied(turn, index, entry.epoch);
+    if (entry.type === 'reset') resetApplied(context, index, entry.epoch);
     if (entry.type !== 'create' || life.annotation !== 'logged') return;
     // An earlier gateway's metadata may commit late, and must not overwrite newer metadata.
     const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
@@ -96,19 +96,19 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
   },
   position: heartbeat,
   reported,
-  missing: (turn, { replica }) => missing(turn, replica),
+  missing: (context, { replica }) => missing(context, replica),
   'host-lost': hostLost,
   'given-up': hostLost,
   'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
   'cell-answered': () => undefined,
 
-  'adoption-began': (turn, { reports }) => beginAdoption(turn, reports),
+  'adoption-began': (context, { reports }) => beginAdoption(context, reports),
   'run-adopted': adoptRun,
-  'adoption-ended': (turn, { reports }) => endAdoption(turn, reports),
-  'recovery-began': (turn, { replica }) => {
-    turn.kernel.life.isFrozen = true;
+  'adoption-ended': (context, { reports }) => endAdoption(context, reports),
+  'recovery-began': (context, { replica }) => {
+    context.kernel.life.isFrozen = true;
     // Register the new member now, or an early heartbeat would get it discarded as unknown.
-    newReplica(turn, replica.host, -1);
+    newReplica(context, replica.host, -1);
   },
   'recovery-ended': recovered,
 };
@@ -118,88 +118,89 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (turn: Turn, event: Of<Kind>) => 
  * `settle` then acts on the new state. Changes the kernel and returns effects; does no I/O and
  * reads no clock.
  */
-export function step(turn: Turn, event: LifeEvent): LifeEffect[] {
-  const { kernel, effects } = turn;
-  if (!kernel.isOver) (HANDLERS[event.kind] as (turn: Turn, event: LifeEvent) => void)(turn, event);
+export function step(context: Context, event: LifeEvent): LifeEffect[] {
+  const { kernel, effects } = context;
+  if (!kernel.isOver)
+    (HANDLERS[event.kind] as (context: Context, event: LifeEvent) => void)(context, event);
   else if (kernel.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
     // The host created a replica while the kernel was being deleted.
     effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
-  if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(turn);
+  if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(context);
   return effects;
 }
 
-function settle(turn: Turn): void {
-  const { kernel, view } = turn;
+function settle(context: Context): void {
+  const { kernel, view } = context;
   const { life } = kernel;
-  // A visiting kernel's log is on one host, so it is available exactly while that host is up.
-  if (kernel.visits && kernel.created && !kernel.moving)
+  // A per-cell kernel's log is on one host, so it is available exactly while that host is up.
+  if (kernel.isPerCell && kernel.created && !kernel.moving)
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
   else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
-  awaitExecutor(turn);
-  reportJoined(turn);
-  changeMembers(turn);
-  startReplicas(turn);
-  askStore(turn);
-  annotate(turn);
+  awaitExecutor(context);
+  reportJoined(context);
+  changeMembers(context);
+  startReplicas(context);
+  askStore(context);
+  annotate(context);
 }
 
-function tick(turn: Turn): void {
-  const { kernel, effects } = turn;
+function tick(context: Context): void {
+  const { kernel, effects } = context;
   const { life, isKept, links } = kernel;
-  if (links.size > 0 && !isKept) kernel.lastOpenMs = turn.dateMs;
-  if (life.restart !== undefined && turn.now > life.restart.until) restarted(turn);
-  // With its log lost, no host would commit a visiting kernel's RESET before the next cell.
-  if (life.restart !== undefined && kernel.visits && life.log.is === 'lost') beginEmpty(turn);
+  if (links.size > 0 && !isKept) kernel.lastOpenMs = context.dateMs;
+  if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
+  // With its log lost, no host would commit a per-cell kernel's RESET before the next cell.
+  if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost') beginEmpty(context);
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
-  if (isAbandoned(turn)) shutDown(turn, { kind: 'shut-down', isFinal: false });
-  else reconcile(turn);
+  if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
+  else reconcile(context);
 }
 
 /** Whether a detached kernel has waited long enough for its user. Reserved GPUs do not wait. */
-function isAbandoned({ kernel, view, dateMs }: Turn): boolean {
+function isAbandoned({ kernel, view, dateMs }: Context): boolean {
   if (!kernel.isDetached || kernel.isNeeded || kernel.links.size > 0) return false;
   if (kernel.meta.jupyterSession !== '' || kernel.minority !== undefined) return false;
   const usedMs = Math.max(kernel.lastActivityMs, kernel.lastOpenMs, view.startedMs);
   return view.core.reserves || dateMs - usedMs > view.limits.keepDetachedMs;
 }
 
-function needed(turn: Turn): void {
-  const { kernel } = turn;
+function needed(context: Context): void {
+  const { kernel } = context;
   const { life, session } = kernel;
   life.sleep = 'when-idle';
-  kernel.lastActivityMs = turn.dateMs;
+  kernel.lastActivityMs = context.dateMs;
   // Cancel archiving: the saved copy would miss what the kernel does next.
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
     kernel.hasSlept = kernel.count > 0 || !life.beginsEmpty;
-    tellCore(turn, { kind: 'kernel-stored', session, on: false });
-  } else if (!kernel.visits && kernel.front() === undefined) wakeFirst(turn);
+    tellCore(context, { kind: 'kernel-stored', session, on: false });
+  } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirst(context);
 }
 
 /**
  * Retains the kernel instead of deleting it, where possible. A Jupyter server shuts its kernels
  * down when it exits, and users expect their variables back afterwards.
  */
-function shutDown(turn: Turn, { isFinal, loss }: Of<'shut-down'>): void {
-  const { kernel, view, effects } = turn;
+function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
+  const { kernel, view, effects } = context;
   if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) {
     effects.push({ kind: 'delete' });
     return;
   }
   kernel.life.restart = undefined;
   effects.push({ kind: 'dismiss' });
-  annotated(turn, {
-    removedAt: turn.dateMs,
+  annotated(context, {
+    removedAt: context.dateMs,
     detachedAt: 0,
     jupyterSession: '',
     ...(loss && { loss }),
   });
-  reconcile(turn);
+  reconcile(context);
 }
 
-function annotated({ kernel, effects, dateMs }: Turn, fields: Annotation): void {
+function annotated({ kernel, effects, dateMs }: Context, fields: Annotation): void {
   const { life } = kernel;
   const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
   kernel.meta = { ...kernel.meta, ...fields, annotatedAt };
@@ -215,7 +216,7 @@ function namesOf(meta: KernelMeta): string {
 /**
  * Proposes the latest metadata, one entry at a time, so that renames do not pile up in an outage.
  */
-function annotate({ kernel, effects }: Turn): void {
+function annotate({ kernel, effects }: Context): void {
   if (kernel.life.annotation !== 'due' || kernel.restoring) return;
   kernel.life.annotation = 'proposed';
   const entry = annotationOf(kernel.meta);

@@ -24,7 +24,7 @@ export interface View {
 }
 
 /** The context of one step of one kernel: the current time, and the effects so far. */
-export interface Turn {
+export interface Context {
   readonly kernel: LiveKernel;
   readonly view: View;
   /** ms since the epoch, for times that outlive the gateway */
@@ -35,12 +35,12 @@ export interface Turn {
   readonly effects: LifeEffect[];
 }
 
-export function tellCore({ effects }: Turn, event: Occurrence): void {
+export function tellCore({ effects }: Context, event: Occurrence): void {
   effects.push({ kind: 'tell-core', event });
 }
 
 export function ask(
-  { effects, view }: Turn,
+  { effects, view }: Context,
   host: string,
   request: GatewayRequest,
   outcome: Outcome,

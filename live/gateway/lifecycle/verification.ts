@@ -5,19 +5,19 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { Of } from './events.ts';
 import { isBoundToProcess } from './status.ts';
-import { ask, type Turn, tellCore } from './turn.ts';
+import { ask, type Context, tellCore } from './turn.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
 
 /** Stores the executor's state report, and tells core if the kernel's pinning has changed. */
-export function takeStateReport(turn: Turn, report: StateReport): void {
-  const { kernel } = turn;
+export function takeStateReport(context: Context, report: StateReport): void {
+  const { kernel } = context;
   const before = JSON.stringify(pinEventOf(kernel));
   const { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested } = report;
   Object.assign(kernel, { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested });
   kernel.history = historyOf(report);
   kernel.unloaded = report.unloaded;
-  if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(turn, pinEventOf(kernel));
+  if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
 }
 
 export function pinEventOf(kernel: LiveKernel): Occurrence {
@@ -28,15 +28,15 @@ export function pinEventOf(kernel: LiveKernel): Occurrence {
 }
 
 /** Asks the executor to verify now. `joining` is the replica whose move waits for the answer. */
-export function askToVerify(turn: Turn, { host, member }: Member, joining?: Member): void {
-  const request = { t: 'flush-replica' as const, kernel: turn.kernel.id, member };
-  ask(turn, host, request, { kind: 'verified', member, joining }, turn.view.limits.restoreMs);
+export function askToVerify(context: Context, { host, member }: Member, joining?: Member): void {
+  const request = { t: 'flush-replica' as const, kernel: context.kernel.id, member };
+  ask(context, host, request, { kind: 'verified', member, joining }, context.view.limits.restoreMs);
 }
 
-export function verified(turn: Turn, { member, joining, answer }: Of<'verified'>): void {
-  const { kernel, view, now } = turn;
+export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
+  const { kernel, view, now } = context;
   if (answer !== undefined && member === kernel.executor)
-    takeStateReport(turn, answer as StateReport);
+    takeStateReport(context, answer as StateReport);
   if (joining === undefined)
     kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
   else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';

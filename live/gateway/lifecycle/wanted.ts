@@ -1,7 +1,7 @@
 import { holdsOnlyGraphs } from '../../log/pins.ts';
 import { scalesToZero } from './scale-to-zero.ts';
 import { cannotSleep } from './status.ts';
-import type { Turn } from './turn.ts';
+import type { Context } from './turn.ts';
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
@@ -10,7 +10,7 @@ const DAY_MINUTES = 24 * 60;
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
 /** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
-export function wanted({ kernel, view, dateMs }: Turn): Wanted {
+export function wanted({ kernel, view, dateMs }: Context): Wanted {
   const { limits } = view;
   const isOver = (minutes: number, since: number): boolean =>
     minutes > 0 && dateMs - since > minutes * MINUTE_MS;

@@ -7,7 +7,7 @@ import { tctOf } from '../../../core/record/cell-row.ts';
 import { existingGpuMillis } from '../../../core/record/totals.ts';
 import { Periodic } from '../../periodic.ts';
 import { SAVING_LABELS } from '../../saving-status.ts';
-import { loopTurns } from '../../wire/loop-turns.ts';
+import { loopIterations } from '../../wire/loop-turns.ts';
 import type { HostVitals } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts, LiveHost } from '../hosts/hosts.ts';
@@ -160,23 +160,25 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
   gauge('gpus_unfit', 'GPUs that failed or serve a foreign program', ({ unfit }) => unfit.size);
   gauge('gpus_committed', 'GPUs bound to cells', ({ number }) => {
-    const booked = loop.core.state.hosts[number];
-    return (booked?.allocated.gpuMillis ?? 0) / 1000;
+    const allocated = loop.core.state.hosts[number];
+    return (allocated?.allocated.gpuMillis ?? 0) / 1000;
   });
 }
 
 /**
- * Measures the duration of event loop turns, and timer delay, which also includes waits for a CPU
- * and garbage collection. Returns the function that stops measuring.
+ * Measures the duration of event loop iterations, and timer delay, which also includes waits for a
+ * CPU and garbage collection. Returns the function that stops measuring.
  */
 function watchLoop(registry: Registry): () => void {
   const late = createHistogram();
   const sampling = new Periodic(LOOP_RESOLUTION_MS, (lateMs) =>
     late.record(Math.max(1, Math.round(lateMs * 1e6))),
   ).unref();
-  const turn =
+  const help =
     'Synchronous time of a turn of the event loop that had something to do, since the start';
-  collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', turn], () => secondsOf(loopTurns));
+  collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', help], () =>
+    secondsOf(loopIterations),
+  );
   const timer = `How late a timer of ${LOOP_RESOLUTION_MS} ms was, since the start`;
   collectedBy(registry, 'percentile', ['nbos_loop_late_seconds', timer], () => secondsOf(late));
   return () => sampling.stop();

@@ -22,6 +22,6 @@ function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (kernel.lostQuorum) return 'no-majority';
   if (kernel.front() !== undefined) return 'scheduler';
   if (kernel.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
-  // A visiting kernel gets a process only after the scheduler has placed its cell.
-  return kernel.visits ? 'scheduler' : 'starting';
+  // A per-cell kernel gets a process only after the scheduler has placed its cell.
+  return kernel.isPerCell ? 'scheduler' : 'starting';
 }

@@ -10,7 +10,7 @@ import type { Uses } from '../shared.ts';
 import type { Recovery } from './recovery.ts';
 
 export interface RecoverKernelOptions
-  extends Uses<'loop' | 'table' | 'links' | 'limits' | 'isVisiting' | 'onNamed'> {
+  extends Uses<'loop' | 'table' | 'links' | 'limits' | 'isPerCell' | 'onNamed'> {
   hosts: Hosts;
   lifecycle: LifecycleRunner;
   reconciler: Reconciler;
@@ -75,7 +75,7 @@ export class RecoverKernel {
     lifecycle.step(kernel, { kind: 'restore-asked', host });
     if (host !== undefined) return this.#restored(kernel, limits.restoreMs);
     const isPlaced = loop.core.state.sessions[kernel.session]?.kernel === 'placed';
-    return isPlaced && !kernel.visits ? this.#restored(kernel, limits.startMs) : undefined;
+    return isPlaced && !kernel.isPerCell ? this.#restored(kernel, limits.startMs) : undefined;
   }
 
   /** Like `fromStore`, for a kernel that no host has reported to this gateway. */
@@ -93,14 +93,14 @@ export class RecoverKernel {
       throw new NbosError('change-refused', `kernel ${id} was shut down, or is known by now`);
     // No host has any of its data, so it can be converted to the current policy's kind.
     const { visits: _, ...meta } = stored.meta;
-    const own = this.#options.isVisiting ? { replicas: 1, visits: true as const } : {};
+    const own = this.#options.isPerCell ? { replicas: 1, visits: true as const } : {};
     const session = table.newSession();
     const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session, new Life('lost'));
     table.add(kernel);
     onNamed(kernel);
     const { need, gpuType, replicas } = kernel.meta;
     loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
-    const member = kernel.visits ? undefined : await this.#restored(kernel, limits.startMs);
+    const member = kernel.isPerCell ? undefined : await this.#restored(kernel, limits.startMs);
     return { kernel, member };
   }
 

@@ -17,7 +17,7 @@ import type { Uses } from '../shared.ts';
 import { Waiters } from '../waiters.ts';
 
 export interface RecoveryOptions
-  extends Uses<'loop' | 'table' | 'log' | 'limits' | 'expected' | 'isVisiting' | 'onNamed'> {
+  extends Uses<'loop' | 'table' | 'log' | 'limits' | 'expected' | 'isPerCell' | 'onNamed'> {
   cells: Cells;
   pools: Pools;
   reconciler: Reconciler;
@@ -224,14 +224,14 @@ export class Recovery {
   }
 
   /**
-   * Whether the kernel was created under the other kind of policy, visiting or not. Such a kernel
+   * Whether the kernel was created under the other kind of policy, per-cell or not. Such a kernel
    * cannot be adopted, and stays untouched on its hosts.
    */
   #isForeign({ kernel, meta }: KernelReport): boolean {
     const { log } = this.#options;
-    const isVisiting = meta.visits === true;
-    if (isVisiting === this.#options.isVisiting) return false;
-    const policies = isVisiting ? 'batch-fcfs or lcp' : 'notebookos or reservation';
+    const isPerCell = meta.visits === true;
+    if (isPerCell === this.#options.isPerCell) return false;
+    const policies = isPerCell ? 'batch-fcfs or lcp' : 'notebookos or reservation';
     log.warn({ kernel }, `a kernel is left out: it comes back with --policy ${policies}`);
     return true;
   }

@@ -32,19 +32,19 @@ export class Reconciler {
   }
 
   /** Fetches a report from a member, because the log has entries that the gateway does not know. */
-  look(kernel: LiveKernel): void {
+  requestReport(kernel: LiveKernel): void {
     if (this.#asking.has(kernel)) return;
     kernel.needsReport = false;
     this.#asking.add(kernel);
-    this.#look(kernel)
+    this.#fetchReport(kernel)
       .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'not compared'))
       .finally(() => {
         this.#asking.delete(kernel);
-        if (kernel.needsReport) this.look(kernel);
+        if (kernel.needsReport) this.requestReport(kernel);
       });
   }
 
-  async #look(kernel: LiveKernel): Promise<void> {
+  async #fetchReport(kernel: LiveKernel): Promise<void> {
     for (let asked = 0; asked < MOST_ASKED && !kernel.isOver; asked++) {
       const report = await this.#reportOf(kernel, asked);
       if (report !== undefined) {

@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { WebSocket } from 'ws';
 import { NbosError } from '../../../core/errors.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { turnBegins } from '../../wire/loop-turns.ts';
+import { iterationBegins } from '../../wire/loop-turns.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Share } from '../http/receiving.ts';
@@ -70,7 +70,7 @@ export class Connection implements KernelClient {
       this.terminate();
     });
     ws.on('message', (data: Buffer, binary: boolean) => {
-      turnBegins();
+      iterationBegins();
       share.release();
       this.#receive(data, binary);
     });

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { Brain } from '../brain.ts';
+import type { ControlPlane } from '../brain.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from './limits.ts';
 import { Program } from './program.ts';
 import { Traces } from './traces.ts';
@@ -17,11 +17,11 @@ export interface WorkloadParts {
 /** Creates the manager of trace replays for the data directory `data`. */
 export function openWorkloads(
   { data, log, policyName, workloads = { program: [], folders: [] } }: OpenedFor,
-  brain: Brain,
+  controlPlane: ControlPlane,
   address: () => readonly [url: string, token: string],
 ): Workloads {
   const { folders, limits: given } = workloads;
-  const { config } = brain.loop.core.state;
+  const { config } = controlPlane.loop.core.state;
   const limits = { ...WORKLOAD_LIMITS, ...given };
   const program = new Program(workloads.program);
   const { hosts, gpusPerHost } = config;
@@ -29,9 +29,9 @@ export function openWorkloads(
   return new Workloads({
     folder: join(data, 'gateway', 'workloads'),
     traces: new Traces({ program, own, folders, cluster: { hosts, gpusPerHost }, limits }),
-    kernels: brain.kernels,
+    kernels: controlPlane.kernels,
     hostOf: (id) => {
-      const kernel = brain.table.get(id);
+      const kernel = controlPlane.table.get(id);
       return kernel?.members.get(kernel.executor)?.host ?? '';
     },
     system: { policy: policyName, config: { ...config } },

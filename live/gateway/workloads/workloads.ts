@@ -20,7 +20,7 @@ import { lastWords, type Program } from './program.ts';
 import type { Traces } from './traces.ts';
 import { type Entry, Records } from './workload-list.ts';
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** How long players may take to close their notebooks when the whole system ends. */
 const END_MS = 10_000;
 const EVERYONE = { id: '', admin: true };
@@ -64,7 +64,7 @@ export class Workloads {
       if (isActive(entry.workload)) entry.rows = {};
       this.#entries.set(entry.workload.name, entry);
     }
-    this.#timer = new Periodic(LOOK_MS, () => this.#look());
+    this.#timer = new Periodic(POLL_MS, () => this.#poll());
     this.#timer.unref();
   }
 
@@ -241,7 +241,7 @@ export class Workloads {
     await Promise.all(left.map(({ id }) => kernels.remove(id, true)));
   }
 
-  #look(): void {
+  #poll(): void {
     const { workloadSilentMs } = this.#options.limits;
     for (const entry of this.#entries.values()) {
       const { workload, isOurs, heardAt } = entry;

@@ -44,7 +44,7 @@ function noticesOf<Kind extends AgentNotice['t']>(kind: Kind) {
   );
 }
 
-test('hello says what the host has; beats follow', async () => {
+test('hello says what the host has; heartbeats follow', async () => {
   const [hello] = system.hellos;
   assert.is(hello!.host, 'h1');
   assert.equal([hello!.gpus, hello!.cpuMillis, hello!.memoryMb, hello!.vramMb], [2, 1000, 100, 10]);

@@ -143,8 +143,8 @@ test('a host that is cut off is not heard, and is heard again', async () => {
   assert.is(first.raft.length, before);
   const heardAt = first.links.lastContact('h2');
   assert.ok(second.links.lastContact('h3') <= cutAt);
-  const lookedAt = performance.now();
-  await eventually(() => first.links.lastContact('h3') > lookedAt + 150);
+  const polledAt = performance.now();
+  await eventually(() => first.links.lastContact('h3') > polledAt + 150);
   assert.is(first.links.lastContact('h2'), heardAt);
   second.faults.cut(0);
   await eventually(() => first.links.lastContact('h2') > heardAt);

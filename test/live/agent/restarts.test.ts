@@ -27,7 +27,7 @@ test('what stopped goes on after a while, later and later while it stops again',
   for (now = 0; now <= 60_000; now += 1_000) {
     // It stops again as soon as it has begun.
     if (now >= 3_000) stopped = 2;
-    await restarts.look();
+    await restarts.poll();
   }
   assert.is(restarted[0], 8_000);
   const waits = restarted.slice(1).map((at, index) => at - restarted[index]!);
@@ -43,7 +43,7 @@ test('nothing is tried while nothing has stopped, nor where the folder is gone',
     return new Restarts(replicas, at, log, () => (now += 60_000));
   };
   for (const each of [restarts(0, folder), restarts(1, join(folder, 'none'))])
-    for (let look = 0; look < 5; look++) await each.look();
+    for (let poll = 0; poll < 5; poll++) await each.poll();
   assert.is(tries, 0);
 });
 

@@ -146,7 +146,7 @@ test('changes in quick succession are saved once, unchanged blobs are sent once'
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'quick');
   await kernel.change('kept', 50_000);
-  for (let turn = 0; turn < 20; turn++) await kernel.change('x', 50_000);
+  for (let round = 0; round < 20; round++) await kernel.change('x', 50_000);
   await world.run(1_000);
   await kernel.change('x', 50_000);
   await world.run(3_000);
@@ -169,7 +169,7 @@ test('an outage is told once, tried ever more rarely, and made up for', async ()
     world.said.join(),
   );
   assert.is(world.said.length, 1);
-  for (let turn = 0; turn < 5; turn++)
+  for (let round = 0; round < 5; round++)
     for (const kernel of kernels) await kernel.change('x', 70_000);
   const { saved, since } = world.saver.standing('o2');
   assert.ok(!saved && since > 0);
@@ -200,13 +200,13 @@ test('old objects go: at once when they are many, else after a while; the newest
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'big');
   const kept = await kernel.change('kept', 3_000);
-  for (let turn = 0; turn < 40; turn++) {
+  for (let round = 0; round < 40; round++) {
     await kernel.change('x', 2_000);
     await world.run(600);
     const bytes = world.raw
       .keys('/blobs/')
       .reduce((sum, key) => sum + world.raw.objects.get(key)!.data.length, 0);
-    assert.ok(bytes <= 3 * 5_000, `${bytes} bytes after ${turn}`);
+    assert.ok(bytes <= 3 * 5_000, `${bytes} bytes after ${round}`);
     assert.ok(world.raw.keys('/tables/').length <= 2);
   }
   assert.ok(world.raw.objects.has(`kernels/big/blobs/${kept.hash}`));

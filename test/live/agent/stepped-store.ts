@@ -9,7 +9,7 @@ import type { ShakyStore } from '../stores/shaky-store.ts';
 
 const LONGEST_MS = 20_000;
 /** of the loop, between two operations of one host at most */
-const QUIET_TURNS = 8;
+const QUIET_ITERATIONS = 8;
 
 /** One host's way to a store: each operation, each key of a removal, waits until it is let. */
 export class SteppedStore implements ObjectStore {
@@ -30,7 +30,7 @@ export class SteppedStore implements ObjectStore {
 
   get isOver(): boolean {
     this.#quiet = this.#busy > 0 ? 0 : this.#quiet + 1;
-    return this.done && this.#quiet > QUIET_TURNS;
+    return this.done && this.#quiet > QUIET_ITERATIONS;
   }
 
   /** Lets it do one operation; false when there is none any more. */

@@ -87,7 +87,7 @@ test("a member's own snapshot keeps the log; the leader's replaces it", async ()
   await store.close();
 });
 
-test('writes of one turn share a sync, those during a write the next', async () => {
+test('writes of one event loop iteration share a sync, those during a write the next', async () => {
   const store = await open();
   const kernels = Array.from({ length: 20 }, (_, at) => `k${at}`);
   await Promise.all(kernels.map((kernel) => store.create(kernel, group())));

@@ -14,7 +14,7 @@ function host(busyFrom: number, busyUntil: number): { ticker: Ticker; ticks: num
     tick: () => void ticks.push(performance.now()),
     isBusy: () => performance.now() >= busyFrom && performance.now() < busyUntil,
   });
-  new Periodic(250, () => ticker.beat());
+  new Periodic(250, () => ticker.heartbeat());
   return { ticker, ticks };
 }
 

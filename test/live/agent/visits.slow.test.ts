@@ -23,7 +23,7 @@ import { cellOf, isAlive, MISSING_PYTHON, metaOf, quietHost } from '../kernel/ke
 import { startOf } from '../replica/world.ts';
 import { PaperSystem } from './agent-parts.ts';
 
-const test = suite('visits');
+const test = suite('per-cell kernels');
 /** A prewarmed process starts at the lowest priority, which takes long beside other tests. */
 const LONGEST_MS = 200_000;
 let system: PaperSystem;
@@ -91,7 +91,7 @@ async function report(host: string, kernel: string): Promise<KernelReport> {
   return reports.find((each) => each.kernel === kernel)!;
 }
 
-function metaOfVisitor(): KernelMeta {
+function perCellMeta(): KernelMeta {
   return metaOf(system.folder, { hashSeed: 0, visits: true });
 }
 
@@ -142,7 +142,7 @@ const STATE =
 const CHECK = 'assert checks == [hash(v0), hash(large)] and len(v19) == 30_000\n';
 
 testWithPart(test, MISSING_PYTHON, 'a kernel goes from host to host with its cells', async () => {
-  const meta = metaOfVisitor();
+  const meta = perCellMeta();
   const { kernel } = meta;
   await Promise.all([start('h1'), start('h2')]);
   const members = [{ member: 1, host: 'h1' }];

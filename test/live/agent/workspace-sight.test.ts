@@ -10,9 +10,9 @@ const MARK = '.nbos-doctor-0123456789ab';
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
 test('a mark is seen, also one that takes a moment to come', async () => {
-  const looking = seesMark(folder, MARK);
+  const polling = seesMark(folder, MARK);
   setTimeout(() => writeFileSync(join(folder, MARK), ''), 150);
-  assert.equal(await looking, { sees: 'yes' });
+  assert.equal(await polling, { sees: 'yes' });
 });
 
 test('a mark that is not there, and a host without the folder', async () => {

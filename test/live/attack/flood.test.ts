@@ -11,9 +11,9 @@ import { Client, create, startKit, stopKit, until } from '../gateway/brain-kit.t
 
 const LEASE_MS = 200;
 
-test('a host whose beats wait behind the outputs of one kernel is not lost to all others', async () => {
+test('a host whose heartbeats wait behind the outputs of one kernel is not lost to all others', async () => {
   const kit = startKit({ limits: { suspectMs: LEASE_MS } });
-  const { agents, brain } = kit;
+  const { agents, controlPlane } = kit;
   try {
     const kernel = await create(kit);
     const numbers = { member: 1, cell: -1, attempt: 0, after: -1 };
@@ -21,11 +21,11 @@ test('a host whose beats wait behind the outputs of one kernel is not lost to al
     const end = performance.now() + 4 * LEASE_MS;
     for (let seq = 0; performance.now() < end; seq++) {
       const output: AgentNotice = { t: 'output', kernel, ...numbers, seq };
-      brain.notice('h1', output, []);
-      assert.ok(brain.hosts.isUp('h1'), `lost after ${seq} outputs`);
+      controlPlane.notice('h1', output, []);
+      assert.ok(controlPlane.hosts.isUp('h1'), `lost after ${seq} outputs`);
       await new Promise(setImmediate);
     }
-    await until(() => !brain.hosts.isUp('h1'), 'a silent host is lost');
+    await until(() => !controlPlane.hosts.isUp('h1'), 'a silent host is lost');
   } finally {
     stopKit(kit);
   }
@@ -43,7 +43,7 @@ test('messages of very many values are not parsed; long texts are', () => {
 test('the metadata of a cell is bounded like its code', async () => {
   const kit = startKit({ limits: { kernelQueueBytes: 2 ** 21 } });
   try {
-    const client = new Client('a').attach(kit.brain, await create(kit));
+    const client = new Client('a').attach(kit.controlPlane, await create(kit));
     for (const x of ['x'.repeat(2 ** 21), new Array(600_000).fill({})])
       assert.is((await client.reply(client.run('print 1', { x })))['ename'], 'CellRejected');
   } finally {
@@ -55,13 +55,13 @@ test("waiting code is bounded over all of a user's kernels", async () => {
   const kit = startKit({ limits: { kernelQueueBytes: 100_000, userQueueBytes: 150_000 } });
   try {
     const busy = await create(kit);
-    const one = new Client('a').attach(kit.brain, busy);
-    const two = new Client('b').attach(kit.brain, await create(kit));
+    const one = new Client('a').attach(kit.controlPlane, busy);
+    const two = new Client('b').attach(kit.controlPlane, await create(kit));
     const large = { x: 'x'.repeat(80_000) };
     const [first, refused] = [one.run('hang', large), two.run('print 1', large)];
     assert.match(String((await two.reply(refused))['evalue']), 'userQueueBytes');
     assert.is((await two.reply(two.run('print 1')))['status'], 'ok');
-    await kit.brain.kernels.interrupt(busy);
+    await kit.controlPlane.kernels.interrupt(busy);
     await one.reply(first);
     assert.is((await two.reply(two.run('print 1', large)))['status'], 'ok');
   } finally {
@@ -72,7 +72,7 @@ test("waiting code is bounded over all of a user's kernels", async () => {
 test('messages that a link has not delivered are bounded for each user', async () => {
   const kit = startKit({ limits: { userMessageBytes: 3e6 } });
   try {
-    const client = new Client('a').attach(kit.brain, await create(kit));
+    const client = new Client('a').attach(kit.controlPlane, await create(kit));
     await client.reply(client.run('print 1'));
     const send = (): string => client.text(client.ask('comm_msg', { x: 'x'.repeat(2e6) }));
     assert.equal([send(), send()], ['', '']);
@@ -106,7 +106,7 @@ test("a host's report stays small whatever kernels reply, and other kernels keep
 test('the ids of a cell are bounded, because every host of its kernel remembers them', async () => {
   const kit = startKit();
   try {
-    const client = new Client('s'.repeat(5_000)).attach(kit.brain, await create(kit));
+    const client = new Client('s'.repeat(5_000)).attach(kit.controlPlane, await create(kit));
     assert.match(String((await client.reply(client.run('print 1')))['evalue']), /header has more/);
   } finally {
     stopKit(kit);
@@ -117,9 +117,9 @@ test('the gateway keeps no huge id of a message that is never answered', async (
   const kit = startKit();
   try {
     const id = await create(kit);
-    const client = new Client('s'.repeat(2 ** 20)).attach(kit.brain, id);
+    const client = new Client('s'.repeat(2 ** 20)).attach(kit.controlPlane, id);
     assert.throws(() => client.ask('comm_msg', {}), /header has more/);
-    assert.is(kit.brain.table.get(id)!.asked.size, 0);
+    assert.is(kit.controlPlane.table.get(id)!.asked.size, 0);
   } finally {
     stopKit(kit);
   }
@@ -132,7 +132,7 @@ test('empty buffers count against the limits on bytes', async () => {
     const buffers = new Array(60_000).fill(new Uint8Array());
     const message = { ...messageOf({ header, content: { code: 'print 1' } }), buffers };
     assert.ok(isFull(new Array(10).fill({ message }), INBOX_LIMITS));
-    const client = new Client('a').attach(kit.brain, await create(kit));
+    const client = new Client('a').attach(kit.controlPlane, await create(kit));
     client.attachment!.receive('shell', message);
     assert.is((await client.reply(header.msg_id))['ename'], 'CellRejected');
   } finally {
@@ -144,16 +144,20 @@ test('a cell that calls nbos.output() in a loop has the gateway do the work once
   const kit = startKit();
   try {
     const kernel = await create(kit);
-    const client = new Client('a').attach(kit.brain, kernel);
+    const client = new Client('a').attach(kit.controlPlane, kernel);
     await client.reply(client.run('print 1'));
     const asking = client.run('hang');
     await until(() => client.of(asking, 'execute_input').length > 0, 'it runs');
-    const { executor: member, running, streams } = kit.brain.table.get(kernel)!;
+    const { executor: member, running, streams } = kit.controlPlane.table.get(kernel)!;
     const [header, parent] = [newHeader('nbos_output', 'k'), { msg_id: asking }];
     const frames = framesOf(messageOf({ header, parent, content: { count: 1 } }));
     for (let call = 0; call < 2; call++) {
       const numbers = { member, cell: running!.cell, attempt: 1, after: streams.last };
-      kit.brain.notice('h1', { t: 'output', kernel, ...numbers, seq: streams.last + 1 }, frames);
+      kit.controlPlane.notice(
+        'h1',
+        { t: 'output', kernel, ...numbers, seq: streams.last + 1 },
+        frames,
+      );
     }
     assert.is(client.text(asking), '0\nNotebookOS: the output of cell 1 is shown above.\n');
   } finally {

@@ -122,7 +122,7 @@ test('a record of very many small values is not parsed', async () => {
   assert.match(await refusal(folders), /too many values/);
 });
 
-test('the loop turns while a record names many blobs that the host has already', async () => {
+test('the event loop runs while a record names many blobs that the host has already', async () => {
   const folders = spoolWith(() => undefined);
   const blobs = Array.from({ length: 100 }, (_, at) => ({ hash: `${at}`, bytes: 0, mac: '' }));
   for (const { hash } of blobs) writeFileSync(join(folders.blobs, hash), '');

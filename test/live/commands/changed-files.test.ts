@@ -20,7 +20,7 @@ test('a file of options that has changed is used, unless it is wrong', async () 
   const given = { ...tls, config, set: ['kernelsPerUser=3'] };
   const refused = new Map<string, string>();
   const end = followFiles(given, log, (now) => used.push(now), refused, 20);
-  // The watcher takes its first look in the background, and misses a change made before that.
+  // The watcher takes its first poll in the background, and misses a change made before that.
   await eventually(() => {
     writeFileSync(config, '{"maxCellMs": 99000}');
     return used.length > 0;

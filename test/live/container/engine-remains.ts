@@ -7,7 +7,7 @@ import { join } from 'node:path';
 const PREFIX = 'nbos-engines-';
 const CGROUPS = '/sys/fs/cgroup';
 const OWNER = 'owner';
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 
 /** Where the engines of one run keep everything. */
 export function folderOf(mark: string): string {
@@ -79,7 +79,7 @@ export function remainsOf(mark: string): string[] {
 export function endContainers(mark: string, part: string): void {
   const groups = controlGroups(nameOf(mark, part));
   const home = join(folderOf(mark), part);
-  const end = Date.now() + PATIENCE_MS;
+  const end = Date.now() + TIMEOUT_MS;
   for (;;) {
     const inside = groups.flatMap((group) => below(group).flatMap(membersOf));
     const pids = [...new Set([...inside, ...processesNaming(home)])];
@@ -99,7 +99,7 @@ export function pidsIn(namespace: string): number[] {
 /** Kills processes and waits until they are gone. */
 export function killAll(pids: readonly number[]): void {
   for (const pid of pids) if (pid > 1) attempt(() => process.kill(pid, 'SIGKILL'));
-  const end = Date.now() + PATIENCE_MS;
+  const end = Date.now() + TIMEOUT_MS;
   while (pids.some(runs) && Date.now() < end) pause(5);
 }
 

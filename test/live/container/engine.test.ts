@@ -81,8 +81,8 @@ test('what an engine refuses is told in its words', async () => {
   assert.is(failure.code, 'engine-failed');
   assert.match(failure.message, /its word: .*no room/);
   assert.is(statusOf(failure), 500);
-  const look = engine.ask('x', (docker) => docker.getImage('a/b').inspect(), { image: 'a/b' });
-  const missing = await failureOf(look);
+  const inspect = engine.ask('x', (docker) => docker.getImage('a/b').inspect(), { image: 'a/b' });
+  const missing = await failureOf(inspect);
   assert.is(missing.code, 'image-missing');
   assert.match(missing.hint, /nbos image build/);
 });

@@ -60,20 +60,20 @@ async function endOf(machine: TestEngine, code: string): Promise<Finding> {
   return finding!;
 }
 
-async function looksAtImages({ all, folder }: TestEngines): Promise<void> {
+async function inspectsImages({ all, folder }: TestEngines): Promise<void> {
   const [machine] = all as [TestEngine];
   const workspace = join(folder, 'work');
   mkdirSync(workspace);
-  const look = (docker: Partial<DockerSettings>, ...names: string[]): Promise<Finding[]> => {
+  const run = (docker: Partial<DockerSettings>, ...names: string[]): Promise<Finding[]> => {
     const settings = { ...STANDARD_DOCKER, ...docker };
     const subject = subjectWith({ ...withEngine(machine.engine, settings), workspace });
     return findingsOf(subject, ...names);
   };
   const one = async (docker: Partial<DockerSettings>): Promise<Finding> =>
-    (await look(docker, 'image'))[0]!;
+    (await run(docker, 'image'))[0]!;
 
   chmodSync(workspace, 0o777);
-  const well = await look({}, ...OF_ENGINE);
+  const well = await run({}, ...OF_ENGINE);
   const problems = well.filter(({ level }) => level === 'problem');
   assert.equal(problems, []);
   const text = well.map(({ found }) => found).join('\n');
@@ -82,7 +82,7 @@ async function looksAtImages({ all, folder }: TestEngines): Promise<void> {
   assert.match(text, /uid 1000.*can write and lock/);
 
   chmodSync(workspace, 0o755);
-  const [, closed] = await look({}, 'image');
+  const [, closed] = await run({}, 'image');
   assert.is(closed!.level, 'problem');
   assert.match(closed!.found, /uid 1000.*cannot write/);
 
@@ -123,7 +123,7 @@ testWithPart(
   async () => {
     const engines = await startEngines(1);
     try {
-      await looksAtImages(engines);
+      await inspectsImages(engines);
       await decodesEnds(engines);
     } finally {
       assert.equal(await engines.stop(), []);

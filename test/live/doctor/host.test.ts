@@ -36,8 +36,8 @@ test('a Node that the dependencies do not support is a problem', () => {
 
 test('a check that throws, hangs or rests on one that failed does not end the others', async () => {
   const applies = (): boolean => true;
-  const check = (name: string, look: Check['look'], after = ''): Check => ({
-    ...{ name, applies, look, after },
+  const check = (name: string, run: Check['run'], after = ''): Check => ({
+    ...{ name, applies, run, after },
   });
   const checks = [
     check('throws', () => Promise.reject(new NbosError('disk-full', 'it is full', 'Make room.'))),
@@ -108,7 +108,7 @@ test('a port that another program has', async () => {
   assert.is(free!.level, 'ok');
 });
 
-test('a store that takes and gives objects, and keeps nothing of the look', async () => {
+test('a store that takes and gives objects, and keeps nothing of the check', async () => {
   const store = join(folder, 'store');
   const findings = await findingsOf(subjectWith({ store: `file:${store}` }), 'store');
   assert.equal(

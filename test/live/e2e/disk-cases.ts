@@ -87,12 +87,12 @@ async function fillAndFree(system: System, fillerOf: (host: string) => string): 
   await client.run('import os\nx = 0');
   const allReady = async (): Promise<void> => {
     let seen: unknown;
-    const look = async (): Promise<boolean> => {
+    const poll = async (): Promise<boolean> => {
       const { replicas } = await system.kernel(id);
       seen = replicas;
       return replicas.length === 3 && replicas.every(({ process }) => process === 'ready');
     };
-    await system.until('three replicas run', look, 40_000).catch(() => {
+    await system.until('three replicas run', poll, 40_000).catch(() => {
       throw new Error(`not three replicas: ${JSON.stringify(seen)}`);
     });
   };

@@ -38,12 +38,12 @@ const GPU = { KERNEL_GPUS: '1' };
 live('load brings hosts into use, cells run there, and quiet puts them by', async () => {
   assert.is((await hostsIn('up')).length, 2);
   assert.is((await hostsIn('idle')).length, 2);
-  const books = [await system.notebook(GPU), await system.notebook(GPU)];
+  const state = [await system.notebook(GPU), await system.notebook(GPU)];
   assert.is((await hostsIn('up')).length, 3, 'as many hosts as replicas');
-  for (const { client } of books) await client.run('kept = [1, 2]');
-  books.push(await system.notebook(GPU), await system.notebook(GPU));
+  for (const { client } of state) await client.run('kept = [1, 2]');
+  state.push(await system.notebook(GPU), await system.notebook(GPU));
   const gate = gateIn(system.data);
-  const cells = books.map(({ client }) => client.execute(`${gate.waits}\nmine = 7`));
+  const cells = state.map(({ client }) => client.execute(`${gate.waits}\nmine = 7`));
   // Four cells of one GPU each, on hosts that have one each.
   await system.until('the fourth is up', async () => (await hostsIn('up')).length === 4);
   const ran = await system.until('a cell runs on each host', async () => {
@@ -60,7 +60,7 @@ live('load brings hosts into use, cells run there, and quiet puts them by', asyn
     assert.is(kernel.replicas.length, 3);
     assert.not.ok(kernel.replicas.some(({ host }) => host === idle));
   }
-  for (const [at, { client }] of books.entries())
+  for (const [at, { client }] of state.entries())
     assert.is(
       (await client.run(`print(mine, ${at < 2 ? 'kept' : '0'})`)).text,
       at < 2 ? '7 [1, 2]\n' : '7 0\n',

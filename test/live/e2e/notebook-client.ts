@@ -122,7 +122,7 @@ export class NotebookClient {
       const end = (): void => {
         clearTimeout(timer);
         this.pending.delete(giveUp);
-        this.waiting.delete(look);
+        this.waiting.delete(check);
       };
       const giveUp = (why: string): void => {
         end();
@@ -130,7 +130,7 @@ export class NotebookClient {
       };
       const timer = setTimeout(() => giveUp(`${limitMs} ms are over`), limitMs);
       this.pending.add(giveUp);
-      const look = (message: Message): void => {
+      const check = (message: Message): void => {
         if (message.parent_header.msg_id !== msgId) return;
         if (message.channel === 'iopub') outputs.push(message);
         if (message.header.msg_type === 'execute_reply') reply = message.content;
@@ -139,9 +139,9 @@ export class NotebookClient {
         end();
         resolve(reply);
       };
-      for (const message of this.received) look(message);
+      for (const message of this.received) check(message);
       if (reply !== undefined && idle) return;
-      this.waiting.add(look);
+      this.waiting.add(check);
       if (this.closed !== undefined) giveUp('the connection was closed before');
     });
     // Whoever does not wait for it must not crash the test run.
@@ -187,16 +187,16 @@ export class NotebookClient {
     if (found !== undefined) return Promise.resolve(found);
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
-        this.waiting.delete(look);
+        this.waiting.delete(check);
         reject(new Error(`the message did not come within ${limitMs} ms`));
       }, limitMs);
-      const look = (message: Message): void => {
+      const check = (message: Message): void => {
         if (!wanted(message)) return;
         clearTimeout(timer);
-        this.waiting.delete(look);
+        this.waiting.delete(check);
         resolve(message);
       };
-      this.waiting.add(look);
+      this.waiting.add(check);
     });
   }
 
@@ -239,7 +239,7 @@ export class NotebookClient {
 
   private take(message: Message): void {
     this.received.push(message);
-    for (const look of [...this.waiting]) look(message);
+    for (const check of [...this.waiting]) check(message);
   }
 }
 

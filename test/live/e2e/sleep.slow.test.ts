@@ -35,8 +35,8 @@ testWithPart(test, missingKernel, what, async () => {
     const sleep = () => system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
     await sleep();
     await system.until('it sleeps', () => sleeps(3));
-    const look = 'x.append(f(1))\nprint(len(x), round(math.pi, 2))';
-    assert.is((await client.run(look)).text, '1001 3.14\n');
+    const probeCode = 'x.append(f(1))\nprint(len(x), round(math.pi, 2))';
+    assert.is((await client.run(probeCode)).text, '1001 3.14\n');
 
     // The store forgets what the hosts believe to be saved.
     await system.until('it is saved', async () => (await system.kernel(id)).store?.saved === true);
@@ -53,7 +53,7 @@ testWithPart(test, missingKernel, what, async () => {
       ({ parent_header: { msg_id }, content }) =>
         msg_id === asked.parent_header.msg_id && content['execution_state'] === 'idle',
     );
-    assert.is((await again.run(look)).text, '1002 3.14\n');
+    assert.is((await again.run(probeCode)).text, '1002 3.14\n');
     again.close();
   } finally {
     left = await system.stop();

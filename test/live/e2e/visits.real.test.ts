@@ -5,7 +5,7 @@ import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { System } from './system.ts';
 
-const test = suite<Record<string, never>>('visits');
+const test = suite<Record<string, never>>('per-cell kernels');
 const WAIT = { limitMs: 120_000 };
 const CELLS = 10;
 

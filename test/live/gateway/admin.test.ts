@@ -14,7 +14,7 @@ let admin: Admin;
 function start(hosts: number): void {
   kit = startKit({ hosts });
   admin = new Admin({
-    brain: kit.brain,
+    controlPlane: kit.controlPlane,
     links: kit.agents,
     policyName: 'notebookos',
     version: '1.2.3',
@@ -28,19 +28,19 @@ function start(hosts: number): void {
 
 test.before.each(() => start(4));
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 async function allReady(kernel: string): Promise<void> {
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(
     () => live.members.size === 3 && [...live.members.values()].every(({ ready }) => ready),
     'three ready replicas',
   );
 }
 
-test('status: a stuck process holds its cards', async () => {
+test('status: a stuck process holds its GPUs', async () => {
   const kernel = await create(kit);
   await allReady(kernel);
   const kept = { cards: [1], keptMb: 900, canPark: false, canRestart: false };
@@ -51,10 +51,10 @@ test('status: a stuck process holds its cards', async () => {
 
 test('status: hosts, replicas, executor, queue; users see their own kernels', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   client.run('hang');
   client.run('print 1');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   await allReady(kernel);
   await until(() => admin.status(BOSS).kernels[0]!.replicas.every(({ pid }) => pid > 0), 'beats');
   const { gateway, hosts, kernels } = admin.status(BOSS);
@@ -89,10 +89,10 @@ test('status: hosts, replicas, executor, queue; users see their own kernels', as
 
 test('a replica moves to the host that has none', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   await allReady(kernel);
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const before = [...live.members.values()];
   const free = kit.agents.hosts.find((id) => !before.some(({ host }) => host === id))!;
   const answer = await admin.migrate(kernel, { to: free });
@@ -115,7 +115,7 @@ test('with as many hosts as replicas it says why it cannot', async () => {
 });
 
 test('status names GPUs that are out of use, and hosts that are reserved or suspect', async () => {
-  const { loop, hosts } = kit.brain;
+  const { loop, hosts } = kit.controlPlane;
   await until(() => hosts.isUp('h1') && hosts.isUp('h2'), 'hosts are up');
   const { number } = hosts.get('h1')!;
   loop.post({ kind: 'device-excluded', host: number, device: 1, reason: 'operator' });
@@ -156,18 +156,18 @@ test('faults go to the agents that they concern', async () => {
   );
   assert.equal(kinds, ['yield-next', 'yield-next', 'yield-next', 'kill-replica', 'slow']);
   await admin.fault({ fault: 'move-every-cell', on: true });
-  assert.ok(kit.brain.moveEveryCell);
+  assert.ok(kit.controlPlane.moveEveryCell);
 });
 
 test('cells: what they were, with their source', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const done = client.run('print 1', { cellId: 'c1' });
   const failed = client.run('fail');
   await client.reply(done);
   await client.reply(failed);
   const running = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const records = admin.cellsOf(kernel);
   assert.equal(
     records.map(({ msgId, state, code, count }) => [msgId, state, code, count]),
@@ -178,16 +178,16 @@ test('cells: what they were, with their source', async () => {
     ],
   );
   assert.is(records[0]!.cellId, 'c1');
-  const outputs = kit.brain.kernels.outputsOf(kernel, done);
+  const outputs = kit.controlPlane.kernels.outputsOf(kernel, done);
   assert.equal(outputs, [{ output_type: 'stream', name: 'stdout', text: '0\n' }]);
-  assert.is(kit.brain.kernels.outputsOf(kernel, 'unknown'), undefined);
+  assert.is(kit.controlPlane.kernels.outputsOf(kernel, 'unknown'), undefined);
 });
 
 test('a drain waits for what runs, and refuses what is new', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const running = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const drained = admin.drain();
   assert.ok(admin.health().draining);
   assert.is((await client.reply(client.run('print 1')))['ename'], 'CellRejected');
@@ -205,7 +205,7 @@ test('the key of a host that has never joined can be revoked', async () => {
 test('status says that GPU leases are not enforced when a host finds that out late', async () => {
   await create(kit);
   const vitals = { diskFreeBytes: 1, syncMs: 0, loopLateMs: 0, memoryBytes: 1, stopped: 0 };
-  kit.brain.hosts.beat('h1', [], { ...vitals, unguardedGpus: 'no cgroup' });
+  kit.controlPlane.hosts.heartbeat('h1', [], { ...vitals, unguardedGpus: 'no cgroup' });
   assert.is(admin.status(BOSS).hosts[0]!.unguardedGpus, 'no cgroup');
 });
 

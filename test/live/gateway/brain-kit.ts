@@ -3,7 +3,7 @@ import { resolveConfig } from '../../../core/config/config.ts';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { Brain, type BrainOptions } from '../../../live/gateway/brain.ts';
+import { ControlPlane, type ControlPlaneOptions } from '../../../live/gateway/brain.ts';
 import { liveConfig } from '../../../live/gateway/gateway.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
@@ -35,18 +35,18 @@ const FAST = { beatMs: 20, suspectMs: 100, patienceLeastMs: 200, recoveryMs: 200
 
 export interface Kit {
   agents: FakeAgents;
-  brain: Brain;
+  controlPlane: ControlPlane;
 }
 
 export interface KitOptions {
   hosts?: number;
   config?: PartialConfig;
   limits?: Partial<GatewayLimits>;
-  witness?: BrainOptions['witness'];
-  provisioner?: BrainOptions['provisioner'];
+  witness?: ControlPlaneOptions['witness'];
+  provisioner?: ControlPlaneOptions['provisioner'];
   policy?: Policy;
-  files?: BrainOptions['files'];
-  locate?: BrainOptions['locate'];
+  files?: ControlPlaneOptions['files'];
+  locate?: ControlPlaneOptions['locate'];
   /** those whose agents are there from the start; all when left out */
   connected?: readonly string[];
 }
@@ -54,25 +54,25 @@ export interface KitOptions {
 /** A gateway's inside with agents in memory. */
 export function startKit(options: KitOptions = {}): Kit {
   const agents = new FakeAgents(options.hosts ?? 4);
-  const brain = brainOver(agents, options);
-  agents.connect(brain, options.connected);
-  return { agents, brain };
+  const controlPlane = controlPlaneOver(agents, options);
+  agents.connect(controlPlane, options.connected);
+  return { agents, controlPlane };
 }
 
 /** Another gateway over the same agents; the one before must have been closed. */
-export function newBrain(
+export function newControlPlane(
   agents: FakeAgents,
   config: PartialConfig = {},
   limits: Partial<GatewayLimits> = {},
-  witness?: BrainOptions['witness'],
-  provisioner?: BrainOptions['provisioner'],
+  witness?: ControlPlaneOptions['witness'],
+  provisioner?: ControlPlaneOptions['provisioner'],
   policy: Policy = notebookos,
-): Brain {
-  return brainOver(agents, { config, limits, witness, provisioner, policy });
+): ControlPlane {
+  return controlPlaneOver(agents, { config, limits, witness, provisioner, policy });
 }
 
 /** The same, with the options by name. */
-export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
+export function controlPlaneOver(agents: FakeAgents, options: KitOptions): ControlPlane {
   const { config = {}, limits = {}, witness, provisioner, policy = notebookos, files } = options;
   const layers: PartialConfig[] = [
     policy.defaults,
@@ -80,7 +80,7 @@ export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
     { gpusPerHost: 2, hosts: agents.hosts.length, scaleIntervalMs: 1_000 },
     config,
   ];
-  const brain = new Brain({
+  const controlPlane = new ControlPlane({
     policy,
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
     provisioner,
@@ -99,8 +99,8 @@ export function brainOver(agents: FakeAgents, options: KitOptions): Brain {
       throw error;
     },
   });
-  brain.start();
-  return brain;
+  controlPlane.start();
+  return controlPlane;
 }
 
 /** The list of kernels that are in the store only, in memory. */
@@ -116,30 +116,30 @@ export function storedList(kernels: readonly StoredKernel[] = []) {
 }
 
 /** Archives a kernel that sleeps, as its idle time would, and waits for the outcome. */
-export async function archive({ brain }: Kit, kernel: LiveKernel): Promise<void> {
+export async function archive({ controlPlane }: Kit, kernel: LiveKernel): Promise<void> {
   Object.assign(kernel, { lastActivityMs: 0, lastOpenMs: 0 });
-  brain.lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
+  controlPlane.lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
   await until(() => kernel.life.log.is !== 'archiving', 'the store has answered');
 }
 
 /** Finds every notebook without looking at a disk. */
-export const locateNowhere: BrainOptions['locate'] = async ({ path }) => ({
+export const locateNowhere: ControlPlaneOptions['locate'] = async ({ path }) => ({
   folder: { cwd: '/', notice: '' },
   notebook: { file: path, isBlank: false },
 });
 
-export function stopKit({ agents, brain }: Kit): void {
-  brain.close();
+export function stopKit({ agents, controlPlane }: Kit): void {
+  controlPlane.close();
   agents.close();
 }
 
 export async function create(
-  { brain }: Kit,
+  { controlPlane }: Kit,
   env: Record<string, string> = {},
   spec = 'python3',
 ): Promise<string> {
   const session = { path: 'a.ipynb', name: 'a', type: 'notebook', id: 's' };
-  const model = await brain.kernels.create({ spec, user: USER, env, ...session });
+  const model = await controlPlane.kernels.create({ spec, user: USER, env, ...session });
   return model.id;
 }
 
@@ -168,8 +168,8 @@ export class Client implements KernelClient {
     this.session = session;
   }
 
-  attach(brain: Brain, kernel: string): this {
-    this.attachment = brain.kernels.attach(kernel, this);
+  attach(controlPlane: ControlPlane, kernel: string): this {
+    this.attachment = controlPlane.kernels.attach(kernel, this);
     return this;
   }
 

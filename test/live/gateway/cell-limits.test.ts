@@ -12,7 +12,7 @@ const PERSON = { cellId: 'a' };
 async function notebook(limits: Partial<GatewayLimits>): Promise<{ id: string; client: Client }> {
   kit = startKit({ limits });
   const id = await create(kit);
-  return { id, client: new Client('s').attach(kit.brain, id) };
+  return { id, client: new Client('s').attach(kit.controlPlane, id) };
 }
 
 test('a cell that runs too long is interrupted with the reason, and the next one runs', async () => {
@@ -36,13 +36,13 @@ test('a person is warned before, a program is not', async () => {
     [{}, /^$/],
   ] as const) {
     const running = client.run('hang', metadata);
-    const kernel = kit.brain.table.get(id)!;
+    const kernel = kit.controlPlane.table.get(id)!;
     await until(() => kernel.running?.state === 'running', 'it runs');
     kernel.running!.startedAt -= 55_000;
     const end = Date.now() + 1_500;
     await until(() => client.text(running) !== '' || Date.now() > end, 'a look has passed');
     assert.match(client.text(running), expected);
-    await kit.brain.kernels.interrupt(id);
+    await kit.controlPlane.kernels.interrupt(id);
     await client.reply(running);
   }
 });
@@ -50,7 +50,7 @@ test('a person is warned before, a program is not', async () => {
 test('a cell whose GPUs do nothing is interrupted', async () => {
   const { id, client } = await notebook({ idleGpuMs: 30_000 });
   const idle = client.run('hang');
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   const told = { gpuIdleMs: 31_000 };
   await until(() => {
     const member = kernel.members.get(kernel.running?.executor ?? 0);

@@ -9,12 +9,12 @@ test.before.each(() => {
   kit = startKit();
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 test('a cell: busy, input, output, reply, idle, in this order, once', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const id = client.run('print 3');
   await client.reply(id);
   await until(() => client.of(id, 'status').length === 2, 'idle');
@@ -26,7 +26,7 @@ test('a cell: busy, input, output, reply, idle, in this order, once', async () =
 });
 
 test('a first cell has SUBMIT and START in one commit', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   await client.reply(client.run('print 1'));
   const batches = kit.agents.requests.flatMap((request) =>
     request.t === 'propose' ? [request.entries.map(({ type }) => type)] : [],
@@ -35,7 +35,7 @@ test('a first cell has SUBMIT and START in one commit', async () => {
 });
 
 test('cells of one kernel run one after the other with counts that go up', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const ids = Array.from({ length: 20 }, () => client.run('print 1'));
   for (const [index, id] of ids.entries())
     assert.is((await client.reply(id))['execution_count'], index + 1);
@@ -47,7 +47,7 @@ test('cells of one kernel run one after the other with counts that go up', async
 });
 
 test('after a failure what waits is aborted, what comes later runs', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const failing = client.run('fail');
   const behind = [client.run('print 1'), client.run('print 1')];
   assert.is((await client.reply(failing))['status'], 'error');
@@ -57,7 +57,7 @@ test('after a failure what waits is aborted, what comes later runs', async () =>
 });
 
 test('stop_on_error false lets them run', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const failing = client.run('fail', {}, { stop_on_error: false });
   const behind = client.run('print 1');
   assert.is((await client.reply(failing))['status'], 'error');
@@ -65,7 +65,7 @@ test('stop_on_error false lets them run', async () => {
 });
 
 test('the same request again is answered again and not run again', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const id = client.run('print 1');
   await client.reply(id);
   const header = { msg_id: id, msg_type: 'execute_request', session: 's' };
@@ -77,7 +77,7 @@ test('the same request again is answered again and not run again', async () => {
 
 test('need: the kernel, a first line, metadata; nothing for silent requests', async () => {
   const kernel = await create(kit, { KERNEL_GPUS: '2' });
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const needs = [
     client.run('print 1'),
     client.run('# nbos: gpus=0\nprint 1'),
@@ -99,28 +99,28 @@ test('need: the kernel, a first line, metadata; nothing for silent requests', as
 
 test('a cell that waits for GPUs starts when they come back', async () => {
   const all = await Promise.all(Array.from({ length: 5 }, () => create(kit, { KERNEL_GPUS: '2' })));
-  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.brain, id));
+  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.controlPlane, id));
   const held = clients.slice(0, 4).map((client) => client.run('hang'));
   await until(() => kit.agents.runs.size === 4, 'four cells run');
   const waiting = clients[4]!.run('print 1', { cellId: 'x' });
   await pause(30);
   assert.is(kit.agents.runs.size, 4);
-  await kit.brain.kernels.interrupt(all[0]!);
+  await kit.controlPlane.kernels.interrupt(all[0]!);
   assert.is((await clients[0]!.reply(held[0]!))['status'], 'error');
   assert.is((await clients[4]!.reply(waiting))['status'], 'ok');
 });
 
 test('an interrupt of a waiting cell answers it and does not run those behind it', async () => {
   const all = await Promise.all(Array.from({ length: 5 }, () => create(kit, { KERNEL_GPUS: '2' })));
-  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.brain, id));
+  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.controlPlane, id));
   for (const client of clients.slice(0, 4)) client.run('hang');
   await until(() => kit.agents.runs.size === 4, 'four cells run');
   const last = clients[4]!;
   const [first, second] = [last.run('print 1'), last.run('print 1')];
-  await kit.brain.kernels.interrupt(all[4]!);
+  await kit.controlPlane.kernels.interrupt(all[4]!);
   assert.is((await last.reply(first))['ename'], 'KeyboardInterrupt');
   assert.is((await last.reply(second))['status'], 'aborted');
-  await kit.brain.kernels.interrupt(all[0]!);
+  await kit.controlPlane.kernels.interrupt(all[0]!);
   assert.is((await last.reply(last.run('print 1')))['status'], 'ok');
 });
 
@@ -128,14 +128,14 @@ test('a person is told why a cell waits, in one message that is replaced', async
   stopKit(kit);
   kit = startKit({ limits: { waitNoticeMs: 20 } });
   const all = await Promise.all(Array.from({ length: 5 }, () => create(kit, { KERNEL_GPUS: '2' })));
-  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.brain, id));
+  const clients = all.map((id, index) => new Client(`s${index}`).attach(kit.controlPlane, id));
   for (const client of clients.slice(0, 4)) client.run('hang');
   await until(() => kit.agents.runs.size === 4, 'four cells run');
   const [person, batch] = [clients[4]!.run('print 1', { cellId: 'x' }), clients[4]!.run('print 1')];
   await until(() => clients[4]!.of(person, 'display_data').length === 1, 'the notice');
   const said = clients[4]!.of(person, 'display_data')[0]!['data'] as Record<string, string>;
   assert.match(said['text/plain']!, /waiting for 2 GPUs, number 1 in line/);
-  await kit.brain.kernels.interrupt(all[0]!);
+  await kit.controlPlane.kernels.interrupt(all[0]!);
   await clients[4]!.reply(batch);
   assert.is(clients[4]!.of(person, 'update_display_data').length, 1);
   assert.is(clients[4]!.of(batch, 'display_data').length, 0);
@@ -143,11 +143,11 @@ test('a person is told why a cell waits, in one message that is replaced', async
 
 test('a restart ends what is open, and counts begin anew', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const [running, waiting] = [client.run('hang'), client.run('print 1')];
   await until(() => kit.agents.runs.size === 2, 'the second cell runs');
-  const model = await kit.brain.kernels.restart(kernel);
+  const model = await kit.controlPlane.kernels.restart(kernel);
   assert.is(model.execution_state, 'idle');
   for (const id of [running, waiting]) assert.is((await client.reply(id))['status'], 'aborted');
   const states = client.received
@@ -159,21 +159,21 @@ test('a restart ends what is open, and counts begin anew', async () => {
 
 test('a kernel that is shut down takes its replicas along', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const running = client.run('hang');
   await until(() => kit.agents.runs.size === 1, 'it runs');
-  await kit.brain.kernels.remove(kernel);
+  await kit.controlPlane.kernels.remove(kernel);
   assert.is((await client.reply(running))['status'], 'aborted');
   await until(() => kit.agents.groups.get(kernel)!.members.size === 0, 'no replica is left');
-  assert.equal(kit.brain.kernels.list({ id: 'ann', admin: true }), []);
-  assert.throws(() => kit.brain.kernels.sessionOf(kernel), /does not exist/);
+  assert.equal(kit.controlPlane.kernels.list({ id: 'ann', admin: true }), []);
+  assert.throws(() => kit.controlPlane.kernels.sessionOf(kernel), /does not exist/);
 });
 
 test('a kernel whose processes do not start is refused with the reason', async () => {
   for (const host of kit.agents.hosts) kit.agents.broken.add(host);
   const failed = await create(kit).catch((error: Error) => error);
   assert.match(String(failed), /no module named ipykernel/);
-  assert.is(kit.brain.kernels.list({ id: 'ann', admin: true }).length, 0);
+  assert.is(kit.controlPlane.kernels.list({ id: 'ann', admin: true }).length, 0);
 });
 
 test('a kernel that wants more GPUs than any host has is a mistake of who asks', async () => {
@@ -184,7 +184,7 @@ test('a kernel that wants more GPUs than any host has is a mistake of who asks',
 });
 
 test('outputs that are lost on the way are fetched again, in order', async () => {
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   for (const seq of [4, 5, 9]) kit.agents.lost.add(seq);
   const id = client.run('print 10');
   await client.reply(id);
@@ -195,8 +195,8 @@ test('outputs that are lost on the way are fetched again, in order', async () =>
 test('requests of all kinds go to the process that speaks for the kernel, and back', async () => {
   const kernel = await create(kit);
   const [one, other] = [new Client('a'), new Client('b')];
-  one.attach(kit.brain, kernel);
-  other.attach(kit.brain, kernel);
+  one.attach(kit.controlPlane, kernel);
+  other.attach(kit.controlPlane, kernel);
   const id = one.ask('complete_request', { code: 'x' });
   await one.reply(id, 'complete_reply');
   const info = one.ask('kernel_info_request', {});
@@ -206,7 +206,7 @@ test('requests of all kinds go to the process that speaks for the kernel, and ba
 
 test('a busy kernel says what it is at once', async () => {
   const kernel = await create(kit);
-  const client = new Client('a').attach(kit.brain, kernel);
+  const client = new Client('a').attach(kit.controlPlane, kernel);
   await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
   client.run('hang');
   await until(() => kit.agents.runs.size === 1, 'it runs');
@@ -228,7 +228,7 @@ test('a busy kernel says what it is at once', async () => {
 
 test('the code of cells that wait is bounded', async () => {
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   client.run('hang');
   const code = `# ${'x'.repeat(3_000_000)}`;
   client.run(code);

@@ -9,7 +9,16 @@ import {
   type NotebookRequest,
 } from '../../../live/notebook-status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, type Kit, newBrain, pause, startKit, stopKit, USER, until } from './brain-kit.ts';
+import {
+  Client,
+  type Kit,
+  newControlPlane,
+  pause,
+  startKit,
+  stopKit,
+  USER,
+  until,
+} from './brain-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;
@@ -17,11 +26,16 @@ test.after.each(() => stopKit(kit));
 
 async function open(session: string, successor?: string) {
   const names = { path: '/elsewhere/my run.ipynb', name: '', type: '', id: '', successor };
-  const { id } = await kit.brain.kernels.create({ spec: 'python3', user: USER, env: {}, ...names });
+  const { id } = await kit.controlPlane.kernels.create({
+    spec: 'python3',
+    user: USER,
+    env: {},
+    ...names,
+  });
   return {
     id,
-    client: new Client(session).attach(kit.brain, id),
-    kernel: kit.brain.table.get(id)!,
+    client: new Client(session).attach(kit.controlPlane, id),
+    kernel: kit.controlPlane.table.get(id)!,
   };
 }
 
@@ -48,7 +62,7 @@ async function nextCellText(client: Client): Promise<string> {
 
 test('cells outlive a client that is gone, and the next page is told once', async () => {
   const { id, kernel } = await training();
-  await kit.brain.kernels.leave(id, 'gone', USER);
+  await kit.controlPlane.kernels.leave(id, 'gone', USER);
   kit.agents.end(id);
   await until(() => kernel.executed === 2 && kernel.cells.size === 0, 'both have run');
   const { client } = await open('second');
@@ -60,7 +74,7 @@ test('cells outlive a client that is gone, and the next page is told once', asyn
 
 test('a shutdown stops cells, and the reopened notebook names them', async () => {
   const { id } = await training();
-  await kit.brain.kernels.leave(id, 'shutdown', USER);
+  await kit.controlPlane.kernels.leave(id, 'shutdown', USER);
   const { client } = await open('second');
   assert.match(String((await ask(client, {}))['loss']), '"[1] hang"');
   const text = await nextCellText(client);
@@ -73,17 +87,17 @@ for (const way of ['hint', 'toolbar'])
   test(`Jupyter's interrupt and shutdown spare cells that the ${way} has detached`, async () => {
     const { id, client, kernel } = await training(way === 'hint' ? '# nbos: detach\nx' : 'x');
     if (way === 'toolbar') await ask(client, { keepsRunning: true });
-    await kit.brain.kernels.interrupt(id, true);
-    await kit.brain.kernels.leave(id, 'shutdown', USER);
+    await kit.controlPlane.kernels.interrupt(id, true);
+    await kit.controlPlane.kernels.leave(id, 'shutdown', USER);
     await pause(5_000);
     assert.is(kernel.cells.size, 2);
-    await kit.brain.kernels.leave(id, 'shutdown', { id: 'root', admin: true });
+    await kit.controlPlane.kernels.leave(id, 'shutdown', { id: 'root', admin: true });
     assert.is(kernel.cells.size, 0, "an admin's shutdown stops them");
   });
 
 test('an interrupt without a shutdown reaches a detached cell', async () => {
   const { id, client, cell } = await training('# nbos: detach\nx');
-  await kit.brain.kernels.interrupt(id, true);
+  await kit.controlPlane.kernels.interrupt(id, true);
   assert.is((await client.reply(cell))['status'], 'error');
 });
 
@@ -93,7 +107,7 @@ test("a killed batch client's cell ends", async () => {
   });
   const { id, client, kernel } = await open('batch');
   client.run('hang');
-  await kit.brain.kernels.leave(id, 'gone', USER);
+  await kit.controlPlane.kernels.leave(id, 'gone', USER);
   assert.ok(kernel.isDeleted);
 });
 
@@ -102,12 +116,12 @@ test('the limits on detached cells and kernels hold under the next gateway', asy
   const { id, kernel } = await training('print 1', limits);
   await pause(30_000);
   assert.is(kernel.cells.size, 2, 'time with a client does not count');
-  await kit.brain.kernels.leave(id, 'gone', USER);
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, limits);
-  kit.agents.connect(kit.brain);
+  await kit.controlPlane.kernels.leave(id, 'gone', USER);
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents, {}, limits);
+  kit.agents.connect(kit.controlPlane);
   await pause(15_000);
-  const adopted = kit.brain.table.get(id)!;
+  const adopted = kit.controlPlane.table.get(id)!;
   assert.is(adopted.cells.size, 2);
   await pause(8_000);
   assert.equal([adopted.cells.size, adopted.isKept], [0, false]);
@@ -119,7 +133,7 @@ test('a page that reattaches gets all output of a long cell, until the notebook 
   const { id, kernel, cell } = await training('print 1', { kernelReplayMessages: 20 });
   const say = (type: string, content: object) => {
     const message = messageOf({ header: newHeader(type, id), content });
-    kit.brain.delivery.broadcast(kernel, message, kernel.running!.cell);
+    kit.controlPlane.delivery.broadcast(kernel, message, kernel.running!.cell);
   };
   const loss = (text: string) => ({
     data: { 'text/plain': text },
@@ -130,7 +144,7 @@ test('a page that reattaches gets all output of a long cell, until the notebook 
   say('stream', { name: 'stdout', text: 'begun\n' });
   for (let step = 1; step <= 100; step++) say('stream', { name: 'stdout', text: `${step} %\r` });
   say('update_display_data', loss('1'));
-  const page = new Client('second').attach(kit.brain, id);
+  const page = new Client('second').attach(kit.controlPlane, id);
   page.ask('kernel_info_request', {});
   const listed = async () =>
     ((await ask(page, { cells: true }))['cells'] as { cellId: string }[]).map((c) => c.cellId);
@@ -152,16 +166,19 @@ test('output beyond the limit leaves a note in its place', async () => {
   for (let line = 0; line < 500; line++) {
     const content = { name: 'stdout', text: `<${line}>${'.'.repeat(1_000)}\n` };
     const message = messageOf({ header: newHeader('stream', id), content });
-    kit.brain.delivery.broadcast(kernel, message, kernel.running!.cell);
+    kit.controlPlane.delivery.broadcast(kernel, message, kernel.running!.cell);
   }
   assert.ok(kernel.replay.bytes <= 100_000);
-  assert.match(JSON.stringify(kit.brain.kernels.outputsOf(id, cell)), /<0>.*missing here.*<499>/);
+  assert.match(
+    JSON.stringify(kit.controlPlane.kernels.outputsOf(id, cell)),
+    /<0>.*missing here.*<499>/,
+  );
 });
 
 test("a relay's restart keeps the notebook's choices", async () => {
   const { id, client } = await training();
   await ask(client, { gpus: 0.5, keepsRunning: true });
-  await kit.brain.kernels.remove(id, true, 'relay');
+  await kit.controlPlane.kernels.remove(id, true, 'relay');
   assert.is((await open('other', 'other')).kernel.meta.cellNeed, undefined);
   const { meta } = (await open('second', 'relay')).kernel;
   assert.equal([meta.cellNeed?.gpuMillis, meta.keepsRunning], [500, true]);
@@ -173,7 +190,7 @@ test("the status of the gateway's own request is hidden while a cell runs", asyn
   const parent = bytesOf(JSON.stringify(newHeader('kernel_info_request', id)));
   const seq = kernel.streams.expected(kernel.executor)!;
   const output = { member: kernel.executor, seq, after: seq - 1, cell: -1 };
-  kit.brain.delivery.output(kernel, output, statusMessage(id, 'idle', parent));
+  kit.controlPlane.delivery.output(kernel, output, statusMessage(id, 'idle', parent));
   assert.equal(
     [kernel.streams.expected(kernel.executor), client.received.length],
     [seq + 1, length],

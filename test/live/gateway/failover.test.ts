@@ -9,12 +9,12 @@ test.before.each(() => {
   kit = startKit();
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 function executorHost(kernel: string): string {
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   return live.members.get(live.executor)!.host;
 }
 
@@ -24,8 +24,8 @@ function hostsOf(kernel: LiveKernel): string[] {
 
 test('a kernel of another language that dies between cells says so at once, and below the next cell', async () => {
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
-  const kernel = kit.brain.table.get(id)!;
+  const client = new Client('s').attach(kit.controlPlane, id);
+  const kernel = kit.controlPlane.table.get(id)!;
   kernel.meta = { ...kernel.meta, language: 'bash' };
   await client.reply(client.run('print 1'));
   const states = (): unknown[] =>
@@ -44,10 +44,10 @@ test('a kernel of another language that dies between cells says so at once, and 
 
 test("the executor's process dies mid-cell: an error reply, the next cell runs", async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const id = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   kit.agents.die(kernel);
   const reply = await client.reply(id);
   assert.is(reply['status'], 'error');
@@ -61,10 +61,10 @@ test("the executor's process dies mid-cell: an error reply, the next cell runs",
 
 test('the host is lost mid-cell: an error reply once its lease is over', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   const behind = client.run('print 1');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const host = executorHost(kernel);
   kit.agents.kill(host);
   const reply = await client.reply(id);
@@ -72,18 +72,18 @@ test('the host is lost mid-cell: an error reply once its lease is over', async (
   assert.match(String(reply['evalue']), new RegExp(`${host} was lost`));
   assert.is((await client.reply(behind))['status'], 'aborted');
   assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => live.members.size === 3 && !hostsOf(live).includes(host), 'a new replica');
 });
 
 test("a cell that comes just after the loss of an unverified kernel's host runs elsewhere", async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  const live = kit.brain.table.get(kernel)!;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all are ready');
   await client.reply(client.run('print 1'));
   live.verification = 'pending';
-  kit.brain.moveEveryCell = true;
+  kit.controlPlane.moveEveryCell = true;
   kit.agents.kill(executorHost(kernel));
   const reply = await client.reply(client.run('print 1'));
   assert.is(reply['status'], 'ok', String(reply['evalue']));
@@ -91,14 +91,17 @@ test("a cell that comes just after the loss of an unverified kernel's host runs 
 
 test('all hosts are away while cells wait: these run in their order', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  const live = kit.brain.table.get(kernel)!;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  const live = kit.controlPlane.table.get(kernel)!;
   const id = client.run('hang', {}, { stop_on_error: false });
   const behind = [1, 2, 3].map(() => client.run('print 1', {}, { stop_on_error: false }));
   await until(() => live.running !== undefined, 'it runs');
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all are ready');
   for (const host of kit.agents.hosts) kit.agents.kill(host);
-  await until(() => kit.agents.hosts.every((host) => !kit.brain.hosts.isUp(host)), 'all are lost');
+  await until(
+    () => kit.agents.hosts.every((host) => !kit.controlPlane.hosts.isUp(host)),
+    'all are lost',
+  );
   for (const host of kit.agents.hosts) kit.agents.hello(host);
   assert.is((await client.reply(id))['status'], 'error');
   const replies = await Promise.all(behind.map((each) => client.reply(each)));
@@ -112,21 +115,21 @@ test('a host that comes back with its log goes on, without a new member', async 
   stopKit(kit);
   kit = startKit({ hosts: 3 });
   const kernel = await create(kit);
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all ready');
   const members = [...live.members.keys()];
   kit.agents.kill('h2');
-  await until(() => !kit.brain.hosts.isUp('h2'), 'h2 is lost');
-  const client = new Client('s').attach(kit.brain, kernel);
+  await until(() => !kit.controlPlane.hosts.isUp('h2'), 'h2 is lost');
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   kit.agents.groups.get(kernel)!.members.forEach((member) => {
     member.process = 'ready';
   });
   kit.agents.hello('h2');
-  await until(() => kit.brain.hosts.isUp('h2'), 'h2 is up');
+  await until(() => kit.controlPlane.hosts.isUp('h2'), 'h2 is up');
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all ready again');
   assert.equal([...live.members.keys()], members);
-  const session = kit.brain.loop.core.state.sessions[live.session]!;
+  const session = kit.controlPlane.loop.core.state.sessions[live.session]!;
   assert.equal(
     session.replicas.map(({ state }) => state),
     ['ready', 'ready', 'ready'],
@@ -143,7 +146,7 @@ test('of replicas that come back and those in their place, three stay in the gro
     await until(() => members.size === 4, 'another is started');
     await pause(waits);
     kit.agents.cut(free, true);
-    await until(() => !kit.brain.hosts.isUp(free), 'its host is lost too');
+    await until(() => !kit.controlPlane.hosts.isUp(free), 'its host is lost too');
     for (const host of [lost, free]) {
       kit.agents.cut(host, false);
       kit.agents.hello(host);
@@ -156,14 +159,14 @@ test('of replicas that come back and those in their place, three stay in the gro
 
 test('a new replica that leads its group before it is known to be in it: cells go on', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const group = kit.agents.groups.get(kernel)!;
   const [, , lost] = group.addresses.values();
   group.leadsNext = true;
   kit.agents.kill(lost!);
   await until(() => group.leader !== 0, 'another replica leads');
-  const { members } = kit.brain.table.get(kernel)!;
+  const { members } = kit.controlPlane.table.get(kernel)!;
   const isWhole = (): boolean => members.size === 3 && [...members.values()].every((m) => m.joined);
   await until(() => isWhole() && group.addresses.size === 3, 'three are left');
   assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
@@ -171,22 +174,22 @@ test('a new replica that leads its group before it is known to be in it: cells g
 
 test('a host that is only not heard for a while comes back without a hello', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const host = executorHost(kernel);
   kit.agents.cut(host, true);
-  await until(() => !kit.brain.hosts.isUp(host), 'it counts as lost');
+  await until(() => !kit.controlPlane.hosts.isUp(host), 'it counts as lost');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   kit.agents.cut(host, false);
-  await until(() => kit.brain.hosts.isUp(host), 'it is back');
+  await until(() => kit.controlPlane.hosts.isUp(host), 'it is back');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
 test('a cell that ended although its host is not heard any more keeps its result', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   kit.agents.cut(executorHost(kernel), true);
   kit.agents.end(kernel);
   const reply = await client.reply(id);
@@ -198,25 +201,25 @@ test('a cell that ended although its host is not heard any more keeps its result
 
 test('all replicas on busy hosts: one moves, and the cell runs there', async () => {
   const kernel = await create(kit, { KERNEL_GPUS: '2' });
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const before = hostsOf(live);
   const others = await Promise.all(
     Array.from({ length: 4 }, () => create(kit, { KERNEL_GPUS: '2' })),
   );
-  const clients = others.map((id, index) => new Client(`o${index}`).attach(kit.brain, id));
+  const clients = others.map((id, index) => new Client(`o${index}`).attach(kit.controlPlane, id));
   // Three cells take the hosts of the kernel, as far as core places them there.
   for (const each of clients) each.run('hang');
   await until(
-    () => others.every((other) => kit.brain.table.get(other)!.running !== undefined),
+    () => others.every((other) => kit.controlPlane.table.get(other)!.running !== undefined),
     'all four hosts are busy',
   );
   const id = client.run('print 1');
   const free = others.find((other) => !before.includes(executorHost(other)))!;
-  await kit.brain.kernels.interrupt(free);
+  await kit.controlPlane.kernels.interrupt(free);
   assert.is((await client.reply(id))['status'], 'ok');
-  assert.is(kit.brain.loop.core.state.totals.migrations, 1);
+  assert.is(kit.controlPlane.loop.core.state.totals.migrations, 1);
   assert.not.equal(hostsOf(live), before);
   await until(() => live.members.size === 3, 'the old one is gone');
   assert.is(kit.agents.groups.get(kernel)!.members.size, 3);
@@ -224,10 +227,10 @@ test('all replicas on busy hosts: one moves, and the cell runs there', async () 
 
 test('a new executor before each cell', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  const live = kit.brain.table.get(kernel)!;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all ready');
-  kit.brain.moveEveryCell = true;
+  kit.controlPlane.moveEveryCell = true;
   const executors: number[] = [];
   for (let cell = 0; cell < 10; cell++) {
     const id = client.run('print 2');
@@ -241,9 +244,9 @@ test('a new executor before each cell', async () => {
 test('a host on which no process starts is left to others', async () => {
   kit.agents.broken.add('h1');
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].filter(({ ready }) => ready).length === 3, 'three');
   assert.not.ok(hostsOf(live).includes('h1'));
 });

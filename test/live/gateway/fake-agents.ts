@@ -1,7 +1,7 @@
-import type { KeptCards } from '../../../core/cards/kept.ts';
+import type { KeptGpus } from '../../../core/cards/kept.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { forkedState } from '../../../live/agent/undo/fork.ts';
-import type { Brain } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/brain.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
@@ -42,7 +42,7 @@ export class FakeAgents implements Agents {
   readonly requests: GatewayRequest[] = [];
   /** names of pooled processes by host */
   readonly pooled = new Map<string, Set<string>>();
-  brain: Brain | undefined;
+  controlPlane: ControlPlane | undefined;
   /** ms from start-replica to replica-ready */
   startMs = 1;
   /** of each host, as its hello says */
@@ -62,7 +62,7 @@ export class FakeAgents implements Agents {
   /** the last restore, by host and kernel */
   readonly #restores = new Map<string, Promise<unknown>>();
   /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
-  readonly kept = new Map<string, KeptCards>();
+  readonly kept = new Map<string, KeptGpus>();
   /** what heartbeats say of processes that are starting; '' for nothing */
   startFailure = '';
   /** by kernel, how many restores have claimed it in the store */
@@ -74,23 +74,23 @@ export class FakeAgents implements Agents {
   constructor(count: number, beatMs = 20) {
     this.hosts = Array.from({ length: count }, (_, index) => `h${index + 1}`);
     for (const host of this.hosts) this.pooled.set(host, new Set());
-    this.#timer = setInterval(() => this.#beat(), beatMs);
+    this.#timer = setInterval(() => this.#heartbeat(), beatMs);
   }
 
   close(): void {
     clearInterval(this.#timer);
-    this.brain = undefined;
+    this.controlPlane = undefined;
   }
 
   /** A gateway starts (anew): every agent says hello. */
-  connect(brain: Brain, hosts: readonly string[] = this.hosts): void {
-    this.brain = brain;
+  connect(controlPlane: ControlPlane, hosts: readonly string[] = this.hosts): void {
+    this.controlPlane = controlPlane;
     for (const host of hosts) this.hello(host);
   }
 
   hello(host: string): void {
     this.#gone.delete(host);
-    this.#say(() => this.brain?.hello(this.#helloOf(host)));
+    this.#say(() => this.controlPlane?.hello(this.#helloOf(host)));
     for (const [kernel, group] of this.groups)
       for (const [member, { host: at, process }] of group.members)
         if (at === host && process !== 'ready') this.#back(kernel, group, member);
@@ -145,7 +145,7 @@ export class FakeAgents implements Agents {
     return !this.#gone.has(host) && !this.#cut.has(host);
   }
 
-  #beat(): void {
+  #heartbeat(): void {
     for (const host of this.hosts.filter((each) => this.#hears(each)))
       this.#say(() => {
         const positions = this.#logs.reports(host).map((report) => {
@@ -155,7 +155,7 @@ export class FakeAgents implements Agents {
             return { ...report, process: 'dead' as const, startFailure };
           return kept === undefined ? report : { ...report, kept };
         });
-        this.brain?.notice(host, { t: 'agent-beat', at: Date.now(), positions }, []);
+        this.controlPlane?.notice(host, { t: 'agent-beat', at: Date.now(), positions }, []);
       });
   }
 
@@ -180,7 +180,7 @@ export class FakeAgents implements Agents {
 
   #tellGateway(host: string, notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     this.#say(() => {
-      if (this.#hears(host)) this.brain?.notice(host, notice, frames);
+      if (this.#hears(host)) this.controlPlane?.notice(host, notice, frames);
     });
   }
 
@@ -388,7 +388,7 @@ export class FakeAgents implements Agents {
     this.#say(() => {
       const [member, at] = [...group.members].find(([, each]) => this.#hears(each.host)) ?? [0];
       const told = { t: 'applied' as const, kernel, member, index, entry: notice };
-      if (at !== undefined) this.brain?.notice(at.host, told, []);
+      if (at !== undefined) this.controlPlane?.notice(at.host, told, []);
     });
     if (!applied.changed) return;
     if (entry.type === 'start') this.#run(kernel, group, entry);

@@ -6,7 +6,7 @@ import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.
 const test = virtualSuite();
 let kit: Kit;
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
@@ -18,16 +18,16 @@ test('a new kernel that too few hosts are up for is refused in time, with what i
   );
   assert.is(error.code, 'kernel-failed');
   assert.match(error.message, /needs 3 hosts with room for it; 1 of 4 hosts is up$/);
-  assert.equal([...kit.brain.table], []);
+  assert.equal([...kit.controlPlane.table], []);
 });
 
 test('hosts that come meanwhile take it', async () => {
   kit = startKit({ connected: ['h1'] });
   const created = create(kit);
-  await until(() => [...kit.brain.table].length === 1, 'it waits');
+  await until(() => [...kit.controlPlane.table].length === 1, 'it waits');
   kit.agents.hello('h2');
   kit.agents.hello('h3');
-  const client = new Client('s').attach(kit.brain, await created);
+  const client = new Client('s').attach(kit.controlPlane, await created);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 

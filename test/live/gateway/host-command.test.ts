@@ -146,9 +146,9 @@ esac`);
   let kit: Kit | undefined;
   const agent = setInterval(() => {
     for (const id of ['h1', 'h2', 'h3'])
-      if (existsSync(join(folder, id)) && kit?.brain.hosts.isHeard(id) === false)
+      if (existsSync(join(folder, id)) && kit?.controlPlane.hosts.isHeard(id) === false)
         kit.agents.hello(id);
-      else if (!existsSync(join(folder, id)) && kit?.brain.hosts.isHeard(id) === true)
+      else if (!existsSync(join(folder, id)) && kit?.controlPlane.hosts.isHeard(id) === true)
         kit.agents.kill(id);
   }, 10);
   try {
@@ -162,10 +162,10 @@ esac`);
       limits: { backoffMs: 50, recoveryMs: 30 },
       provisioner: (hosts) => new HostCommand({ path, hosts, log, outer: {}, runMs: 60_000 }),
     });
-    const { state } = kit.brain.loop.core;
+    const { state } = kit.controlPlane.loop.core;
     await until(() => state.up.length === 1, 'the first is up after one failure');
     assert.is(state.hosts.filter(({ end }) => end === 'failed').length, 1);
-    kit.brain.loop.post({ kind: 'host-offered' });
+    kit.controlPlane.loop.post({ kind: 'host-offered' });
     await until(() => state.up.length === 2, 'a second is asked for');
     await until(() => state.up.length === 1 && said() !== '', 'and given back');
     assert.match(said(), /^down h[12]\n$/);

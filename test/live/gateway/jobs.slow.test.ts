@@ -14,8 +14,8 @@ import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   type KitOptions,
@@ -41,7 +41,7 @@ test.after.each(() => {
 function openJobs(): void {
   const users = { nameFor: (name: string) => name, hasLeft: () => false };
   const log = pino({ level: 'error' });
-  jobs = new Jobs({ brain: kit.brain, folder, users, locate: locateNowhere, log });
+  jobs = new Jobs({ controlPlane: kit.controlPlane, folder, users, locate: locateNowhere, log });
 }
 
 function start(options: KitOptions = {}): void {
@@ -52,17 +52,17 @@ function start(options: KitOptions = {}): void {
 
 function restart(hosts?: string[]): void {
   jobs.close();
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, { config: { replicas: 1 } });
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, { config: { replicas: 1 } });
   openJobs();
-  kit.agents.connect(kit.brain, hosts);
+  kit.agents.connect(kit.controlPlane, hosts);
 }
 
 function submit(request: Partial<JobRequest> = {}): Promise<Job> {
   return jobs.submit(JOB_REQUEST.parse({ command: ['train'], gpus: 2, ...request }), USER);
 }
 
-const kernelOf = ({ record }: Job) => kit.brain.table.get(record.kernel);
+const kernelOf = ({ record }: Job) => kit.controlPlane.table.get(record.kernel);
 const hasCell = (job: Job): boolean => kernelOf(job)?.running !== undefined;
 const ended = (job: Job): Promise<void> => until(() => !!job.record.end, 'the job ends', 90_000);
 
@@ -71,7 +71,10 @@ async function started(job: Job): Promise<Job> {
   await until(() => hasCell(job), 'the job runs');
   const kernel = kernelOf(job)!;
   const output = streamNote('', headerOf(kernel.running!), '', 'stdout');
-  kit.brain.delivery.broadcast(kernel, { ...output, metadata: Buffer.from('{"nbos_job":0}') });
+  kit.controlPlane.delivery.broadcast(kernel, {
+    ...output,
+    metadata: Buffer.from('{"nbos_job":0}'),
+  });
   return job;
 }
 
@@ -82,7 +85,7 @@ for (const [name, policy] of Object.entries({ notebookos, fair, reservation, bat
     for (let at = 0; at < 7; at++) sweep.push(await submit());
     for (const job of sweep.slice(0, 2)) await started(job);
     await pause(25_000);
-    assert.is([...kit.brain.table].length, 4);
+    assert.is([...kit.controlPlane.table].length, 4);
     for (const _ of sweep) {
       await until(() => sweep.some(hasCell), 'the next job runs');
       const job = await started(sweep.find(hasCell)!);
@@ -90,7 +93,7 @@ for (const [name, policy] of Object.entries({ notebookos, fair, reservation, bat
       await ended(job);
     }
     assert.ok(sweep.every(({ state }) => state === 'cancelled'));
-    assert.is([...kit.brain.table].length, 0);
+    assert.is([...kit.controlPlane.table].length, 0);
   });
 
   test(`${name}: a lost host costs a retry, and then fails the job`, async () => {
@@ -137,7 +140,7 @@ test('the next gateway runs no job twice, and fails one whose host stays away', 
   await ended(jobs.get(lost!.id, USER));
   assert.match(jobs.get(lost!.id, USER).status().reason, 'did not come back');
   assert.is(kit.agents.groups.get(kept!.kernel)!.run, run);
-  assert.is(kit.brain.table.get(kept!.kernel)!.cells.size, 1);
+  assert.is(kit.controlPlane.table.get(kept!.kernel)!.cells.size, 1);
   assert.is(jobs.get(kept!.id, USER).state, 'running');
 });
 
@@ -148,7 +151,7 @@ test('a shell ends without its client, and a job with its kernel', async () => {
   const job = await started(await submit({ stdin: true }));
   await ended(shell);
   assert.equal([shell.state, job.state, job.record.stdin], ['cancelled', 'running', false]);
-  await kit.brain.kernels.remove(job.record.kernel);
+  await kit.controlPlane.kernels.remove(job.record.kernel);
   await ended(job);
   assert.match(job.status().reason, 'shut down');
   assert.is(job.state, 'cancelled');
@@ -167,7 +170,7 @@ test('unfinished and finished jobs are limited', async () => {
     jobs.list(USER).map(({ record }) => record.id),
     [second.record.id],
   );
-  assert.is([...kit.brain.table].length, 0);
+  assert.is([...kit.controlPlane.table].length, 0);
 });
 
 const FAIR: KitOptions = {
@@ -195,7 +198,7 @@ test("fair: a user's jobs start in order, and do not suspend each other", async 
     job.cancel();
     await ended(job);
   }
-  assert.is(kit.brain.loop.core.state.totals.suspensions, 0);
+  assert.is(kit.controlPlane.loop.core.state.totals.suspensions, 0);
 });
 
 test("fair: a cell goes before its user's starved jobs, and the suspended job is next", async () => {
@@ -203,7 +206,7 @@ test("fair: a cell goes before its user's starved jobs, and the suspended job is
   const [first, ...later] = [await started(await submit()), await submit(), await submit()];
   await pause(15_000);
   const id = await create(kit);
-  new Client('owner').attach(kit.brain, id).run('# nbos: gpus=2\nhang');
+  new Client('owner').attach(kit.controlPlane, id).run('# nbos: gpus=2\nhang');
   await until(() => first.state === 'suspended', 'the job gives way', 1_000);
   assert.ok(first.status().reason);
   await pause(5_000);

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { Brain } from '../../../live/gateway/brain.ts';
+import { ControlPlane } from '../../../live/gateway/brain.ts';
 import { KeptGateway, type KeptOptions } from '../../../live/gateway/kept-gateway.ts';
 import { keyProof } from '../../../live/wire/key-proof.ts';
 import { allow, newKeyPair, publicKeyOf } from '../../../live/wire/keys.ts';
@@ -141,9 +141,9 @@ test('one that fails each time is given up', async () => {
 test('a gateway whose port for hosts is taken leaves no scheduler running', async () => {
   const options = optionsOf(0, () => undefined);
   const first = await KeptGateway.start(options);
-  const { close } = Brain.prototype;
+  const { close } = ControlPlane.prototype;
   let closed = 0;
-  Brain.prototype.close = function () {
+  ControlPlane.prototype.close = function () {
     closed++;
     close.call(this);
   };
@@ -152,7 +152,7 @@ test('a gateway whose port for hosts is taken leaves no scheduler running', asyn
     assert.is((await errorOf(KeptGateway.start(second))).code, 'port-taken');
     assert.is(closed, 1);
   } finally {
-    Brain.prototype.close = close;
+    ControlPlane.prototype.close = close;
     await first.close(false);
   }
 });

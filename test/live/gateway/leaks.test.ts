@@ -9,15 +9,15 @@ const collect = runInNewContext('gc') as () => void;
 
 test('nothing holds a kernel that was shut down after it had lost a host', async () => {
   const kit = startKit({ limits: { keepDeletedDays: 0 } });
-  const { agents, brain } = kit;
+  const { agents, controlPlane } = kit;
   try {
     const id = await create(kit);
-    const kernel = new WeakRef(brain.table.get(id)!);
+    const kernel = new WeakRef(controlPlane.table.get(id)!);
     const { host } = kernel.deref()!.members.get(1)!;
     agents.kill(host);
-    await until(() => !brain.hosts.isUp(host), 'the host is lost');
-    await brain.kernels.remove(id);
-    for (let looks = 0; looks < 200 && kernel.deref() !== undefined; looks++) {
+    await until(() => !controlPlane.hosts.isUp(host), 'the host is lost');
+    await controlPlane.kernels.remove(id);
+    for (let polls = 0; polls < 200 && kernel.deref() !== undefined; polls++) {
       await pause(100);
       collect();
     }

@@ -5,8 +5,8 @@ import { annotationOf } from '../../../live/log/entries.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import {
   archive,
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type KitOptions,
   locateNowhere,
@@ -27,25 +27,25 @@ async function used(more: KitOptions) {
   const kit = startKit(options);
   const { agents } = kit;
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   const first = client.run('set a');
   await client.reply(first);
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
   return {
     ...{ kit, agents, id, client, first, kernel },
     restores: () => agents.requests.filter((each) => each.t === 'restore-replica'),
     toStore: async () => {
-      await kit.brain.lifecycle.hibernate(kernel, false);
+      await kit.controlPlane.lifecycle.hibernate(kernel, false);
       await archive(kit, kernel);
       await until(() => agents.logsOf(id).length === 0, 'no host has a log');
     },
     replaceGateway: async () => {
-      kit.brain.close();
-      kit.brain = brainOver(agents, options);
-      agents.connect(kit.brain);
-      await kit.brain.recovery.done;
-      return new Client('s').attach(kit.brain, id);
+      kit.controlPlane.close();
+      kit.controlPlane = controlPlaneOver(agents, options);
+      agents.connect(kit.controlPlane);
+      await kit.controlPlane.recovery.done;
+      return new Client('s').attach(kit.controlPlane, id);
     },
   };
 }
@@ -86,7 +86,7 @@ scenario(
     agents.storeSays = OUTAGE;
     agents.cut(host, true);
     await until(() => restores().length > 0, 'another host asks the store');
-    await kit.brain.kernels.restart(id);
+    await kit.controlPlane.kernels.restart(id);
     agents.cut(host, false);
     agents.hello(host);
     assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
@@ -148,7 +148,7 @@ scenario(
   {},
   async ({ kit, agents, id, kernel }) => {
     const late = annotationOf({ ...kernel.meta, name: 'b' });
-    await kit.brain.kernels.remove(id);
+    await kit.controlPlane.kernels.remove(id);
     agents.apply(id, late);
     const { log } = agents.groups.get(id)!;
     await until(() => log.meta!.removedAt! > 0, 'the log has the shutdown again');
@@ -160,13 +160,13 @@ scenario(
   'nor does it when the shutdown was under the gateway before',
   {},
   async ({ kit, agents, id, kernel }) => {
-    await kit.brain.kernels.annotate(id, { path: 'a.ipynb', name: 'a', type: '', id: 's' });
+    await kit.controlPlane.kernels.annotate(id, { path: 'a.ipynb', name: 'a', type: '', id: 's' });
     const late = annotationOf({ ...kernel.meta, name: 'b' });
-    await kit.brain.kernels.remove(id);
-    kit.brain.close();
-    kit.brain = brainOver(agents, { locate: locateNowhere });
-    agents.connect(kit.brain);
-    await kit.brain.recovery.done;
+    await kit.controlPlane.kernels.remove(id);
+    kit.controlPlane.close();
+    kit.controlPlane = controlPlaneOver(agents, { locate: locateNowhere });
+    agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
     agents.apply(id, late);
     const { log } = agents.groups.get(id)!;
     await until(() => log.meta!.removedAt! > 0, 'the log has the shutdown again');
@@ -176,8 +176,8 @@ scenario(
 scenario(
   'a move to a host that has kept a sleeping replica wakes it, and ends',
   {},
-  async ({ kit: { brain }, agents, id, kernel }) => {
-    await brain.lifecycle.hibernate(kernel, false);
+  async ({ kit: { controlPlane }, agents, id, kernel }) => {
+    await controlPlane.lifecycle.hibernate(kernel, false);
     await until(() => kernel.isAsleep, 'it sleeps');
     // As after an outage of this host, during which core gave its container up.
     const [first] = kernel.members.values();
@@ -187,8 +187,12 @@ scenario(
     const group = agents.groups.get(id)!;
     group.members.set(9, { host, process: 'resting' });
     group.addresses.set(9, host);
-    const move = { session: kernel.session, replica: 0, host: brain.hosts.get(host)!.number };
-    brain.loop.post({ kind: 'move-requested', ...move });
+    const move = {
+      session: kernel.session,
+      replica: 0,
+      host: controlPlane.hosts.get(host)!.number,
+    };
+    controlPlane.loop.post({ kind: 'move-requested', ...move });
     await until(() => group.members.size === 3, 'one replica has left');
     assert.ok(group.members.has(9));
   },

@@ -17,11 +17,11 @@ async function longCell(client: Client, kernel: string): Promise<string> {
   const id = client.run('hang');
   await until(() => client.of(id, 'execute_input').length === 1, 'it runs');
   client.attachment!.detach();
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const { cell, submit } = live.running!;
   for (let line = 0; line < MANY; line++) {
     const message = streamNote(`${line}\n`, Buffer.from(submit.header), kernel, 'stdout');
-    kit.brain.delivery.broadcast(live, message, cell);
+    kit.controlPlane.delivery.broadcast(live, message, cell);
   }
   return id;
 }
@@ -29,8 +29,8 @@ async function longCell(client: Client, kernel: string): Promise<string> {
 for (const session of ['s', 'a reloaded page'])
   test(`what is not kept is told in the cell, for ${session}`, async () => {
     const kernel = await create(kit);
-    const id = await longCell(new Client('s').attach(kit.brain, kernel), kernel);
-    const again = new Client(session).attach(kit.brain, kernel);
+    const id = await longCell(new Client('s').attach(kit.controlPlane, kernel), kernel);
+    const again = new Client(session).attach(kit.controlPlane, kernel);
     const streams = again.of(id, 'stream');
     assert.is(streams[0]!['name'], 'stderr');
     const dropped = Number(/: (\d+) messages/.exec(String(streams[0]!['text']))![1]);
@@ -44,8 +44,8 @@ for (const session of ['s', 'a reloaded page'])
 
 test('an executor that was one before, and is cut off as its cell starts: nothing is shown twice', async () => {
   const kernel = await create(kit);
-  kit.brain.moveEveryCell = true;
-  const client = new Client('s').attach(kit.brain, kernel);
+  kit.controlPlane.moveEveryCell = true;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const group = kit.agents.groups.get(kernel)!;
   const id = client.run('print 2');
   await client.reply(id);
@@ -62,14 +62,14 @@ test('an executor that was one before, and is cut off as its cell starts: nothin
     await client.reply(other);
   } while (group.log.executor !== first);
   client.attachment!.detach();
-  const again = new Client('s').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   assert.equal([client.text(id), again.text(id)], ['0\n1\n', '']);
 });
 
 test('a replica that spoke before the first cell hides nothing of it', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  kit.brain.table.get(kernel)!.streams.last = 1;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  kit.controlPlane.table.get(kernel)!.streams.last = 1;
   const id = client.run('print 1');
   await client.reply(id);
   assert.is(client.of(id, 'execute_input').length, 1);
@@ -80,7 +80,7 @@ test('outputs are waited for while the link of their host is down', async () => 
   stopKit(kit);
   kit = startKit({ limits: { outputWaitMs: 50, patienceLeastMs: 10_000 } });
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const { log, members } = kit.agents.groups.get(kernel)!;
   const { host } = members.get(log.executor)!;
@@ -96,11 +96,11 @@ test('outputs are waited for while the link of their host is down', async () => 
 
 test('who has missed nothing that is gone is told nothing', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 3'));
   client.attachment!.detach();
-  const again = new Client('s').attach(kit.brain, kernel);
-  const page = new Client('other').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
+  const page = new Client('other').attach(kit.controlPlane, kernel);
   for (const { received } of [again, page])
     assert.not(received.some(({ type }) => type === 'stream'));
 });
@@ -113,7 +113,7 @@ test('every host of a kernel learns which replies have left', async () => {
     if (notice.t === 'outputs-seen') told.set(host, notice.replied);
     return tell(host, notice, frames);
   };
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const { index } = kit.agents.groups.get(kernel)!;
   await until(() => [...told.values()].includes(index), 'a host is told');

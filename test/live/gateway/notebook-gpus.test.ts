@@ -7,8 +7,8 @@ import type { NotebookStatus } from '../../../live/notebook-status.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/notebook-status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   type KitOptions,
@@ -23,14 +23,14 @@ import { FakeAgents } from './fake-agents.ts';
 const test = virtualSuite();
 let kit: Kit;
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 async function notebook(options?: KitOptions) {
   if (options !== undefined) kit = startKit(options);
   const id = await create(kit);
-  return { id, client: new Client(`s${id}`).attach(kit.brain, id) };
+  return { id, client: new Client(`s${id}`).attach(kit.controlPlane, id) };
 }
 
 async function ask(client: Client, request: object = {}) {
@@ -59,13 +59,13 @@ function submittedGpus(): number[] {
 test('%gpus holds for cells that are already queued, after a restart, and for the next gateway', async () => {
   const { id, client } = await notebook({});
   await statuses(client, ['a', '%gpus 2', 'b', '%%gpus 0.5\nc', 'd']);
-  await kit.brain.kernels.restart(id);
+  await kit.controlPlane.kernels.restart(id);
   await statuses(client, ['e']);
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, {});
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
-  await statuses(new Client('t').attach(kit.brain, id), ['f', '%gpus default\ng']);
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, {});
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  await statuses(new Client('t').attach(kit.controlPlane, id), ['f', '%gpus default\ng']);
   assert.equal(submittedGpus(), [1, 0, 2, 0.5, 2, 2, 2, 1]);
 });
 
@@ -96,14 +96,14 @@ async function withoutGpus(count: number) {
   const all = [];
   for (let at = 0; at < count; at++) {
     const id = await create(kit, { KERNEL_GPUS: '0' });
-    all.push({ id, client: new Client(`s${id}`).attach(kit.brain, id) });
+    all.push({ id, client: new Client(`s${id}`).attach(kit.controlPlane, id) });
   }
   return all;
 }
 
 async function runningOf(all: readonly { id: string }[]): Promise<number[]> {
   await pause(5_000);
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   return all.flatMap(({ id }, at) => (kit.agents.groups.get(id)?.run === undefined ? [] : [at]));
 }
 
@@ -117,13 +117,13 @@ for (const policy of [notebookos, fair, batchFcfs])
     }
     assert.equal(await runningOf(all), [0, 3]);
     assert.match((await ask(all[2]!.client)).reason, /your cells may hold 2 GPUs at once/);
-    assert.is(kit.brain.loop.core.state.queue.size, 0, 'they claim no host');
+    assert.is(kit.controlPlane.loop.core.state.queue.size, 0, 'they claim no host');
     kit.agents.end(all[0]!.id);
     assert.equal(await runningOf(all), [1, 3]);
-    await kit.brain.kernels.interrupt(all[2]!.id);
-    kit.brain.quotas.set('ann', { gpus: 3 });
+    await kit.controlPlane.kernels.interrupt(all[2]!.id);
+    kit.controlPlane.quotas.set('ann', { gpus: 3 });
     assert.equal(await runningOf(all), [1, 3, 4]);
-    assert.equal(kit.brain.quotas.usageOf('ann').gpus, { used: 3, most: 3 });
+    assert.equal(kit.controlPlane.quotas.usageOf('ann').gpus, { used: 3, most: 3 });
   });
 
 test('the next gateway counts the cells that already run against gpusPerUser', async () => {
@@ -135,20 +135,20 @@ test('the next gateway counts the cells that already run against gpusPerUser', a
     await pause(100);
   }
   assert.equal(await runningOf(all), [2]);
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, options);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, options);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   assert.equal(await runningOf(all), [2]);
-  kit.brain.quotas.set('ann', { gpus: 0 });
+  kit.controlPlane.quotas.set('ann', { gpus: 0 });
   assert.equal(await runningOf(all), [0, 1, 2]);
 });
 
 test('on hosts without GPUs a cell is refused at once, and runs after %gpus 0', async () => {
   const agents = new FakeAgents(4);
   agents.gpus = 0;
-  kit = { agents, brain: brainOver(agents, {}) };
-  agents.connect(kit.brain);
+  kit = { agents, controlPlane: controlPlaneOver(agents, {}) };
+  agents.connect(kit.controlPlane);
   const { client } = await notebook();
   const { evalue } = await client.reply(client.run('x = 41'));
   assert.match(String(evalue), /^1 GPU cannot be had: no connected host has any\..*run %gpus 0/);
@@ -178,7 +178,7 @@ test('a waiting cell says what helps, and the toolbar follows every state', asyn
   const waiting = await ask(client);
   assert.equal([waiting.state, waiting.gpus.asked, waiting.gpus.held], ['waiting', 2, 0]);
   assert.ok(waiting.hours.used > 0 && waiting.hours.left! < 10);
-  await kit.brain.kernels.interrupt(id);
+  await kit.controlPlane.kernels.interrupt(id);
   await client.reply(large);
   (await notebook()).client.run('hang');
   await until(() => kit.agents.runs.size === 4, 'no GPU is free');
@@ -190,8 +190,8 @@ test('a cell does not wait "for a new host" where hosts merely could join', asyn
   for (let at = 0; at < 3; at++) (await notebook()).client.run('%%gpus 2\nhang');
   await until(() => kit.agents.runs.size === 3, 'no GPU is free');
   client.run('print 1');
-  const { sessions, executions } = kit.brain.loop.core.state;
-  const { active } = sessions[kit.brain.table.get(id)!.session]!;
+  const { sessions, executions } = kit.controlPlane.loop.core.state;
+  const { active } = sessions[kit.controlPlane.table.get(id)!.session]!;
   assert.is(executions.slots[active]!.reason, 'waited-for-gpus');
 });
 
@@ -202,7 +202,7 @@ test('the toolbar neither keeps a kernel awake nor wakes it', async () => {
   for (let at = 0; at < 100 && (await ask(client)).state !== 'hibernated'; at++) await pause(100);
   assert.is((await ask(client, { gpus: 2 })).gpus.each, 2);
   await pause(500);
-  assert.ok(kit.brain.table.get(id)!.isAsleep);
+  assert.ok(kit.controlPlane.table.get(id)!.isAsleep);
   assert.ok(client.received.slice(before).every(({ channel }) => channel === 'control'));
   await statuses(client, ['print 2']);
   assert.equal(submittedGpus(), [1, 2]);

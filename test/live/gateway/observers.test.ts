@@ -14,21 +14,21 @@ test('an observer that throws holds up neither cells nor the observers behind it
     throw new Error('a fault in an observer');
   };
   kit = startKit({ witness: () => ({ observers: [broken, ({ kind }) => void seen.push(kind)] }) });
-  const client = new Client('s').attach(kit.brain, await create(kit));
+  const client = new Client('s').attach(kit.controlPlane, await create(kit));
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   assert.ok(seen.includes('cell-submitted'));
 });
 
 test('metrics show what agents report, in base units', async () => {
   kit = startKit({ limits: { suspectMs: 60_000, patienceLeastMs: 60_000 } });
-  const { brain } = kit;
+  const { controlPlane } = kit;
   const kernel = await create(kit);
   const registry = new Registry();
-  const { loop, table, hosts } = brain;
+  const { loop, table, hosts } = controlPlane;
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused: () => 0 });
   const vitals = { diskFreeBytes: 5, syncMs: 250, loopLateMs: 40, memoryBytes: 7, stopped: 2 };
-  brain.notice('h1', { t: 'agent-beat', at: 0, positions: [], vitals }, []);
-  brain.notice('h1', { t: 'lost-quorum', kernel, member: 1 }, []);
+  controlPlane.notice('h1', { t: 'agent-beat', at: 0, positions: [], vitals }, []);
+  controlPlane.notice('h1', { t: 'lost-quorum', kernel, member: 1 }, []);
   const lines = (await registry.metrics()).split('\n');
   metrics.end();
   for (const line of [
@@ -44,7 +44,7 @@ test('metrics show what agents report, in base units', async () => {
 
 test('an idle kernel that has lost most of its hosts is counted before anybody uses it', async () => {
   kit = startKit({ hosts: 3 });
-  const { loop, table, hosts } = kit.brain;
+  const { loop, table, hosts } = kit.controlPlane;
   const kernel = table.get(await create(kit))!;
   await until(() => [...kernel.members.values()].every(({ joined }) => joined), 'all have joined');
   const registry = new Registry();

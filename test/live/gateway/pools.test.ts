@@ -8,7 +8,7 @@ test.before.each(() => {
   kit = startKit({ config: { prewarmPool: 'minimum', prewarmPerHost: 1 } });
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
@@ -17,7 +17,7 @@ function pooledNames(): string[] {
 }
 
 function shelved(): number {
-  return kit.brain.loop.core.state.totals.poolContainers;
+  return kit.controlPlane.loop.core.state.totals.poolContainers;
 }
 
 test('each host keeps one process; kernels take them, and others follow', async () => {
@@ -28,7 +28,7 @@ test('each host keeps one process; kernels take them, and others follow', async 
   assert.is(starts.length, 3);
   for (const { pooled } of starts) assert.ok(before.includes(pooled), pooled);
   await until(() => shelved() === 4, 'four again');
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
@@ -49,9 +49,9 @@ test("another gateway's processes are ended", async () => {
 test('a host that was silent for long has one process again, not two', async () => {
   await until(() => shelved() === 4, 'four are ready');
   kit.agents.cut('h1', true);
-  await until(() => !kit.brain.hosts.isUp('h1'), 'h1 is given up');
+  await until(() => !kit.controlPlane.hosts.isUp('h1'), 'h1 is given up');
   kit.agents.cut('h1', false);
-  await until(() => kit.brain.hosts.isUp('h1') && shelved() === 4, 'h1 is back');
+  await until(() => kit.controlPlane.hosts.isUp('h1') && shelved() === 4, 'h1 is back');
   await until(() => kit.agents.pooled.get('h1')!.size === 1, 'the process of before is ended');
 });
 

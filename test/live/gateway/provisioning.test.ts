@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { Brain, Witness } from '../../../live/gateway/brain.ts';
+import type { ControlPlane, Witness } from '../../../live/gateway/brain.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
@@ -9,7 +9,7 @@ import {
   create,
   type Kit,
   type KitOptions,
-  newBrain,
+  newControlPlane,
   pause,
   startKit,
   stopKit,
@@ -25,12 +25,12 @@ function start(options: KitOptions = {}): void {
   kit = startKit({ config: CONFIG, provisioner: pool, ...options });
 }
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 function up(): string[] {
-  return kit.brain.hosts
+  return kit.controlPlane.hosts
     .all()
     .filter(({ number }) => number !== -1)
     .map(({ id }) => id);
@@ -46,12 +46,14 @@ test('a burst brings hosts into use; when it is quiet they are emptied and put b
   await until(() => up().length === 2, 'the fewest are in use');
   const kernels = [await create(kit), await create(kit), await create(kit)];
   await until(() => up().length === 3, 'three replicas need three hosts');
-  const clients = kernels.map((kernel, at) => new Client(`s${at}`).attach(kit.brain, kernel));
+  const clients = kernels.map((kernel, at) =>
+    new Client(`s${at}`).attach(kit.controlPlane, kernel),
+  );
   const need = { nbos: { gpus: 2 } };
   const cells = clients.map((client) => client.run('hang', need));
   // Three hosts serve the three at once; two more kernels need another host.
   const more = [await create(kit), await create(kit)];
-  const late = more.map((kernel, at) => new Client(`t${at}`).attach(kit.brain, kernel));
+  const late = more.map((kernel, at) => new Client(`t${at}`).attach(kit.controlPlane, kernel));
   const lateCells = late.map((client) => client.run('print 1', need));
   await until(() => up().length === 4, 'the fourth comes');
   for (const kernel of kernels) kit.agents.end(kernel);
@@ -60,7 +62,7 @@ test('a burst brings hosts into use; when it is quiet they are emptied and put b
   for (const [at, client] of late.entries())
     assert.is((await client.reply(lateCells[at]!))['status'], 'ok');
   await until(() => up().length === 3, 'one is put by');
-  const [idle] = kit.brain.hosts.all().filter(({ number }) => number === -1);
+  const [idle] = kit.controlPlane.hosts.all().filter(({ number }) => number === -1);
   await until(() => idle!.note === 'not needed now', 'its agent has been heard since');
   for (const kernel of [...kernels, ...more]) {
     assert.is(placesOf(kernel).length, 3);
@@ -73,13 +75,13 @@ test('a burst brings hosts into use; when it is quiet they are emptied and put b
 test('a host that an operator drains is emptied once its cell has ended', async () => {
   start();
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const cell = client.run('hang');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => live.running !== undefined, 'it runs');
-  const host = kit.brain.hosts.get(live.members.get(live.running!.executor)!.host)!;
-  kit.brain.drains.begin(host);
+  const host = kit.controlPlane.hosts.get(live.members.get(live.running!.executor)!.host)!;
+  kit.controlPlane.drains.begin(host);
   const other = await create(kit, { KERNEL_GPUS: '0' });
   assert.not.ok(placesOf(other).includes(host.id), 'it takes nothing new');
   assert.ok(placesOf(kernel).includes(host.id), 'the running cell stays');
@@ -91,10 +93,10 @@ test('a host that an operator drains is emptied once its cell has ended', async 
   kit.agents.hello(host.id);
   await pause(100);
   assert.is(host.number, -1, 'a hello does not bring it back');
-  const { hosts } = kit.brain.loop.core.state;
+  const { hosts } = kit.controlPlane.loop.core.state;
   const before = hosts.length;
-  kit.brain.drains.end(host);
-  kit.brain.provisioning.enable(host);
+  kit.controlPlane.drains.end(host);
+  kit.controlPlane.provisioning.enable(host);
   // It may be put by again at once, because nothing needs it.
   await until(() => (hosts[before]?.upAt ?? -1) !== -1, 'it is back in service');
 });
@@ -102,14 +104,14 @@ test('a host that an operator drains is emptied once its cell has ended', async 
 test('a host that dies while it is drained is lost, and its kernels go on', async () => {
   start();
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const host = kit.brain.hosts.get(placesOf(kernel)[0]!)!;
+  const host = kit.controlPlane.hosts.get(placesOf(kernel)[0]!)!;
   kit.agents.startMs = 150;
-  kit.brain.drains.begin(host);
+  kit.controlPlane.drains.begin(host);
   kit.agents.kill(host.id);
   await until(() => host.number === -1, 'it is lost');
-  assert.is(kit.brain.loop.core.state.totals.hostsLost, 1);
+  assert.is(kit.controlPlane.loop.core.state.totals.hostsLost, 1);
   await until(() => up().length === 3, 'another takes its place');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   kit.agents.hello(host.id);
@@ -125,21 +127,21 @@ test('after a restart hosts with kernels are in use, whatever the fewest are', a
   const kernel = await create(kit);
   const places = placesOf(kernel);
   assert.is(places.length, 3);
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents, CONFIG, {}, undefined, pool);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents, CONFIG, {}, undefined, pool);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   assert.equal(
-    places.filter((id) => kit.brain.hosts.isUp(id)),
+    places.filter((id) => kit.controlPlane.hosts.isUp(id)),
     places,
   );
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
 /** An operator took the host out of service before. */
 function drained(host: string) {
-  return ({ drains }: Brain): Partial<Witness> => {
+  return ({ drains }: ControlPlane): Partial<Witness> => {
     drains.recall([host]);
     return {};
   };
@@ -154,21 +156,21 @@ test('what an operator drained stays so after a restart', async () => {
 test('a drain goes on after a restart of the gateway', async () => {
   start();
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   client.run('hang');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => live.running !== undefined, 'it runs');
   const id = live.members.get(live.running!.executor)!.host;
-  kit.brain.drains.begin(kit.brain.hosts.get(id)!);
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents, CONFIG, {}, drained(id), pool);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
-  assert.ok(kit.brain.hosts.isUp(id), 'it has a cell');
+  kit.controlPlane.drains.begin(kit.controlPlane.hosts.get(id)!);
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents, CONFIG, {}, drained(id), pool);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  assert.ok(kit.controlPlane.hosts.isUp(id), 'it has a cell');
   kit.agents.end(kernel);
-  await until(() => !kit.brain.hosts.isUp(id), 'it is emptied');
+  await until(() => !kit.controlPlane.hosts.isUp(id), 'it is emptied');
   assert.not.ok(placesOf(kernel).includes(id));
-  const again = new Client('t').attach(kit.brain, kernel);
+  const again = new Client('t').attach(kit.controlPlane, kernel);
   assert.is((await again.reply(again.run('print 1')))['status'], 'ok');
 });
 
@@ -176,31 +178,31 @@ test('where all hosts are in use one can be drained, if there are more than repl
   start({ provisioner: undefined });
   await until(() => up().length === 4, 'all are up');
   const kernel = await create(kit);
-  const host = kit.brain.hosts.get(placesOf(kernel)[0]!)!;
-  kit.brain.drains.begin(host);
+  const host = kit.controlPlane.hosts.get(placesOf(kernel)[0]!)!;
+  kit.controlPlane.drains.begin(host);
   await until(() => host.number === -1, 'it is emptied');
   assert.is(placesOf(kernel).length, 3);
   // Three are left for three replicas: the next one stays until there is another.
-  const next = kit.brain.hosts.get(placesOf(kernel)[0]!)!;
-  kit.brain.drains.begin(next);
+  const next = kit.controlPlane.hosts.get(placesOf(kernel)[0]!)!;
+  kit.controlPlane.drains.begin(next);
   await pause(300);
-  assert.is(hostStatus(kit.brain, next).state, 'draining');
-  assert.match(hostStatus(kit.brain, next).note, 'no other host');
-  kit.brain.drains.end(host);
-  kit.brain.provisioning.enable(host);
+  assert.is(hostStatus(kit.controlPlane, next).state, 'draining');
+  assert.match(hostStatus(kit.controlPlane, next).note, 'no other host');
+  kit.controlPlane.drains.end(host);
+  kit.controlPlane.provisioning.enable(host);
   await until(() => next.number === -1 && host.number !== -1, 'they change places');
   assert.ok(placesOf(kernel).includes(host.id));
 });
 
 test('a host that does not come in time is given up, and asked for again later', async () => {
   start({ connected: ['h1', 'h2'], limits: { provisionMs: 100, backoffMs: 50, recoveryMs: 20 } });
-  kit.brain.kernels
+  kit.controlPlane.kernels
     .create({
       ...{ spec: 'python3', user: { id: 'ann', admin: false }, env: {} },
       ...{ path: 'a', name: 'a', type: 'notebook', id: 's' },
     })
     .catch(() => undefined);
-  const { state } = kit.brain.loop.core;
+  const { state } = kit.controlPlane.loop.core;
   await until(() => state.hosts.filter(({ end }) => end === 'failed').length >= 2, 'two attempts');
   kit.agents.hello('h4');
   await until(() => up().includes('h4'), 'the one that is there is taken');
@@ -220,11 +222,11 @@ test('a host that keeps replicas in spite of being given back is not ended', asy
   };
   start({ provisioner: hostPool, limits: { releaseMs: 200 } });
   const kernel = await create(kit);
-  const live = kit.brain.table.get(kernel)!;
-  const host = kit.brain.hosts.get(placesOf(kernel)[0]!)!;
+  const live = kit.controlPlane.table.get(kernel)!;
+  const host = kit.controlPlane.hosts.get(placesOf(kernel)[0]!)!;
   const stray = { ...live.members.values().next().value!, member: 99, joined: false };
   live.members.set(99, { ...stray, container: 999, host: host.id });
-  kit.brain.drains.begin(host);
+  kit.controlPlane.drains.begin(host);
   await until(() => host.number === -1, 'it is given back');
   await pause(50);
   assert.equal(ended, []);
@@ -234,7 +236,7 @@ test('a host that keeps replicas in spite of being given back is not ended', asy
 test('a gateway that exits while a host is on its way asks for no further one', async () => {
   let asked = 0;
   const enable = async (): Promise<{ host: string }> => {
-    kit.brain.close();
+    kit.controlPlane.close();
     if (++asked > 100) throw new Error('asked without end');
     return { host: 'h1' };
   };

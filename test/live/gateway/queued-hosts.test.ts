@@ -56,7 +56,7 @@ test.after.each(() => stopKit(kit));
 
 async function waitingCell(): Promise<{ id: string; client: Client; cell: string }> {
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   const cell = client.run('print 1');
   await until(() => calls.length > 0, 'a job is submitted');
   return { id, client, cell };
@@ -80,7 +80,7 @@ test('with the default limit, that job is submitted again', async () => {
 
 test('a job that starts after its kernel was shut down is ended', async () => {
   start();
-  await kit.brain.kernels.remove((await waitingCell()).id, true);
+  await kit.controlPlane.kernels.remove((await waitingCell()).id, true);
   await pause(5_000);
   kit.agents.hello('h1');
   await until(() => calls.includes('end h1'), 'the job is ended');

@@ -5,12 +5,12 @@ import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import type { Brain } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/brain.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { quotasFile } from '../../../live/gateway/quotas.ts';
 import {
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   pause,
@@ -21,7 +21,7 @@ import {
 
 const test = suite('quotas');
 const log = pino({ level: 'silent' });
-const witness = ({ quotas }: Brain) => ({ observers: [quotas.observe] });
+const witness = ({ quotas }: ControlPlane) => ({ observers: [quotas.observe] });
 let kit: Kit;
 let folder: string;
 test.before.each(() => {
@@ -50,9 +50,9 @@ test('one kernel too many is refused: which limit, what is used, who can change 
   const id = await create(kit);
   const why = 'An administrator can change that: nbos quota ann --kernels N.';
   assert.is(await refusal(), `ann has 1 of 1 kernels. ${why}`);
-  await kit.brain.kernels.remove(id, true);
+  await kit.controlPlane.kernels.remove(id, true);
   await create(kit);
-  kit.brain.quotas.set('ann', { kernels: 2 });
+  kit.controlPlane.quotas.set('ann', { kernels: 2 });
   await create(kit);
   assert.match(await refusal(), /^ann has 2 of 2 kernels\./);
 });
@@ -63,51 +63,58 @@ test('GPUs of all kernels count together, and kernels without any go on', async 
   const expected = /^ann has 2 of 2 GPUs in all kernels, and this kernel takes 1 more/;
   assert.match(await refusal({ KERNEL_GPUS: '1' }), expected);
   const id = await create(kit, { KERNEL_GPUS: '0' });
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   const { evalue } = await client.reply(client.run('# nbos: gpus=3\nprint 1'));
   assert.match(String(evalue), /^ann may have 2 GPUs, and this cell takes 3/);
 });
 
-test('a cell that reaches variables on cards is given those, within the quota', async () => {
+test('a cell that reaches variables on GPUs is given those, within the quota', async () => {
   start({ gpusPerUser: 1 });
   const id = await create(kit, { KERNEL_GPUS: '0' });
-  const client = new Client('s').attach(kit.brain, id);
-  const [one, two] = [1, 2].map((cards) => client.run(`print reaches ${cards} cards`));
+  const client = new Client('s').attach(kit.controlPlane, id);
+  const [one, two] = [1, 2].map((gpus) => client.run(`print reaches ${gpus} cards`));
   assert.is((await client.reply(one!))['status'], 'ok');
   const { evalue } = await client.reply(two!);
   assert.match(
     String(evalue),
     /uses variables on a GPU.*ann may have 1 GPUs, and this cell takes 2/,
   );
-  await until(() => kit.brain.loop.core.state.totals.allocatedGpuMillis === 0, 'nothing is held');
+  await until(
+    () => kit.controlPlane.loop.core.state.totals.allocatedGpuMillis === 0,
+    'nothing is held',
+  );
 });
 
 test('too many variables keep new kernels away', async () => {
   start({ userStateMb: 5 });
   const id = await create(kit);
-  kit.brain.table.get(id)!.stateBytes = 6e6;
+  kit.controlPlane.table.get(id)!.stateBytes = 6e6;
   assert.match(await refusal(), /^ann has 6 of 5 MB of variables/);
 });
 
 test('GPU-hours are counted, survive the gateway, and end cells with GPUs only', async () => {
   start({});
   const id = await create(kit, { KERNEL_GPUS: '1' });
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   client.run('hang');
-  const hours = (): number => kit.brain.quotas.usageOf('ann').gpuHours.used;
+  const hours = (): number => kit.controlPlane.quotas.usageOf('ann').gpuHours.used;
   await until(() => hours() > 0, 'a running cell counts');
-  kit.brain.quotas.save();
+  kit.controlPlane.quotas.save();
   const before = hours();
-  kit.brain.close();
+  kit.controlPlane.close();
 
   const files = { quotas: quotasFile(folder, log) };
-  kit.brain = brainOver(kit.agents, { limits: { gpuHoursPerWeek: before }, witness, files });
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane = controlPlaneOver(kit.agents, {
+    limits: { gpuHoursPerWeek: before },
+    witness,
+    files,
+  });
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   await until(() => hours() > before, 'the cell that goes on counts on');
   assert.match(await refusal({ KERNEL_GPUS: '1' }), /^ann has 0 of .* GPU-hours in 7 days/);
   const other = await create(kit, { KERNEL_GPUS: '0' });
-  const late = new Client('t').attach(kit.brain, other);
+  const late = new Client('t').attach(kit.controlPlane, other);
   assert.is((await late.reply(late.run('print 1')))['status'], 'ok');
   const refused = await late.reply(late.run('# nbos: gpus=1\nprint 1'));
   assert.match(String(refused['evalue']), /GPU-hours.*gpus=0" go on.*nbos quota ann --gpu-hours/);
@@ -123,9 +130,9 @@ test('a user named constructor has limits and usage like any other', async () =>
   const user = { id: 'constructor', admin: true };
   const session = { path: '', name: '', type: '', id: '' };
   const env = { KERNEL_GPUS: '1' };
-  const { id } = await kit.brain.kernels.create({ spec: 'python3', user, env, ...session });
-  new Client('s').attach(kit.brain, id).run('hang');
-  const { quotas } = kit.brain;
+  const { id } = await kit.controlPlane.kernels.create({ spec: 'python3', user, env, ...session });
+  new Client('s').attach(kit.controlPlane, id).run('hang');
+  const { quotas } = kit.controlPlane;
   await until(() => quotas.usageOf(user.id).gpuHours.used > 0, 'a running cell counts');
   quotas.set(user.id, { gpus: 3 });
   const stored = quotasFile(folder, log).read()!;
@@ -135,16 +142,16 @@ test('a user named constructor has limits and usage like any other', async () =>
   assert.ok(usage.some(([name, used]) => name === user.id && used > 0));
 });
 
-test('a process that is stuck on its cards holds them, and its user is charged', async () => {
+test('a process that is stuck on its GPUs holds them, and its user is charged', async () => {
   start({});
   const id = await create(kit);
-  const { state } = kit.brain.loop.core;
-  const hours = () => kit.brain.quotas.usageOf('ann').gpuHours.used;
+  const { state } = kit.controlPlane.loop.core;
+  const hours = () => kit.controlPlane.quotas.usageOf('ann').gpuHours.used;
   const facts = { cards: [0], keptMb: 900, canPark: false, canRestart: false };
   kit.agents.kept.set(`h1 ${id}`, { state: 'stuck', ...facts });
   await until(() => state.totals.allocatedGpuMillis === 1000, 'its card is allocated');
   await until(() => hours() > 0, 'the time counts');
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   kit.agents.kept.set(`h1 ${id}`, { state: 'parked', ...facts });
   await until(() => state.totals.allocatedGpuMillis === 0, 'its card is free');

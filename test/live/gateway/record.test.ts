@@ -13,7 +13,7 @@ import { REASONS } from '../../../core/record/reasons.ts';
 import { Core } from '../../../core/scheduler.ts';
 import { workOfHistories } from '../../../experiments/capacity/recorded-weeks.ts';
 import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
-import type { Brain, Witness } from '../../../live/gateway/brain.ts';
+import type { ControlPlane, Witness } from '../../../live/gateway/brain.ts';
 import { Journal, type JournalLimits } from '../../../live/gateway/record/journal.ts';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { RunRecord } from '../../../live/gateway/record/run-record.ts';
@@ -47,8 +47,8 @@ async function startAgain(journalLimits: Partial<JournalLimits>): Promise<void> 
   limits = {};
 }
 
-function witnessOf(brain: Brain): Partial<Witness> {
-  const { loop, table, hosts } = brain;
+function witnessOf(controlPlane: ControlPlane): Partial<Witness> {
+  const { loop, table, hosts } = controlPlane;
   const { core, epochMs } = loop;
   journal = new Journal({ folder, policy: 'notebookos', core, epochMs, log, limits });
   record = new RunRecord({ folder, policy: 'notebookos', version: '0', loop, log });
@@ -77,9 +77,9 @@ test.after.each(async () => {
 /** A few cells: completed, failed, aborted with their host. */
 async function work(): Promise<string> {
   const kernel = await create(kit);
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   record.named(live.session, kernel, 'ann');
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   for (const code of ['print 1', 'fail', 'slow 30']) await client.reply(client.run(code));
   const lost = client.run('hang');
   await until(() => live.running !== undefined, 'it runs');
@@ -119,7 +119,7 @@ test('a journal given to core again gives the same effects', async () => {
     assert.ok(kinds.has(kind as Event['kind']), kind);
 });
 
-test('a part that has become large is followed by one that goes on with the same books', async () => {
+test('a part that has become large is followed by one that goes on with the same state', async () => {
   await startAgain({ partBytes: 4_000 });
   await work();
   const lines = await linesOf(journal);
@@ -168,7 +168,7 @@ test('a journal that could not be written goes on once it can', async () => {
   const kernel = await create(kit);
   await pause(100);
   mkdirSync(folder);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   for (let cell = 0; cell < 5; cell++) {
     await client.reply(client.run('print 1'));
     await pause(30);
@@ -180,7 +180,7 @@ test('a journal that could not be written goes on once it can', async () => {
 });
 
 test('parts of earlier starts are kept, up to a size; a torn last line is left out', async () => {
-  const { core } = kit.brain.loop;
+  const { core } = kit.controlPlane.loop;
   writeFileSync(join(folder, '1.ndjson'), '{"t":"effects","events":0,"hash":"a"}\n{"t":"eve');
   writeFileSync(join(folder, '2.ndjson'), '{"t":"effects","events":0,"hash":"b"}\n');
   const [first, second] = await linesOf(journal);
@@ -194,8 +194,8 @@ test('parts of earlier starts are kept, up to a size; a torn last line is left o
   assert.ok(copy.startsWith('{"t":"effects","events":0,"hash":"a"}\n{"t":"effects"'));
   const copied = copy.trim().split('\n').map(parsed);
   assert.equal(copied, (await linesOf(journal)).slice(0, copied.length));
-  const of = { folder, policy: 'x', core, epochMs: 3, log };
-  const next = new Journal({ ...of, limits: { keepBytes: 40 } });
+  const options = { folder, policy: 'x', core, epochMs: 3, log };
+  const next = new Journal({ ...options, limits: { keepBytes: 40 } });
   assert.not.ok(readdirSync(folder).includes('1.ndjson'));
   await next.close();
 });

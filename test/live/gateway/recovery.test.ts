@@ -3,10 +3,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import type { Brain } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/brain.ts';
 import { rememberRemoved } from '../../../live/gateway/kernels/removed.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, newBrain, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  Client,
+  create,
+  type Kit,
+  newControlPlane,
+  startKit,
+  stopKit,
+  until,
+} from './brain-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;
@@ -14,43 +22,46 @@ test.before.each(() => {
   kit = startKit();
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
 /** The gateway ends without a word, and another one without any memory takes its place. */
 async function restart(hosts = kit.agents.hosts): Promise<void> {
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents);
-  kit.agents.connect(kit.brain, hosts);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents);
+  kit.agents.connect(kit.controlPlane, hosts);
+  await kit.controlPlane.recovery.done;
 }
 
 test('kernels are known again, idle, with their names', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   await restart();
-  const [model] = kit.brain.kernels.list({ id: 'ann', admin: false });
+  const [model] = kit.controlPlane.kernels.list({ id: 'ann', admin: false });
   assert.is(model!.id, kernel);
   assert.is(model!.execution_state, 'idle');
-  assert.equal(kit.brain.kernels.list({ id: 'bob', admin: false }), []);
-  assert.is(kit.brain.kernels.sessionOf(kernel).path, 'a.ipynb');
-  const again = new Client('s').attach(kit.brain, kernel);
+  assert.equal(kit.controlPlane.kernels.list({ id: 'bob', admin: false }), []);
+  assert.is(kit.controlPlane.kernels.sessionOf(kernel).path, 'a.ipynb');
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
   const other = await create(kit);
-  assert.is.not(kit.brain.table.get(other)!.session, kit.brain.table.get(kernel)!.session);
+  assert.is.not(
+    kit.controlPlane.table.get(other)!.session,
+    kit.controlPlane.table.get(kernel)!.session,
+  );
 });
 
 test('mid-cell with 20 cells behind it: no line and no cell is lost, none runs twice', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const running = client.run('hang');
   const queued = Array.from({ length: 20 }, () => client.run('print 2'));
   await until(() => client.of(running, 'execute_input').length === 1, 'it runs');
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 21, 'all are accepted');
   await restart();
-  const again = new Client('s').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   assert.is(again.received[0]?.content['execution_state'], 'busy');
   kit.agents.end(kernel);
   assert.is((await again.reply(running))['status'], 'ok');
@@ -65,7 +76,7 @@ for (const isLate of [false, true]) {
   const when = isLate ? 'after another gateway came' : 'when another gateway comes';
   test(`a replica that its host does not have any more is replaced ${when}`, async () => {
     const kernel = await create(kit);
-    const client = new Client('s').attach(kit.brain, kernel);
+    const client = new Client('s').attach(kit.controlPlane, kernel);
     await client.reply(client.run('print 1'));
     const group = kit.agents.groups.get(kernel)!;
     const [member, { host }] = [...group.members].find(([each]) => each !== group.log.executor)!;
@@ -82,10 +93,10 @@ for (const isLost of [false, true]) {
   const when = isLost ? 'that is lost' : 'that has left its kernel';
   test(`a cell that a gateway before this one started on a host ${when} is answered`, async () => {
     const kernel = await create(kit);
-    const before = new Client('s').attach(kit.brain, kernel);
+    const before = new Client('s').attach(kit.controlPlane, kernel);
     await before.reply(before.run('print 1'));
     await restart();
-    const client = new Client('s').attach(kit.brain, kernel);
+    const client = new Client('s').attach(kit.controlPlane, kernel);
     const { log, members } = kit.agents.groups.get(kernel)!;
     const { header } = log.decided[0]!;
     const need = { cpuMillis: 1, memoryMb: 1, gpuMillis: 0, vramMb: 0 };
@@ -105,13 +116,13 @@ for (const isLost of [false, true]) {
 
 test('a reloaded page gets all lines of the running cell and the reply', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('slow 100\nprint 3');
   await client.reply(id);
   const running = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   client.attachment!.detach();
-  const page = new Client('other').attach(kit.brain, kernel);
+  const page = new Client('other').attach(kit.controlPlane, kernel);
   kit.agents.end(kernel);
   await page.reply(running);
   assert.is(page.of(running, 'execute_input').length, 1);
@@ -120,54 +131,54 @@ test('a reloaded page gets all lines of the running cell and the reply', async (
 
 test('a client that reconnects gets what it missed, once', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   await until(() => client.of(id, 'execute_input').length === 1, 'it runs');
   client.attachment!.detach();
   kit.agents.end(kernel);
-  await until(() => kit.brain.table.get(kernel)!.cells.size === 0, 'it ended');
-  const again = new Client('s').attach(kit.brain, kernel);
+  await until(() => kit.controlPlane.table.get(kernel)!.cells.size === 0, 'it ended');
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   const types = again.received.map(({ type }) => type);
   assert.equal(types, ['execute_reply', 'status']);
 });
 
 test('lines before the restart are not sent twice, replies in between are', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   await until(() => client.of(id, 'execute_input').length === 1, 'it runs');
   const { seen } = kit.agents.groups.get(kernel)!;
   await until(() => [...seen.values()].includes(1), 'the agent knows what was seen');
-  kit.brain.close();
+  kit.controlPlane.close();
   kit.agents.end(kernel);
   assert.is(kit.agents.groups.get(kernel)!.log.open.size, 0, 'it ended meanwhile');
-  kit.brain = newBrain(kit.agents);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
-  const again = new Client('s').attach(kit.brain, kernel);
+  kit.controlPlane = newControlPlane(kit.agents);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await again.reply(id))['status'], 'ok');
   assert.is(again.of(id, 'execute_input').length, 0);
   await restart();
-  const third = new Client('s').attach(kit.brain, kernel);
+  const third = new Client('s').attach(kit.controlPlane, kernel);
   assert.is(third.of(id, 'execute_reply').length, 0);
 });
 
 test('a laptop that slept through the end of its cell and a restart gets the reply', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   await until(() => client.of(id, 'execute_input').length === 1, 'it runs');
   client.isAway = true;
   kit.agents.end(kernel);
-  await until(() => kit.brain.table.get(kernel)!.cells.size === 0, 'it ended');
+  await until(() => kit.controlPlane.table.get(kernel)!.cells.size === 0, 'it ended');
   await restart();
-  const woken = new Client('s').attach(kit.brain, kernel);
+  const woken = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await woken.reply(id))['status'], 'ok');
 });
 
 test('old replies are not repeated when hosts and then the gateway have restarted', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('print 1');
   await client.reply(id);
   const group = kit.agents.groups.get(kernel)!;
@@ -176,15 +187,15 @@ test('old replies are not repeated when hosts and then the gateway have restarte
   for (const host of kit.agents.hosts) kit.agents.hello(host);
   await until(() => group.replied === group.index, 'the host knows of it again');
   await restart();
-  const again = new Client('s').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   await again.reply(again.run('print 1'));
   assert.is(again.of(id, 'execute_reply').length, 0);
 });
 
 test('what one replica said is not known because another one said more', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  kit.brain.moveEveryCell = true;
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  kit.controlPlane.moveEveryCell = true;
   const first = client.run('print 2');
   await client.reply(first);
   const second = client.run('print 2');
@@ -192,14 +203,14 @@ test('what one replica said is not known because another one said more', async (
   const group = kit.agents.groups.get(kernel)!;
   const [own, other] = group.log.decided.map(({ entry }) => entry.type === 'end' && entry.executor);
   assert.is.not(own, other);
-  kit.brain.close();
+  kit.controlPlane.close();
   // Nothing of the first cell had left the gateway, of the second all but its reply.
   group.seen.delete(own as number);
   group.seen.set(other as number, group.nextOutput - 1);
   group.replied = 0;
   await restart();
-  await until(() => kit.brain.table.get(kernel)!.cells.size === 0, 'both are answered');
-  const page = new Client('s').attach(kit.brain, kernel);
+  await until(() => kit.controlPlane.table.get(kernel)!.cells.size === 0, 'both are answered');
+  const page = new Client('s').attach(kit.controlPlane, kernel);
   assert.is(page.text(first), '0\n1\n');
   assert.is(page.text(second), '');
   for (const id of [first, second]) assert.is(page.of(id, 'execute_reply').length, 1);
@@ -207,37 +218,37 @@ test('what one replica said is not known because another one said more', async (
 
 test('a reply that no client got is kept although later cells have much higher numbers', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const first = client.run('print 1');
   await client.reply(first);
   await restart();
-  const again = new Client('s').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   const second = again.run('print 1');
   await again.reply(second);
   const group = kit.agents.groups.get(kernel)!;
-  kit.brain.close();
+  kit.controlPlane.close();
   // As if both replies had been about to leave.
   group.seen.clear();
   group.replied = 0;
   await restart();
-  await until(() => kit.brain.table.get(kernel)!.cells.size === 0, 'both are answered');
-  const page = new Client('s').attach(kit.brain, kernel);
+  await until(() => kit.controlPlane.table.get(kernel)!.cells.size === 0, 'both are answered');
+  const page = new Client('s').attach(kit.controlPlane, kernel);
   for (const id of [first, second]) assert.is(page.of(id, 'execute_reply').length, 1);
 });
 
 test('the host of the running cell is lost together with the gateway', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const id = client.run('hang');
   const behind = client.run('print 1', {}, { stop_on_error: false });
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 2, 'both are accepted');
   await until(() => kit.agents.runs.size === 2, 'it runs');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const { host } = live.members.get(live.executor)!;
   kit.agents.kill(host);
   await restart(kit.agents.hosts.filter((each) => each !== host));
-  const again = new Client('s').attach(kit.brain, kernel);
+  const again = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await again.reply(id))['ename'], 'ExecutorLost');
   assert.is((await again.reply(behind))['status'], 'aborted');
   assert.is((await again.reply(again.run('print 1')))['status'], 'ok');
@@ -245,13 +256,13 @@ test('the host of the running cell is lost together with the gateway', async () 
 
 test('a kernel that was shut down while a host was away does not come back with it', async () => {
   const kernel = await create(kit);
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const { host } = [...live.members.values()][2]!;
   kit.agents.cut(host, true);
-  await until(() => !kit.brain.hosts.isUp(host), 'it is lost');
-  await kit.brain.kernels.remove(kernel);
+  await until(() => !kit.controlPlane.hosts.isUp(host), 'it is lost');
+  await kit.controlPlane.kernels.remove(kernel);
   kit.agents.cut(host, false);
-  await until(() => kit.brain.hosts.isUp(host), 'it is back');
+  await until(() => kit.controlPlane.hosts.isUp(host), 'it is back');
   await until(() => kit.agents.groups.get(kernel)!.members.size === 0, 'its replica is gone');
 });
 
@@ -259,23 +270,23 @@ test('nor does it after a restart of the gateway', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-removed-'));
   const log = pino({ level: 'silent' });
   try {
-    const witness = ({ table }: Brain) => ({ removed: rememberRemoved(folder, table, log) });
+    const witness = ({ table }: ControlPlane) => ({ removed: rememberRemoved(folder, table, log) });
     stopKit(kit);
     kit = startKit({ witness });
     const kernel = await create(kit);
     const other = await create(kit);
-    const { host } = [...kit.brain.table.get(kernel)!.members.values()][2]!;
+    const { host } = [...kit.controlPlane.table.get(kernel)!.members.values()][2]!;
     kit.agents.cut(host, true);
-    await until(() => !kit.brain.hosts.isUp(host), 'it is lost');
-    await kit.brain.kernels.remove(kernel);
+    await until(() => !kit.controlPlane.hosts.isUp(host), 'it is lost');
+    await kit.controlPlane.kernels.remove(kernel);
     kit.agents.cut(host, false);
-    kit.brain.close();
-    kit.brain = newBrain(kit.agents, {}, {}, witness);
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
+    kit.controlPlane.close();
+    kit.controlPlane = newControlPlane(kit.agents, {}, {}, witness);
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
     await until(() => kit.agents.groups.get(kernel)!.members.size === 0, 'its replica is gone');
-    assert.is(kit.brain.table.get(kernel), undefined);
-    assert.ok(kit.brain.table.get(other));
+    assert.is(kit.controlPlane.table.get(kernel), undefined);
+    assert.ok(kit.controlPlane.table.get(other));
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -298,16 +309,16 @@ test('a kernel that only a late host reports is taken over then, beside newer on
   stopKit(kit);
   kit = startKit({ config: { replicas: 1 } });
   const kernel = await create(kit);
-  const { host } = [...kit.brain.table.get(kernel)!.members.values()][0]!;
+  const { host } = [...kit.controlPlane.table.get(kernel)!.members.values()][0]!;
   await restart(kit.agents.hosts.filter((each) => each !== host));
-  assert.is(kit.brain.kernels.list({ id: 'ann', admin: false }).length, 0);
+  assert.is(kit.controlPlane.kernels.list({ id: 'ann', admin: false }).length, 0);
   const newer = await create(kit);
   kit.agents.hello(host);
-  await until(() => kit.brain.table.get(kernel) !== undefined, 'it is known');
+  await until(() => kit.controlPlane.table.get(kernel) !== undefined, 'it is known');
   for (const isAgain of [false, true]) {
     if (isAgain) await restart();
     for (const each of [kernel, newer]) {
-      const client = new Client('s').attach(kit.brain, each);
+      const client = new Client('s').attach(kit.controlPlane, each);
       assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
     }
   }

@@ -8,11 +8,11 @@ import { fileIdOf } from '../../../live/gateway/kernels/notebook.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
   archive,
-  brainOver,
   Client,
+  controlPlaneOver,
   type Kit,
   type KitOptions,
-  newBrain,
+  newControlPlane,
   pause,
   startKit,
   stopKit,
@@ -28,7 +28,7 @@ test.before.each(() => {
   folder = mkdtempSync(join(tmpdir(), 'nbos-reopened-'));
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
   rmSync(folder, { recursive: true, force: true });
 });
@@ -40,12 +40,17 @@ const BLANK = '{"cells":[{"cell_type":"code","source":[]}]}';
 async function open(name = 'a.ipynb', env: Record<string, string> = {}, user = OWNER) {
   const session = { path: join(folder, name), name: '', type: '', id: '' };
   const given = { KERNEL_WORKING_DIR: folder, ...env };
-  const model = await kit.brain.kernels.create({ spec: 'python3', user, env: given, ...session });
+  const model = await kit.controlPlane.kernels.create({
+    spec: 'python3',
+    user,
+    env: given,
+    ...session,
+  });
   return model.id;
 }
 
 async function use(id: string, session = 's') {
-  const client = new Client(session).attach(kit.brain, id);
+  const client = new Client(session).attach(kit.controlPlane, id);
   const cell = client.run('print 1');
   const reply = await client.reply(cell);
   return { client, cell, count: reply['execution_count'] as number };
@@ -60,13 +65,13 @@ test('a notebook whose kernel was shut down gets it back, without a process unti
   start();
   const id = await open();
   const { client } = await use(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   const states = client.received.filter(({ type }) => type === 'status').at(-1)!.content;
   assert.is(states['execution_state'], 'dead');
-  assert.is(kit.brain.kernels.get(id, OWNER), undefined);
-  assert.equal(kit.brain.kernels.list(OWNER), []);
-  assert.throws(() => kit.brain.kernels.attach(id, client), /does not exist/);
-  await until(() => kit.brain.table.get(id)!.isForgotten, 'its hosts are free');
+  assert.is(kit.controlPlane.kernels.get(id, OWNER), undefined);
+  assert.equal(kit.controlPlane.kernels.list(OWNER), []);
+  assert.throws(() => kit.controlPlane.kernels.attach(id, client), /does not exist/);
+  await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'its hosts are free');
   await until(() => (kit.agents.groups.get(id)?.members.size ?? 0) === 0, 'no log is left there');
 
   assert.is(await open(), id);
@@ -79,8 +84,8 @@ test('a restart, and nothing run since, leaves nothing to give back', async () =
   start();
   const id = await open();
   await use(id);
-  await kit.brain.kernels.restart(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.restart(id);
+  await kit.controlPlane.kernels.remove(id);
   assert.is.not(await open(), id);
 });
 
@@ -90,8 +95,8 @@ test('a notebook that begins anew gets none of its former kernels', async () => 
   await use(former);
   const id = await open();
   await use(id);
-  await kit.brain.kernels.remove(former);
-  await kit.brain.kernels.remove(id, true);
+  await kit.controlPlane.kernels.remove(former);
+  await kit.controlPlane.kernels.remove(id, true);
   const next = await open();
   assert.not([former, id].includes(next));
 });
@@ -102,8 +107,8 @@ test('a cell that runs ends with its kernel, which comes back as it was before t
   const { client } = await use(id);
   const cell = client.run('hang');
   const behind = client.run('print 1');
-  await until(() => kit.brain.table.get(id)!.running !== undefined, 'it runs');
-  await kit.brain.kernels.remove(id);
+  await until(() => kit.controlPlane.table.get(id)!.running !== undefined, 'it runs');
+  await kit.controlPlane.kernels.remove(id);
   assert.is((await client.reply(cell))['status'], 'aborted');
   assert.is((await client.reply(behind))['status'], 'aborted');
   assert.is(await open(), id);
@@ -129,7 +134,7 @@ test('other users, kernels of other needs and other notebooks do not get it', as
   writeFileSync(join(folder, 'b.ipynb'), CODE);
   const id = await open();
   await use(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   const root = { id: 'bob', admin: true };
   assert.is.not(await open('a.ipynb', {}, root), id);
   assert.is.not(await open('a.ipynb', { KERNEL_GPUS: '2' }), id);
@@ -142,7 +147,7 @@ test('a notebook is known under a new name, and a new one is not taken for it', 
   const id = await open();
   await use(id);
   renameSync(join(folder, 'a.ipynb'), join(folder, 'train.ipynb'));
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   writeFileSync(join(folder, 'a.ipynb'), BLANK);
   assert.is.not(await open('a.ipynb'), id);
   assert.is(await open('train.ipynb'), id);
@@ -154,14 +159,14 @@ test('the next gateway keeps what was shut down, and gives it back', async () =>
   const [id, inStore] = [await open(), await open('b.ipynb')];
   await use(id);
   await use(inStore);
-  await kit.brain.kernels.remove(inStore);
+  await kit.controlPlane.kernels.remove(inStore);
   await until(() => files.forgotten.kernels.length === 1, 'one is in the store');
-  await kit.brain.kernels.remove(id);
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, { files });
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
-  assert.equal(kit.brain.kernels.list(OWNER), []);
+  await kit.controlPlane.kernels.remove(id);
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, { files });
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  assert.equal(kit.controlPlane.kernels.list(OWNER), []);
   assert.is(await open(), id);
   assert.is(await open('b.ipynb'), inStore);
   assert.is((await use(id)).count, 2);
@@ -172,13 +177,13 @@ test('a gateway learns late that a kernel was shut down under the one before', a
   start();
   const id = await open();
   await use(id);
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   const { host, member } = [...kernel.members.values()][0]!;
   // Raft applies the last entries of a log only once there is a leader again.
   const entry = { type: 'create', meta: { ...kernel.meta, removedAt: Date.now() } } as const;
   const index = kernel.appliedIndex + 1;
-  kit.brain.notice(host, { t: 'applied', kernel: id, member, index, entry }, []);
-  assert.equal(kit.brain.kernels.list(OWNER), []);
+  kit.controlPlane.notice(host, { t: 'applied', kernel: id, member, index, entry }, []);
+  assert.equal(kit.controlPlane.kernels.list(OWNER), []);
   kernel.meta = { ...kernel.meta, removedAt: 0 };
 });
 
@@ -186,22 +191,22 @@ test('a kernel that was shut down is kept for a while, and never in the way of o
   start({ keepDeletedDays: 2 / 86_400, kernelsPerUser: 2 });
   const id = await open();
   await use(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   const others = [await open('b.ipynb'), await open('c.ipynb')];
-  assert.is(kit.brain.table.get(id), undefined, 'the quota counts it as free');
+  assert.is(kit.controlPlane.table.get(id), undefined, 'the quota counts it as free');
   assert.is(await open('d.ipynb').catch(({ code }) => code), 'quota');
   await use(others[0]!);
-  await kit.brain.kernels.remove(others[0]!);
-  await until(() => kit.brain.table.get(others[0]!) === undefined, 'its time is over');
+  await kit.controlPlane.kernels.remove(others[0]!);
+  await until(() => kit.controlPlane.table.get(others[0]!) === undefined, 'its time is over');
 });
 
 test('the time for which kernels are kept can be changed while the gateway serves', async () => {
   start({ keepDeletedDays: 0 });
   const id = await open();
   await use(id);
-  Object.assign(kit.brain.limits, { keepDeletedDays: 1 });
-  await kit.brain.kernels.remove(id);
-  assert.ok(kit.brain.table.get(id)?.isKept);
+  Object.assign(kit.controlPlane.limits, { keepDeletedDays: 1 });
+  await kit.controlPlane.kernels.remove(id);
+  assert.ok(kit.controlPlane.table.get(id)?.isKept);
 });
 
 test('a kernel without a notebook that is there is gone at once', async () => {
@@ -209,29 +214,29 @@ test('a kernel without a notebook that is there is gone at once', async () => {
   mkdirSync(join(folder, 'sub'));
   const session = { path: 'no-such-notebook.ipynb', name: '', type: 'notebook', id: 's' };
   const about = { spec: 'python3', user: OWNER, env: { KERNEL_WORKING_DIR: folder } };
-  const { id } = await kit.brain.kernels.create({ ...about, ...session });
+  const { id } = await kit.controlPlane.kernels.create({ ...about, ...session });
   await use(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   await pause(0);
-  assert.is(kit.brain.table.get(id), undefined);
+  assert.is(kit.controlPlane.table.get(id), undefined);
 });
 
 /** No host counts as silent because the machine is busy. */
-const PATIENT = { suspectMs: 30_000, patienceLeastMs: 60_000 };
+const LONG_TIMEOUTS = { suspectMs: 30_000, patienceLeastMs: 60_000 };
 
 function hostsOf(id: string): string[] {
-  return [...kit.brain.table.get(id)!.members.values()].map(({ host }) => host);
+  return [...kit.controlPlane.table.get(id)!.members.values()].map(({ host }) => host);
 }
 
 async function store(id: string): Promise<void> {
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
-  await kit.brain.lifecycle.hibernate(kernel, false);
+  await kit.controlPlane.lifecycle.hibernate(kernel, false);
   await archive(kit, kernel);
 }
 
 test('a kernel stays on the hosts of agents that do not read the store back', async () => {
-  start(PATIENT);
+  start(LONG_TIMEOUTS);
   kit.agents.isOld = true;
   const id = await open();
   await use(id);
@@ -241,30 +246,38 @@ test('a kernel stays on the hosts of agents that do not read the store back', as
 });
 
 test('a lost quorum ends with the outage, and a shutdown during it keeps the variables', async () => {
-  start(PATIENT);
+  start(LONG_TIMEOUTS);
   const id = await open();
   await use(id);
-  const kernel = kit.brain.table.get(id)!;
-  kit.brain.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
+  const kernel = kit.controlPlane.table.get(id)!;
+  kit.controlPlane.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
   assert.ok(kernel.lostQuorum);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   assert.not(kit.agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
   assert.is(await open(), id);
   assert.is((await use(id, 't')).count, 2);
-  kit.brain.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
+  kit.controlPlane.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
   await until(() => !kernel.lostQuorum, 'a leader is heard again');
 });
 
 test('without a majority a rename is answered, and a restart is answered as pending', async () => {
-  start({ ...PATIENT, startMs: 300, proposeMs: 50 });
+  start({ ...LONG_TIMEOUTS, startMs: 300, proposeMs: 50 });
   const id = await open();
   const { client } = await use(id);
   const away = hostsOf(id).slice(1);
   for (const host of away) kit.agents.kill(host);
-  await kit.brain.kernels.annotate(id, { path: 'b.ipynb', name: 'b', type: 'notebook', id: 's' });
-  assert.is((await kit.brain.kernels.restart(id)).execution_state, 'restarting');
+  await kit.controlPlane.kernels.annotate(id, {
+    path: 'b.ipynb',
+    name: 'b',
+    type: 'notebook',
+    id: 's',
+  });
+  assert.is((await kit.controlPlane.kernels.restart(id)).execution_state, 'restarting');
   for (const host of away) kit.agents.hello(host);
-  await until(() => kit.brain.kernels.get(id, OWNER)!.execution_state === 'idle', 'it restarted');
+  await until(
+    () => kit.controlPlane.kernels.get(id, OWNER)!.execution_state === 'idle',
+    'it restarted',
+  );
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
   assert.is(kit.agents.groups.get(id)!.log.meta!.path, 'b.ipynb');
 });
@@ -273,36 +286,36 @@ test('a notebook that is opened again counts against the quota', async () => {
   start({ gpusPerUser: 1 });
   const id = await open();
   await use(id);
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   const other = await open('b.ipynb');
   assert.is(await open().catch(({ code }) => code), 'quota');
-  await kit.brain.kernels.remove(other);
+  await kit.controlPlane.kernels.remove(other);
   assert.is(await open(), id);
 });
 
 test('the restart of an archived kernel frees its share of the quota', async () => {
   const files = { forgotten: storedList() };
-  start({ ...PATIENT, userStateMb: 100 }, files);
+  start({ ...LONG_TIMEOUTS, userStateMb: 100 }, files);
   const id = await open();
   await use(id);
-  kit.brain.table.get(id)!.stateBytes = 2e8;
+  kit.controlPlane.table.get(id)!.stateBytes = 2e8;
   await store(id);
   assert.is(await open('b.ipynb').catch(({ code }) => code), 'quota');
-  await kit.brain.kernels.restart(id);
+  await kit.controlPlane.kernels.restart(id);
   await open('b.ipynb');
   assert.is(files.forgotten.kernels[0]!.stateBytes, 0);
 });
 
 test('a shutdown holds that comes while the store is being read', async () => {
   const files = { forgotten: storedList() };
-  start(PATIENT, files);
+  start(LONG_TIMEOUTS, files);
   const id = await open();
   const { client } = await use(id);
   await store(id);
   kit.agents.storeSays = new NbosError('store-unreachable', 'no answer');
   client.run('print 1');
   await until(() => kit.agents.requests.some(({ t }) => t === 'restore-replica'), 'it is read');
-  await kit.brain.kernels.remove(id);
+  await kit.controlPlane.kernels.remove(id);
   assert.ok(files.forgotten.kernels[0]!.meta.removedAt! > 0);
 });
 
@@ -311,8 +324,8 @@ test('a host that reports a deleted kernel late removes it from the store too', 
   const id = await open();
   const [late] = hostsOf(id);
   kit.agents.cut(late!, true);
-  await until(() => !kit.brain.hosts.isUp(late!), 'the host is lost');
-  await kit.brain.kernels.remove(id, true);
+  await until(() => !kit.controlPlane.hosts.isUp(late!), 'the host is lost');
+  await kit.controlPlane.kernels.remove(id, true);
   kit.agents.cut(late!, false);
   await until(() => kit.agents.groups.get(id)!.members.size === 0, 'no replica is left');
   const stops = kit.agents.requests.filter((each) => each.t === 'stop-replica');
@@ -323,20 +336,20 @@ test('a host that reports a deleted kernel late removes it from the store too', 
 });
 
 test('a gateway that exits while a replica leaves does not delete the kernel', async () => {
-  start(PATIENT);
+  start(LONG_TIMEOUTS);
   const id = await open();
   await use(id);
-  const { agents, brain } = kit;
+  const { agents, controlPlane } = kit;
   const request = agents.request.bind(agents);
   agents.request = async (host, asked) => {
     const answer = await request(host, asked);
-    if (asked.t === 'change-members' && asked.remove !== undefined) brain.close();
+    if (asked.t === 'change-members' && asked.remove !== undefined) controlPlane.close();
     return answer;
   };
-  brain.drains.begin(brain.hosts.get(hostsOf(id)[0]!)!);
-  await until(() => brain.table.get(id)!.isHandedOver, 'the gateway has exited');
-  kit.brain = newBrain(agents, {}, PATIENT);
-  agents.connect(kit.brain);
+  controlPlane.drains.begin(controlPlane.hosts.get(hostsOf(id)[0]!)!);
+  await until(() => controlPlane.table.get(id)!.isHandedOver, 'the gateway has exited');
+  kit.controlPlane = newControlPlane(agents, {}, LONG_TIMEOUTS);
+  agents.connect(kit.controlPlane);
   await until(() => agents.requests.some(({ t }) => t === 'stop-replica'), 'the replica leaves');
   assert.not(agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
 });

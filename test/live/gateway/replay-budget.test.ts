@@ -35,7 +35,7 @@ test('the memory of what is dropped is free at once', async () => {
   const collect = runInNewContext('gc') as () => void;
   const held = async (): Promise<number> => {
     // What is found in one turn is freed by the next.
-    for (let turn = 0; turn < 3; turn++) {
+    for (let round = 0; round < 3; round++) {
       collect();
       await new Promise((next) => setImmediate(next));
     }

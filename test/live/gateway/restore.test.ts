@@ -20,17 +20,17 @@ interface Notebook {
 }
 
 async function notebook(): Promise<Notebook> {
-  await kit.brain.recovery.done;
+  await kit.controlPlane.recovery.done;
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
-  return { kernel, client, live: kit.brain.table.get(kernel)! };
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  return { kernel, client, live: kit.controlPlane.table.get(kernel)! };
 }
 
 async function loseHost(live: LiveKernel): Promise<string> {
   const [member] = live.members.values();
   const { host } = member!;
   kit.agents.kill(host);
-  await until(() => !kit.brain.hosts.isUp(host), 'it is lost');
+  await until(() => !kit.controlPlane.hosts.isUp(host), 'it is lost');
   return host;
 }
 
@@ -95,7 +95,7 @@ test('a restart, when the store was asked in vain, begins empty', async () => {
   kit.agents.storeSays = new NbosError('store-corrupt', 'shelf: changed');
   await loseHost(live);
   await client.reply(client.run('print 1'));
-  await kit.brain.kernels.restart(kernel);
+  await kit.controlPlane.kernels.restart(kernel);
   kit.agents.storeSays = undefined;
   const id = client.run('print 1');
   assert.is((await client.reply(id))['execution_count'], 1);
@@ -137,7 +137,7 @@ test('what is taken back while the store is read does not run', async () => {
   await loseHost(live);
   const id = client.run('print 1');
   await until(() => restores() === 1, 'the store is asked');
-  await kit.brain.kernels.interrupt(kernel);
+  await kit.controlPlane.kernels.interrupt(kernel);
   assert.is((await client.reply(id))['ename'], 'KeyboardInterrupt');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   assert.equal([...kit.agents.runs.values()], [1, 1]);

@@ -6,7 +6,7 @@ import {
   Client,
   create,
   type Kit,
-  newBrain,
+  newControlPlane,
   pause,
   startKit,
   stopKit,
@@ -20,7 +20,7 @@ test.before.each(() => {
   kit = startKit();
 });
 test.after.each(() => {
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
   stopKit(kit);
 });
 
@@ -56,10 +56,10 @@ class Held {
 }
 
 async function restart(hosts = kit.agents.hosts): Promise<void> {
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents);
-  kit.agents.connect(kit.brain, hosts);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents);
+  kit.agents.connect(kit.controlPlane, hosts);
+  await kit.controlPlane.recovery.done;
 }
 
 /** A request with the identity of an earlier one. */
@@ -71,7 +71,7 @@ function again(client: Client, id: string, code: string): void {
 
 test('a request that only the log remembers is answered, and the kernel goes on', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const first = client.run('print 1');
   await client.reply(first);
   for (let cell = 0; cell < 70; cell++) await client.reply(client.run('print 1'));
@@ -87,7 +87,7 @@ test('cells that the scheduler rejects at once are answered and are not left ope
   stopKit(kit);
   kit = startKit({ config: { kernelQueueLimit: 2 } });
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const ids = Array.from({ length: 6 }, () => client.run('slow 30'));
   const replies = await Promise.all(ids.map((id) => client.reply(id)));
   assert.equal(
@@ -101,12 +101,12 @@ test('cells that the scheduler rejects at once are answered and are not left ope
 
 test('a cell that ends while hosts are still waited for is answered', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const behind = client.run('print 1');
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 2, 'both are accepted');
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const idle = kit.agents.hosts.find((host) => host !== live.members.get(live.executor)!.host)!;
   kit.agents.kill(idle);
   // It is waited for, and meanwhile the cell ends.
@@ -114,7 +114,7 @@ test('a cell that ends while hosts are still waited for is answered', async () =
   setImmediate(() => kit.agents.end(kernel));
   await restarted;
   assert.is(kit.agents.groups.get(kernel)!.log.open.size, 1);
-  const later = new Client('s').attach(kit.brain, kernel);
+  const later = new Client('s').attach(kit.controlPlane, kernel);
   assert.is((await later.reply(id))['status'], 'ok');
   assert.is((await later.reply(behind))['status'], 'ok');
   for (const runs of kit.agents.runs.values()) assert.is(runs, 1);
@@ -123,7 +123,7 @@ test('a cell that ends while hosts are still waited for is answered', async () =
 for (const when of ['before', 'after'] as const)
   test(`entries of a dead gateway that commit late, ${when} those of the next`, async () => {
     const kernel = await create(kit);
-    const client = new Client('s').attach(kit.brain, kernel);
+    const client = new Client('s').attach(kit.controlPlane, kernel);
     await client.reply(client.run('print 1'));
     const held = new Held(kit.agents, () => true);
     const old = client.run('print 1');
@@ -131,8 +131,8 @@ for (const when of ['before', 'after'] as const)
     const { batches } = held;
     held.end();
     await restart();
-    const other = new Client('t').attach(kit.brain, kernel);
-    const page = new Client('s').attach(kit.brain, kernel);
+    const other = new Client('t').attach(kit.controlPlane, kernel);
+    const page = new Client('s').attach(kit.controlPlane, kernel);
     if (when === 'before') held.commit();
     const id = other.run('print 2');
     const reply = await other.reply(id);
@@ -143,14 +143,14 @@ for (const when of ['before', 'after'] as const)
     assert.is((await other.reply(other.run('print 1')))['status'], 'ok');
     const { log } = kit.agents.groups.get(kernel)!;
     await until(() => log.open.size === 0, 'nothing is open');
-    await until(() => kit.brain.table.get(kernel)!.cells.size === 0, 'all are answered');
+    await until(() => kit.controlPlane.table.get(kernel)!.cells.size === 0, 'all are answered');
     for (const runs of kit.agents.runs.values()) assert.is(runs, 1);
     assert.is(batches.length, 0);
   });
 
 test('a START of a dead gateway that wins late is the one that counts', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const held = new Held(kit.agents, ({ entries }) => entries.some(({ type }) => type === 'start'));
   const id = client.run('hang');
@@ -161,13 +161,13 @@ test('a START of a dead gateway that wins late is the one that counts', async ()
   kit.agents.apply(kernel, batch!.entries[0]!);
   const next = new Held(kit.agents, ({ entries }) => entries.some(({ type }) => type === 'start'));
   await restart();
-  const page = new Client('s').attach(kit.brain, kernel);
+  const page = new Client('s').attach(kit.controlPlane, kernel);
   await until(() => next.batches.length > 0, 'the next one starts it as well');
   next.end();
   held.commit();
   next.commit();
   await pause(30);
-  assert.ok(kit.brain.table.get(kernel)!.running, 'it is known to run');
+  assert.ok(kit.controlPlane.table.get(kernel)!.running, 'it is known to run');
   kit.agents.end(kernel);
   assert.is((await page.reply(id))['status'], 'ok');
   assert.is(page.of(id, 'execute_reply').length, 1);
@@ -177,13 +177,13 @@ test('a START of a dead gateway that wins late is the one that counts', async ()
 
 test('a restart ends what was accepted before it, and nothing that came after', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   const running = client.run('hang');
-  await until(() => kit.brain.table.get(kernel)!.running !== undefined, 'it runs');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const behind = client.run('print 1');
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 2, 'both are accepted');
   const held = new Held(kit.agents, ({ entries }) => entries.some(({ type }) => type === 'reset'));
-  const restarted = kit.brain.kernels.restart(kernel);
+  const restarted = kit.controlPlane.kernels.restart(kernel);
   await until(() => held.batches.length > 0, 'the RESET is on its way');
   const after = client.run('print 1');
   held.end();
@@ -198,14 +198,14 @@ test('a restart ends what was accepted before it, and nothing that came after', 
 
 test('a cell whose END was before the RESET keeps its result', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   // Its last line is late: END and RESET are applied before it is there.
   kit.agents.lost.add(kit.agents.groups.get(kernel)!.nextOutput + 2);
   const id = client.run('print 1');
   await until(() => live.cells.get(1)?.state === 'deciding', 'its END is applied');
-  await kit.brain.kernels.restart(kernel);
+  await kit.controlPlane.kernels.restart(kernel);
   assert.is((await client.reply(id))['status'], 'ok');
   assert.is(client.of(id, 'execute_reply').length, 1);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
@@ -213,16 +213,16 @@ test('a cell whose END was before the RESET keeps its result', async () => {
 
 test('an interrupt that meets a START on its way never says that nothing ran', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const host = live.members.get(live.executor)!.host;
   const held = new Held(kit.agents, ({ entries }) => entries.some(({ type }) => type === 'start'));
   const lost = client.run('hang');
   const next = client.run('print 1');
   await until(() => held.batches.length === 1, 'the first START is on its way');
   kit.agents.kill(host);
-  await until(() => !kit.brain.hosts.isUp(host), 'its host is lost');
+  await until(() => !kit.controlPlane.hosts.isUp(host), 'its host is lost');
   await until(() => live.cells.get(2)?.attempt !== 0, 'core goes on to the next');
   held.end();
   held.commit();
@@ -234,25 +234,25 @@ test('an interrupt that meets a START on its way never says that nothing ran', a
 
 test('hosts that lag are no reason to forget what the others know', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   const [lagging, ...others] = [...live.members.values()].map(({ host }) => host);
   const { log } = kit.agents.groups.get(kernel)!;
   const old = structuredClone(log.state());
   for (let cell = 0; cell < 5; cell++) await client.reply(client.run('print 1'));
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents);
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents);
   const group = kit.agents.groups.get(kernel)!;
   const now = group.log;
   const { KernelLog } = await import('../../../live/log/kernel-log.ts');
   group.log = KernelLog.from(old);
-  kit.agents.connect(kit.brain, [lagging!]);
-  await kit.brain.recovery.done;
+  kit.agents.connect(kit.controlPlane, [lagging!]);
+  await kit.controlPlane.recovery.done;
   group.log = now;
   for (const host of others) kit.agents.hello(host);
-  await until(() => kit.brain.table.get(kernel) !== undefined, 'it is known');
-  const page = new Client('s').attach(kit.brain, kernel);
+  await until(() => kit.controlPlane.table.get(kernel) !== undefined, 'it is known');
+  const page = new Client('s').attach(kit.controlPlane, kernel);
   const reply = await page.reply(page.run('print 1'));
   assert.equal([reply['status'], reply['execution_count']], ['ok', 7]);
   assert.is(kit.agents.groups.get(kernel)!.members.size, 3);
@@ -260,21 +260,21 @@ test('hosts that lag are no reason to forget what the others know', async () => 
 
 test('the last copy of a kernel is not removed because two others are gone', async () => {
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
   const group = kit.agents.groups.get(kernel)!;
   const [first, ...others] = [...group.members.keys()];
   const host = group.members.get(first!)!.host;
   for (const member of others) group.members.delete(member);
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents);
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents);
   kit.agents.connect(
-    kit.brain,
+    kit.controlPlane,
     kit.agents.hosts.filter((each) => each !== host),
   );
-  await kit.brain.recovery.done;
+  await kit.controlPlane.recovery.done;
   kit.agents.hello(host);
-  await until(() => kit.brain.hosts.isUp(host), 'it is back');
+  await until(() => kit.controlPlane.hosts.isUp(host), 'it is back');
   await pause(100);
   assert.is(group.members.size, 1);
 });
@@ -282,19 +282,19 @@ test('the last copy of a kernel is not removed because two others are gone', asy
 for (const goesOn of [false, true])
   test(`a cell fails while there is no gateway: stop_on_error ${!goesOn}`, async () => {
     const kernel = await create(kit);
-    const client = new Client('s').attach(kit.brain, kernel);
+    const client = new Client('s').attach(kit.controlPlane, kernel);
     await client.reply(client.run('print 1'));
     const failing = client.run('hang', {}, goesOn ? { stop_on_error: false } : {});
     const behind = [client.run('print 1'), client.run('print 1')];
     const { log } = kit.agents.groups.get(kernel)!;
     await until(() => log.open.size === 3, 'all are accepted');
     await until(() => kit.agents.groups.get(kernel)!.run !== undefined, 'it runs');
-    kit.brain.close();
+    kit.controlPlane.close();
     kit.agents.groups.get(kernel)!.run!.end(true);
-    kit.brain = newBrain(kit.agents);
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    const page = new Client('s').attach(kit.brain, kernel);
+    kit.controlPlane = newControlPlane(kit.agents);
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    const page = new Client('s').attach(kit.controlPlane, kernel);
     assert.is((await page.reply(failing))['status'], 'error');
     for (const id of behind) assert.is((await page.reply(id))['status'], goesOn ? 'ok' : 'aborted');
     assert.is(kit.agents.runs.size, goesOn ? 4 : 2);
@@ -335,12 +335,12 @@ test('a kernel that has lost two of three goes on from the third when it is told
   kit = startKit({ hosts: 5 });
   recovering(kit.agents);
   const kernel = await create(kit);
-  const client = new Client('s').attach(kit.brain, kernel);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
-  const live = kit.brain.table.get(kernel)!;
+  const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all ready');
   const [kept, ...others] = [...live.members.values()];
-  const early = await kit.brain.recover.from(live, kept!).catch(({ code }) => code);
+  const early = await kit.controlPlane.recover.from(live, kept!).catch(({ code }) => code);
   assert.is(early, 'change-refused');
   const running = client.run('hang');
   await until(() => live.running !== undefined, 'it runs');
@@ -348,14 +348,17 @@ test('a kernel that has lost two of three goes on from the third when it is told
   const { log } = kit.agents.groups.get(kernel)!;
   await until(() => log.open.size === 2, 'both are accepted');
   for (const { host } of others) kit.agents.kill(host);
-  await until(() => others.every(({ host }) => !kit.brain.hosts.isUp(host)), 'both are lost');
-  const member = await kit.brain.recover.from(live, kept!);
+  await until(
+    () => others.every(({ host }) => !kit.controlPlane.hosts.isUp(host)),
+    'both are lost',
+  );
+  const member = await kit.controlPlane.recover.from(live, kept!);
   assert.is(member.host, kept!.host);
   assert.match(String((await client.reply(running))['status']), /error/);
   assert.match(String((await client.reply(waiting))['status']), /ok|aborted/);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   for (const { host } of others) kit.agents.hello(host);
-  await until(() => others.every(({ host }) => kit.brain.hosts.isUp(host)), 'both are back');
+  await until(() => others.every(({ host }) => kit.controlPlane.hosts.isUp(host)), 'both are back');
   await until(() => live.members.size === 3, 'two new replicas');
   assert.ok(others.every((other) => !live.members.has(other.member)));
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');

@@ -6,13 +6,13 @@ import { waitMetrics } from '../../../live/gateway/record/wait-metrics.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import {
   archive,
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   type KitOptions,
   locateNowhere,
-  newBrain,
+  newControlPlane,
   pause,
   startKit as startAnyKit,
   stopKit,
@@ -31,7 +31,7 @@ function scenario(name: string, body: () => Promise<void>): void {
   test(name, () =>
     inVirtualTime(async () => {
       await body();
-      kit.brain.loop.core.check();
+      kit.controlPlane.loop.core.check();
       stopKit(kit);
     }),
   );
@@ -44,14 +44,14 @@ function processes({ agents }: Kit, id: string): string[] {
 }
 
 async function asleep(id: string): Promise<void> {
-  await until(() => kit.brain.table.get(id)!.isAsleep, 'it sleeps');
+  await until(() => kit.controlPlane.table.get(id)!.isAsleep, 'it sleeps');
   await until(() => processes(kit, id).every((each) => each === 'resting'), 'no process is left');
 }
 
 scenario('a kernel that nobody uses has no process, and its next cell brings it back', async () => {
   kit = startKit({ limits: SOON });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await asleep(id);
   const cell = client.run('print 1', { cellId: 'x' });
@@ -66,11 +66,11 @@ for (const replicas of [1, 3])
     `cells say why a kernel of ${replicas} does not wake, and run once it does`,
     async () => {
       kit = startKit({ hosts: replicas, config: { replicas }, limits: SOON });
-      const { agents, brain } = kit;
+      const { agents, controlPlane } = kit;
       const registry = new Registry();
-      waitMetrics(registry, brain.table);
+      waitMetrics(registry, controlPlane.table);
       const id = await create(kit);
-      const client = new Client('s').attach(brain, id);
+      const client = new Client('s').attach(controlPlane, id);
       await client.reply(client.run('print 1'));
       await asleep(id);
       agents.startFailure = 'no image mistyped:1';
@@ -81,13 +81,16 @@ for (const replicas of [1, 3])
           ['display_data', 'update_display_data'].map((type) => client.of(first!, type)),
         );
       await until(() => /does not start on h\d: no image mistyped:1/.test(shown()), 'the reason');
-      await until(() => brain.table.get(id)!.failedStarts >= replicas, 'all replicas have failed');
+      await until(
+        () => controlPlane.table.get(id)!.failedStarts >= replicas,
+        'all replicas have failed',
+      );
       const metrics = await registry.metrics();
       assert.match(metrics, 'nbos_cells_pending{reason="start-failed"} 1');
       assert.match(metrics, 'nbos_cells_pending{reason="earlier-cell"} 1');
       agents.mend();
       assert.is((await client.reply(second!))['execution_count'], 3);
-      assert.equal([...brain.table.get(id)!.members.keys()], [1, 2, 3].slice(0, replicas));
+      assert.equal([...controlPlane.table.get(id)!.members.keys()], [1, 2, 3].slice(0, replicas));
     },
   );
 
@@ -96,13 +99,13 @@ scenario(
   async () => {
     kit = startKit({ limits: { ...SOON, maxQueuedBytes: 10_000 } });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await asleep(id);
     const [, second, third] = [1, 2, 3].map(() =>
       client.ask('comm_msg', { data: 'x'.repeat(6_000) }),
     );
     const request = client.ask('complete_request', { code: 'x', cursor_pos: 1 });
-    assert.is(kit.brain.table.get(id)!.held.length, 2);
+    assert.is(kit.controlPlane.table.get(id)!.held.length, 2);
     assert.is(client.text(second!), '');
     assert.match(client.text(third!), /not delivered/);
     assert.is((await client.reply(request, 'complete_reply'))['ename'], 'KernelBusy');
@@ -112,11 +115,12 @@ scenario(
 scenario('kernels that fall asleep together end a few processes of a host at a time', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 60, standbyWarmMin: 0, sleepsAtOnce: 1 } });
   const ids = [await create(kit), await create(kit), await create(kit)];
-  const members = () => [...kit.brain.table].flatMap((kernel) => [...kernel.members.values()]);
+  const members = () =>
+    [...kit.controlPlane.table].flatMap((kernel) => [...kernel.members.values()]);
   await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
-  for (const kernel of kit.brain.table) kernel.lastActivityMs = 0;
-  void kit.brain.lifecycle.hibernate(kit.brain.table.get(ids[2]!)!, false);
-  kit.brain.lifecycle.tick();
+  for (const kernel of kit.controlPlane.table) kernel.lastActivityMs = 0;
+  void kit.controlPlane.lifecycle.hibernate(kit.controlPlane.table.get(ids[2]!)!, false);
+  kit.controlPlane.lifecycle.tick();
   // Any two kernels share a host. The user of the third has asked, and the others wait whole.
   const ending = members().map(({ rest }) => Number(rest.endingSince !== undefined));
   assert.is(ending.join(''), '000000111');
@@ -128,13 +132,13 @@ scenario(
   async () => {
     kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
-    const kernel = kit.brain.table.get(id)!;
-    const send = (force: boolean) => () => kit.brain.lifecycle.hibernate(kernel, force);
+    const client = new Client('s').attach(kit.controlPlane, id);
+    const kernel = kit.controlPlane.table.get(id)!;
+    const send = (force: boolean) => () => kit.controlPlane.lifecycle.hibernate(kernel, force);
     client.run('hang');
     await until(() => kernel.running !== undefined, 'it runs');
     assert.throws(send(true), /A cell runs/);
-    await kit.brain.kernels.interrupt(id);
+    await kit.controlPlane.kernels.interrupt(id);
     await until(() => kernel.cells.size === 0, 'it is idle');
     kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
     assert.throws(send(false), /f: an open file/);
@@ -155,18 +159,18 @@ scenario(
 scenario('a question wakes it, what a page asks when it is opened does not', async () => {
   kit = startKit({ limits: SOON });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await asleep(id);
   await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
   await client.reply(client.ask('comm_info_request', {}), 'comm_info_reply');
   await pause(50);
-  assert.ok(kit.brain.table.get(id)!.isAsleep);
+  assert.ok(kit.controlPlane.table.get(id)!.isAsleep);
   await client.reply(
     client.ask('complete_request', { code: 'pri', cursor_pos: 3 }),
     'complete_reply',
   );
-  assert.not.ok(kit.brain.table.get(id)!.isAsleep);
+  assert.not.ok(kit.controlPlane.table.get(id)!.isAsleep);
 });
 
 scenario(
@@ -174,9 +178,9 @@ scenario(
   async () => {
     kit = startKit({ limits: SOON });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
-    const kernel = kit.brain.table.get(id)!;
+    const kernel = kit.controlPlane.table.get(id)!;
     kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
     await pause(1_500);
     assert.not.ok(kernel.isAsleep);
@@ -189,7 +193,7 @@ scenario(
 scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, hibernatePinnedAfterMin: 0.005 } });
   const id = await create(kit);
-  kit.brain.table.get(id)!.pinned = ['a thread'];
+  kit.controlPlane.table.get(id)!.pinned = ['a thread'];
   await asleep(id);
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
@@ -198,10 +202,10 @@ scenario('autograd graphs keep a kernel awake only until hibernateGraphAfterMin'
   kit = startKit({ limits: { hibernateAfterMin: 0.005, hibernateGraphAfterMin: 0.01 } });
   const reason = 'graph of a tensor: backward() works only here';
   const graph = { unreplicated: [{ name: 'pred', reason }], pinned: [`pred: ${reason}`] };
-  const busy = kit.brain.table.get(await create(kit))!;
+  const busy = kit.controlPlane.table.get(await create(kit))!;
   Object.assign(busy, graph, { pinned: [...graph.pinned, 'a thread'] });
   const id = await create(kit);
-  Object.assign(kit.brain.table.get(id)!, graph);
+  Object.assign(kit.controlPlane.table.get(id)!, graph);
   await asleep(id);
   assert.not.ok(busy.isAsleep, 'the thread still keeps the older kernel awake');
 });
@@ -211,11 +215,11 @@ scenario(
   async () => {
     const limits = { hibernateAfterMin: 0, hibernatePinnedAfterMin: 60 };
     kit = startKit({ limits });
-    const pinned = kit.brain.table.get(await create(kit));
+    const pinned = kit.controlPlane.table.get(await create(kit));
     await until(() => [...pinned!.members.values()].every(({ ready }) => ready), 'all run');
     // As in a report: the last cell began long before this gateway.
     Object.assign(pinned!, { pinned: ['a widget'], lastActivityMs: 0 });
-    kit.brain.lifecycle.tick();
+    kit.controlPlane.lifecycle.tick();
     assert.not.ok(pinned!.isAsleep);
   },
 );
@@ -223,7 +227,7 @@ scenario(
 scenario('standbys are warm only while the notebook is in use', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0.025 } });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   const warm = (): number => processes(kit, id).filter((each) => each === 'ready').length;
   await until(() => warm() === 3, 'all are warm');
@@ -231,7 +235,7 @@ scenario('standbys are warm only while the notebook is in use', async () => {
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   await until(() => warm() === 3, 'and the others again');
   await until(() => warm() === 1, 'for a while');
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   kit.agents.kill(kernel.members.get(kernel.executor)!.host);
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok', 'a cold one takes over');
 });
@@ -239,16 +243,16 @@ scenario('standbys are warm only while the notebook is in use', async () => {
 scenario('a kernel sleeps on under the next gateway, and wakes under it', async () => {
   kit = startKit({ limits: SOON });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await asleep(id);
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, SOON);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents, {}, SOON);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   await pause(1_200);
-  assert.ok(kit.brain.table.get(id)!.isAsleep);
-  const again = new Client('t').attach(kit.brain, id);
+  assert.ok(kit.controlPlane.table.get(id)!.isAsleep);
+  const again = new Client('t').attach(kit.controlPlane, id);
   assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
 });
 
@@ -258,19 +262,19 @@ scenario(
     const limits = { hibernateAfterMin: 0, standbyWarmMin: 0 };
     kit = startKit({ limits });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
-    void kit.brain.lifecycle.hibernate(kit.brain.table.get(id)!, true);
+    void kit.controlPlane.lifecycle.hibernate(kit.controlPlane.table.get(id)!, true);
     await asleep(id);
-    kit.brain.close();
+    kit.controlPlane.close();
     kit.agents.cut('h3', true);
-    kit.brain = newBrain(kit.agents, {}, limits);
-    kit.agents.connect(kit.brain, ['h1', 'h2']);
-    await kit.brain.recovery.done;
+    kit.controlPlane = newControlPlane(kit.agents, {}, limits);
+    kit.agents.connect(kit.controlPlane, ['h1', 'h2']);
+    await kit.controlPlane.recovery.done;
     kit.agents.cut('h3', false);
     kit.agents.hello('h3');
-    await until(() => kit.brain.table.get(id)!.isAsleep, 'it sleeps on all hosts');
-    const again = new Client('t').attach(kit.brain, id);
+    await until(() => kit.controlPlane.table.get(id)!.isAsleep, 'it sleeps on all hosts');
+    const again = new Client('t').attach(kit.controlPlane, id);
     await again.reply(again.run('print 1'));
     await until(() => processes(kit, id).every((each) => each === 'ready'), 'all have a process');
   },
@@ -279,22 +283,22 @@ scenario(
 scenario('a restart wakes a kernel that sleeps', async () => {
   kit = startKit({ limits: SOON });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await asleep(id);
-  await kit.brain.kernels.restart(id);
+  await kit.controlPlane.kernels.restart(id);
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
 });
 
 scenario('a host with kernels that sleep can be emptied', async () => {
   kit = startKit({ hosts: 4, limits: SOON });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await asleep(id);
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   const host = [...kernel.members.values()][0]!.host;
-  kit.brain.drains.begin(kit.brain.hosts.get(host)!);
+  kit.controlPlane.drains.begin(kit.controlPlane.hosts.get(host)!);
   await until(() => [...kernel.members.values()].every((each) => each.host !== host), 'moved');
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
@@ -310,27 +314,27 @@ scenario(
   async () => {
     kit = startKit({ limits: SOON });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
-    kit.brain.close();
+    kit.controlPlane.close();
     const forgotten = storedList();
-    kit.brain = brainOver(kit.agents, { limits: FORGET, files: { forgotten } });
-    kit.agents.connect(kit.brain);
-    await until(() => kit.brain.table.get(id)?.isForgotten === true, 'it is in the store');
+    kit.controlPlane = controlPlaneOver(kit.agents, { limits: FORGET, files: { forgotten } });
+    kit.agents.connect(kit.controlPlane);
+    await until(() => kit.controlPlane.table.get(id)?.isForgotten === true, 'it is in the store');
     await until(() => logsOf(kit, id) === 0, 'no host has a log');
     assert.equal(
       forgotten.kernels.map(({ meta }) => meta.kernel),
       [id],
     );
 
-    kit.brain.close();
-    kit.brain = brainOver(kit.agents, { limits: SOON, files: { forgotten } });
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    const kernel = kit.brain.table.get(id)!;
+    kit.controlPlane.close();
+    kit.controlPlane = controlPlaneOver(kit.agents, { limits: SOON, files: { forgotten } });
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    const kernel = kit.controlPlane.table.get(id)!;
     assert.ok(kernel.isAsleep && kernel.isForgotten, 'the next gateway knows it');
     assert.is(logsOf(kit, id), 0);
-    const again = new Client('t').attach(kit.brain, id);
+    const again = new Client('t').attach(kit.controlPlane, id);
     assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
     assert.equal(forgotten.kernels, []);
   },
@@ -341,19 +345,19 @@ scenario(
   async () => {
     kit = startKit();
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
-    const { meta, epoch, executor, nextCell, nextAttempt, count } = kit.brain.table.get(id)!;
+    const client = new Client('s').attach(kit.controlPlane, id);
+    const { meta, epoch, executor, nextCell, nextAttempt, count } = kit.controlPlane.table.get(id)!;
     const numbers = { applied: 0, epoch, executor, nextCell, nextAttempt, count };
     const ids = [client.run('print 1'), client.run('print 1')];
     for (const each of ids) await client.reply(each);
-    kit.brain.close();
+    kit.controlPlane.close();
     const forgotten = storedList([{ meta, ...numbers }]);
-    kit.brain = brainOver(kit.agents, { files: { forgotten } });
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    assert.not.ok(kit.brain.table.get(id)!.isForgotten);
+    kit.controlPlane = controlPlaneOver(kit.agents, { files: { forgotten } });
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
     assert.equal([logsOf(kit, id), forgotten.kernels], [3, []]);
-    const again = new Client('t').attach(kit.brain, id);
+    const again = new Client('t').attach(kit.controlPlane, id);
     assert.is((await again.reply(again.run('print 1')))['execution_count'], 3);
   },
 );
@@ -367,7 +371,7 @@ scenario('a kernel whose list cannot be written stays on its hosts', async () =>
   kit = startKit({ limits: FORGET, files: { forgotten: { ...storedList(), write } } });
   const id = await create(kit);
   await until(() => asked > 0, 'the list was to be written');
-  assert.not.ok(kit.brain.table.get(id)!.isForgotten);
+  assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
   assert.is(logsOf(kit, id), 3);
 });
 
@@ -376,12 +380,12 @@ async function used(options: KitOptions = {}) {
   const files = { forgotten: storedList() };
   kit = startKit({ ...options, files });
   const id = await create(kit);
-  const kernel = kit.brain.table.get(id)!;
-  const client = new Client('s').attach(kit.brain, id);
+  const kernel = kit.controlPlane.table.get(id)!;
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all are warm');
   const sleep = (): Promise<void> => {
-    void kit.brain.lifecycle.hibernate(kernel, false);
+    void kit.controlPlane.lifecycle.hibernate(kernel, false);
     return asleep(id);
   };
   const store = async (): Promise<void> => {
@@ -391,43 +395,45 @@ async function used(options: KitOptions = {}) {
     await until(() => logsOf(kit, id) === 0, 'no host has a log');
   };
   const countUnderNextGateway = async (): Promise<unknown> => {
-    kit.brain.close();
-    kit.brain = brainOver(kit.agents, { limits: PATIENT, files });
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    const again = new Client('t').attach(kit.brain, id);
+    kit.controlPlane.close();
+    kit.controlPlane = controlPlaneOver(kit.agents, { limits: LONG_TIMEOUTS, files });
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    const again = new Client('t').attach(kit.controlPlane, id);
     return (await again.reply(again.run('print 1')))['execution_count'];
   };
   return { id, kernel, client, sleep, store, countUnderNextGateway };
 }
 
 /** No host counts as silent because the machine is busy. */
-const PATIENT = { suspectMs: 30_000, patienceLeastMs: 60_000 };
+const LONG_TIMEOUTS = { suspectMs: 30_000, patienceLeastMs: 60_000 };
 
 scenario(
   'a kernel is not lost when its store seems empty and the gateway ends while it wakes',
   async () => {
-    const { id, kernel, client, store, countUnderNextGateway } = await used({ limits: PATIENT });
+    const { id, kernel, client, store, countUnderNextGateway } = await used({
+      limits: LONG_TIMEOUTS,
+    });
     await store();
     const saved = kit.agents.saved.get(id)!;
     kit.agents.saved.clear();
     client.run('print 1');
     await until(() => kernel.lastFailure !== '' || !kernel.restoring, 'the store was asked');
-    assert.match(kit.brain.waiting.reasonOf(kernel), /does not have it/);
+    assert.match(kit.controlPlane.waiting.reasonOf(kernel), /does not have it/);
     kit.agents.saved.set(id, saved);
     assert.is(await countUnderNextGateway(), 2);
   },
 );
 
 scenario('the restart of a kernel in the store holds under the next gateway', async () => {
-  const { id, store, countUnderNextGateway } = await used({ limits: PATIENT });
+  const { id, store, countUnderNextGateway } = await used({ limits: LONG_TIMEOUTS });
   await store();
-  await kit.brain.kernels.restart(id);
+  await kit.controlPlane.kernels.restart(id);
   assert.is(await countUnderNextGateway(), 1);
 });
 
 scenario('standbys get warm while the first cell after a sleep still runs', async () => {
-  const { id, client, sleep } = await used({ limits: PATIENT });
+  const { id, client, sleep } = await used({ limits: LONG_TIMEOUTS });
   await sleep();
   client.run('hang');
   await until(() => processes(kit, id).every((each) => each === 'ready'), 'all have a process');
@@ -436,12 +442,12 @@ scenario('standbys get warm while the first cell after a sleep still runs', asyn
 scenario(
   'a cell that comes while its kernel falls asleep does not get the process that ends',
   async () => {
-    const { kernel, client } = await used({ limits: PATIENT });
+    const { kernel, client } = await used({ limits: LONG_TIMEOUTS });
     const { host, member } = kernel.front()!;
-    void kit.brain.lifecycle.hibernate(kernel, false);
+    void kit.controlPlane.lifecycle.hibernate(kernel, false);
     const cell = client.run('print 1');
     const old = reportOf(kernel.id, kit.agents.groups.get(kernel.id)!, member);
-    kit.brain.notice(host, { t: 'agent-beat', at: Date.now(), positions: [old] }, []);
+    kit.controlPlane.notice(host, { t: 'agent-beat', at: Date.now(), positions: [old] }, []);
     assert.is(kernel.front(), undefined);
     assert.is((await client.reply(cell))['status'], 'ok');
   },
@@ -450,14 +456,14 @@ scenario(
 scenario(
   'a question that wakes a kernel goes to a replica with its variables, which stays in front',
   async () => {
-    const { kernel, client, sleep } = await used({ limits: PATIENT });
+    const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
     await sleep();
     kernel.executor = 0;
     const [first, joining, last] = [...kernel.members.values()];
     joining!.joined = false;
     client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
     for (const { host, member } of [joining!, last!, first!])
-      kit.brain.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
+      kit.controlPlane.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
     assert.is(kernel.front(), last);
   },
 );
@@ -465,18 +471,18 @@ scenario(
 scenario('a kernel sleeps while one of its hosts is lost', async () => {
   const { kernel } = await used({ hosts: 3 });
   kit.agents.kill('h3');
-  await until(() => !kit.brain.hosts.isUp('h3'), 'the host is lost');
-  void kit.brain.lifecycle.hibernate(kernel, false);
+  await until(() => !kit.controlPlane.hosts.isUp('h3'), 'the host is lost');
+  void kit.controlPlane.lifecycle.hibernate(kernel, false);
   await until(() => kernel.isAsleep, 'it sleeps');
 });
 
 scenario(
   'a notebook that was opened lately stays on its hosts, though it ran no cell',
   async () => {
-    const { kernel, client, sleep } = await used({ limits: PATIENT });
+    const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
     await sleep();
     client.attachment!.detach();
-    const other = kit.brain.table.get(await create(kit))!;
+    const other = kit.controlPlane.table.get(await create(kit))!;
     for (const each of [kernel, other]) each.lastActivityMs = 0;
     await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
     assert.not.ok(kernel.isForgotten);
@@ -489,16 +495,16 @@ let ended: Promise<unknown>;
 async function fallingAsleep(answer: (rest: () => Promise<unknown>) => Promise<unknown>) {
   kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
   const id = await create(kit);
-  const client = new Client('s').attach(kit.brain, id);
+  const client = new Client('s').attach(kit.controlPlane, id);
   await client.reply(client.run('print 1'));
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
   const request = kit.agents.request.bind(kit.agents);
   kit.agents.request = (host, asked) =>
     asked.t === 'rest-replica' && asked.member === kernel.executor
       ? answer(() => request(host, asked))
       : request(host, asked);
-  ended = kit.brain.lifecycle.hibernate(kernel, false);
+  ended = kit.controlPlane.lifecycle.hibernate(kernel, false);
   return kernel;
 }
 
@@ -510,7 +516,7 @@ scenario(
     assert.not.ok(kernel.isForgotten);
     // No host has room for the cell, so all replicas would be woken.
     kernel.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
-    new Client('t').attach(kit.brain, kernel.id).run('print 1', { nbos: { gpus: 1 } });
+    new Client('t').attach(kit.controlPlane, kernel.id).run('print 1', { nbos: { gpus: 1 } });
     const woken = [...kernel.members.values()].filter(({ rest }) => !rest.isCold);
     assert.equal(
       woken.map(({ member }) => member),
@@ -538,7 +544,7 @@ scenario('a kernel whose last changes cannot be saved stays awake', async () => 
 
 /** A kernel that sleeps, with a save for its archiving that takes a second. */
 async function beingArchived() {
-  const kept = await used({ limits: PATIENT });
+  const kept = await used({ limits: LONG_TIMEOUTS });
   await kept.sleep();
   await until(() => !kept.kernel.isFallingAsleep, 'its last changes are in the log');
   const request = kit.agents.request.bind(kit.agents);
@@ -562,17 +568,17 @@ scenario('a kernel that works and sleeps again during a slow save stays on its h
 
 scenario('a gateway that exits during the save leaves the kernel on its hosts', async () => {
   const { id } = await beingArchived();
-  kit.brain.close();
+  kit.controlPlane.close();
   await pause(2_000);
   assert.is(logsOf(kit, id), 3);
 });
 
 scenario('renames without a majority wait as one entry, and the last name holds', async () => {
-  const { id, kernel } = await used({ limits: PATIENT });
+  const { id, kernel } = await used({ limits: LONG_TIMEOUTS });
   const away = [...kernel.members.values()].slice(1).map(({ host }) => host);
   for (const host of away) kit.agents.kill(host);
   const rename = (name: number) =>
-    kit.brain.kernels.annotate(id, { path: 'a.ipynb', name: `n${name}`, type: '', id: 's' });
+    kit.controlPlane.kernels.annotate(id, { path: 'a.ipynb', name: `n${name}`, type: '', id: 's' });
   await Promise.all(Array.from({ length: 100 }, (_, name) => rename(name)));
   const group = kit.agents.groups.get(id)!;
   const before = group.index;
@@ -582,13 +588,13 @@ scenario('renames without a majority wait as one entry, and the last name holds'
 });
 
 scenario('a restart while the store is read leaves no variables', async () => {
-  const { id, kernel, client, store } = await used({ limits: PATIENT });
+  const { id, kernel, client, store } = await used({ limits: LONG_TIMEOUTS });
   await client.reply(client.run('set x'));
   await store();
   kit.agents.startMs = 500;
   client.run('print 1');
   await until(() => kernel.life.log.is === 'restoring', 'the store is being read');
-  await kit.brain.kernels.restart(id);
+  await kit.controlPlane.kernels.restart(id);
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
   assert.is(kit.agents.groups.get(id)!.log.units.size, 0);
 });
@@ -598,14 +604,16 @@ scenario(
   async () => {
     kit = startKit({ hosts: 1, config: { replicas: 1 } });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
-    const kernel = kit.brain.table.get(id)!;
+    const kernel = kit.controlPlane.table.get(id)!;
     const about = { kernel: id, member: kernel.executor };
-    kit.brain.notice('h1', { t: 'process-died', ...about, exit: 'code 1' }, []);
-    const stateAtAnswer = kit.brain.lifecycle.hibernate(kernel, false).then(() => kernel.isAsleep);
+    kit.controlPlane.notice('h1', { t: 'process-died', ...about, exit: 'code 1' }, []);
+    const stateAtAnswer = kit.controlPlane.lifecycle
+      .hibernate(kernel, false)
+      .then(() => kernel.isAsleep);
     await pause(10);
-    kit.brain.notice('h1', { t: 'replica-ready', ...about, pid: 7 }, []);
+    kit.controlPlane.notice('h1', { t: 'replica-ready', ...about, pid: 7 }, []);
     assert.ok(await stateAtAnswer);
   },
 );
@@ -615,10 +623,10 @@ scenario(
   async () => {
     kit = startKit({ hosts: 1, config: { replicas: 1 } });
     const id = await create(kit);
-    const client = new Client('s').attach(kit.brain, id);
+    const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
-    const kernel = kit.brain.table.get(id)!;
-    const refusal = kit.brain.lifecycle.hibernate(kernel, true).catch(String);
+    const kernel = kit.controlPlane.table.get(id)!;
+    const refusal = kit.controlPlane.lifecycle.hibernate(kernel, true).catch(String);
     assert.ok(kernel.isAsleep, 'the toolbar says so');
     await client.reply(client.run('print 2'));
     assert.is(await refusal, undefined);

@@ -55,7 +55,7 @@ test('a host that comes and goes gets work later each time it was lost', async (
     const since = lost.at(-1)!;
     await eventually(() => {
       nowMs += 50;
-      hosts.beat('h1', []);
+      hosts.heartbeat('h1', []);
       return isUp();
     });
     assert.ok(nowMs - since >= 2_000, `${nowMs - since} ms`);

@@ -153,7 +153,7 @@ test('so many pages may be open, of one user and of all; a removed user loses th
   await letIn(other);
 });
 
-test('an idle stream has a beat, so that a page knows that the gateway is there', async () => {
+test('an idle stream has a heartbeat, so that a page knows that the gateway is there', async () => {
   const page = await open();
   await until(() => /event: beat\ndata: \d+/.test(page.text), 'a beat');
   page.leave();

@@ -2,8 +2,8 @@ import * as assert from 'uvu/assert';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   type KitOptions,
@@ -27,7 +27,7 @@ async function runs(): Promise<void> {
 
 function minutesLeft(minutes: number): void {
   const at = LIMIT_MS - minutes * 60_000;
-  kit.brain.notice('h1', { t: 'agent-beat', at, timeLimitMs: LIMIT_MS, positions: [] }, []);
+  kit.controlPlane.notice('h1', { t: 'agent-beat', at, timeLimitMs: LIMIT_MS, positions: [] }, []);
 }
 
 test.before.each(async () => {
@@ -45,15 +45,15 @@ test.before.each(async () => {
   };
   kit = startKit(options);
   id = await create(kit);
-  assert.is(kit.brain.loop.core.state.hosts.length, 0, 'opening a notebook needs no host');
-  client = new Client('s').attach(kit.brain, id);
+  assert.is(kit.controlPlane.loop.core.state.hosts.length, 0, 'opening a notebook needs no host');
+  client = new Client('s').attach(kit.controlPlane, id);
   kit.agents.hello('h1');
   await runs();
 });
 test.after.each(() => stopKit(kit));
 
 test('a host serves until its successor is up, and then its kernels move', async () => {
-  const { pending } = kit.brain.loop.core.state;
+  const { pending } = kit.controlPlane.loop.core.state;
   minutesLeft(31);
   assert.is(pending.length, 0);
   minutesLeft(29);
@@ -61,9 +61,9 @@ test('a host serves until its successor is up, and then its kernels move', async
   assert.is(pending.length, 1);
   await runs();
   kit.agents.hello('h2');
-  await until(() => kit.brain.hosts.isUp('h2'), 'the successor is up');
+  await until(() => kit.controlPlane.hosts.isUp('h2'), 'the successor is up');
   minutesLeft(27);
-  await until(() => !kit.brain.hosts.isUp('h1'), 'the old host is released');
+  await until(() => !kit.controlPlane.hosts.isUp('h1'), 'the old host is released');
   await runs();
 });
 
@@ -75,26 +75,26 @@ test('without a successor, the cell is interrupted and the kernel is archived', 
   assert.match(client.text(cell), 'time limit');
   await pause(100);
   minutesLeft(3);
-  await until(() => kit.brain.table.get(id)!.isForgotten, 'the kernel is archived');
+  await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'the kernel is archived');
   kit.agents.hello('h2');
   await runs();
 });
 
 test('a sleeping kernel holds no host', async () => {
-  await kit.brain.lifecycle.hibernate(kit.brain.table.get(id)!, false);
-  await until(() => !kit.brain.hosts.isUp('h1'), 'the host is released');
+  await kit.controlPlane.lifecycle.hibernate(kit.controlPlane.table.get(id)!, false);
+  await until(() => !kit.controlPlane.hosts.isUp('h1'), 'the host is released');
   await runs();
 });
 
 test('the next gateway knows an awake kernel, and adopts it if its host lives', async () => {
   await pause(1_500);
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, options);
-  assert.ok(kit.brain.table.get(id)!.isForgotten);
-  kit.agents.connect(kit.brain, ['h1']);
-  await kit.brain.recovery.done;
-  assert.not.ok(kit.brain.table.get(id)!.isForgotten);
-  client = new Client('t').attach(kit.brain, id);
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, options);
+  assert.ok(kit.controlPlane.table.get(id)!.isForgotten);
+  kit.agents.connect(kit.controlPlane, ['h1']);
+  await kit.controlPlane.recovery.done;
+  assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
+  client = new Client('t').attach(kit.controlPlane, id);
   await runs();
 });
 
@@ -102,14 +102,14 @@ const ENDINGS: Record<string, () => Promise<void>> = {
   'its host is replaced': async () => {
     minutesLeft(29);
     kit.agents.hello('h2');
-    await until(() => kit.brain.hosts.isUp('h2'), 'the successor is up');
+    await until(() => kit.controlPlane.hosts.isUp('h2'), 'the successor is up');
     minutesLeft(27);
-    await until(() => !kit.brain.hosts.isUp('h1'), 'the old host is released');
+    await until(() => !kit.controlPlane.hosts.isUp('h1'), 'the old host is released');
   },
   'its host ends without a successor': async () => {
     minutesLeft(1);
     kit.agents.kill('h1');
-    await until(() => !kit.brain.hosts.isUp('h1'), 'the host is lost');
+    await until(() => !kit.controlPlane.hosts.isUp('h1'), 'the host is lost');
     kit.agents.hello('h2');
   },
 };
@@ -117,14 +117,16 @@ const ENDINGS: Record<string, () => Promise<void>> = {
 for (const [when, end] of Object.entries(ENDINGS))
   test(`a kernel of another language is pinned, and tells of its loss when ${when}`, async () => {
     const bash = await create(kit, {}, 'bash');
-    const other = new Client('b').attach(kit.brain, bash);
+    const other = new Client('b').attach(kit.controlPlane, bash);
     const printed = async (): Promise<string> => {
       const cell = other.run('print 1');
       assert.is((await other.reply(cell))['status'], 'ok');
       return other.text(cell);
     };
     assert.not.match(await printed(), 'lost');
-    assert.ok(kit.brain.loop.core.state.sessions[kit.brain.table.get(bash)!.session]!.pinned);
+    assert.ok(
+      kit.controlPlane.loop.core.state.sessions[kit.controlPlane.table.get(bash)!.session]!.pinned,
+    );
     await end();
     assert.match(await printed(), 'new process on h2. Its variables are lost');
     assert.not.match(await printed(), 'lost');

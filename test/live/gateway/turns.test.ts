@@ -3,8 +3,8 @@ import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
-  brainOver,
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   type KitOptions,
@@ -30,7 +30,7 @@ async function notebook(name: string) {
   const id = await create(kit);
   return {
     id,
-    client: new Client(name).attach(kit.brain, id),
+    client: new Client(name).attach(kit.controlPlane, id),
     run: () => kit.agents.groups.get(id)!.run,
   };
 }
@@ -73,13 +73,13 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   assert.is((await long.client.reply(training))['status'], 'ok');
   assert.equal([...kit.agents.runs.values()], [1, 1]);
   // Two GPUs for 61 s, and two for 20 s.
-  assert.is(Math.round(kit.brain.quotas.usageOf('ann').gpuHours.used * 3600), 162);
-  assert.is(Math.round(kit.brain.quotas.history().sinceStart.get('ann')!), 162);
+  assert.is(Math.round(kit.controlPlane.quotas.usageOf('ann').gpuHours.used * 3600), 162);
+  assert.is(Math.round(kit.controlPlane.quotas.history().sinceStart.get('ann')!), 162);
 });
 
 test("is interrupted without waiting for the neighbour's slice, which then goes on", async () => {
   const { long, quick, training, cell } = await suspended();
-  await kit.brain.kernels.interrupt(long.id);
+  await kit.controlPlane.kernels.interrupt(long.id);
   await until(() => long.client.of(training, 'execute_reply').length > 0, 'it stops', 5_000);
   await until(() => !quick.run()!.isSuspended, 'the neighbour goes on');
   kit.agents.end(quick.id);
@@ -93,7 +93,7 @@ test('has time to stop after an interrupt, also when slices are short', async ()
   await until(() => long.run() !== undefined, 'it runs');
   quick.client.run(`${ALL}hang`, PERSON);
   await until(() => quick.run() !== undefined, 'the neighbour runs');
-  await kit.brain.kernels.interrupt(long.id);
+  await kit.controlPlane.kernels.interrupt(long.id);
   // Its code does not stop at once.
   long.run()!.end = () => undefined;
   await until(() => !long.run()!.isSuspended, 'it goes on', 5_000);
@@ -114,16 +114,16 @@ test('is interrupted by a message on the control channel too', async () => {
 
 test('ends with a restart of its kernel, and leaves the neighbour alone', async () => {
   const { long, quick, training } = await suspended();
-  await kit.brain.kernels.restart(long.id);
+  await kit.controlPlane.kernels.restart(long.id);
   assert.is.not((await long.client.reply(training))['status'], 'ok');
-  assert.is(kit.brain.loop.core.state.queue.size, 0);
+  assert.is(kit.controlPlane.loop.core.state.queue.size, 0);
   assert.not.ok(quick.run()!.isSuspended);
 });
 
 test('is answered when its host is lost', async () => {
   const { long, training } = await suspended();
   kit.agents.kill('h1');
-  await until(() => kit.brain.loop.core.state.queue.size === 0, 'it is given up');
+  await until(() => kit.controlPlane.loop.core.state.queue.size === 0, 'it is given up');
   kit.agents.hello('h1');
   assert.is((await long.client.reply(training))['status'], 'error');
 });
@@ -131,14 +131,14 @@ test('is answered when its host is lost', async () => {
 for (const policy of [fair, notebookos])
   test(`is taken over by the next gateway, under ${policy.name}`, async () => {
     const { long, quick, training } = await suspended();
-    kit.brain.close();
+    kit.controlPlane.close();
     await pause(20);
-    kit.brain = brainOver(kit.agents, { ...OPTIONS, policy });
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    const client = new Client('long').attach(kit.brain, long.id);
+    kit.controlPlane = controlPlaneOver(kit.agents, { ...OPTIONS, policy });
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    const client = new Client('long').attach(kit.controlPlane, long.id);
     await pause(5_000);
-    kit.brain.loop.core.check();
+    kit.controlPlane.loop.core.check();
     assert.equal([long.run()!.isSuspended, quick.run()!.isSuspended], [true, false]);
     kit.agents.end(quick.id);
     await until(() => !long.run()!.isSuspended, 'it goes on');
@@ -148,14 +148,14 @@ for (const policy of [fair, notebookos])
 
 test('goes on on a host that is being drained', async () => {
   const { long, quick } = await suspended();
-  kit.brain.drains.begin(kit.brain.hosts.get('h1')!);
+  kit.controlPlane.drains.begin(kit.controlPlane.hosts.get('h1')!);
   kit.agents.end(quick.id);
   await until(() => !long.run()!.isSuspended, 'it goes on');
 });
 
 test('does not count its suspension against maxCellMs', async () => {
   const { long, quick, training } = await suspended();
-  kit.brain.limits.maxCellMs = 90_000;
+  kit.controlPlane.limits.maxCellMs = 90_000;
   await pause(50_000);
   kit.agents.end(quick.id);
   await pause(10_000);
@@ -168,10 +168,10 @@ for (const isResumed of [false, true])
     await pause(50_000);
     if (isResumed) kit.agents.end(quick.id);
     await pause(2_000);
-    kit.brain.close();
-    kit.brain = brainOver(kit.agents, { ...OPTIONS, limits: { maxCellMs: 90_000 } });
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
+    kit.controlPlane.close();
+    kit.controlPlane = controlPlaneOver(kit.agents, { ...OPTIONS, limits: { maxCellMs: 90_000 } });
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
     await pause(2_000);
     if (!isResumed) kit.agents.end(quick.id);
     await pause(15_000);
@@ -183,7 +183,8 @@ for (const isResumed of [false, true])
 test("is not counted in its user's limit on GPUs, and goes on only within that limit", async () => {
   kit = startKit({ ...OPTIONS, hosts: 2 });
   const [long, quick, other] = [await notebook('a'), await notebook('b'), await notebook('c')];
-  const hostOf = ({ id }: typeof long) => [...kit.brain.table.get(id)!.members.values()][0]!.host;
+  const hostOf = ({ id }: typeof long) =>
+    [...kit.controlPlane.table.get(id)!.members.values()][0]!.host;
   long.client.run(`# nbos: background\n${ALL}hang`, PERSON);
   other.client.run(`${ALL}hang`, PERSON);
   await pause(5_000);
@@ -191,13 +192,13 @@ test("is not counted in its user's limit on GPUs, and goes on only within that l
   await until(() => long.run()?.isSuspended === true, 'the background cell gives way');
   await pause(5_000);
   const [neighbour, elsewhere] = hostOf(quick) === hostOf(long) ? [quick, other] : [other, quick];
-  kit.brain.quotas.set('ann', { gpus: 2 });
+  kit.controlPlane.quotas.set('ann', { gpus: 2 });
   kit.agents.end(neighbour.id);
   await pause(30_000);
   assert.ok(long.run()!.isSuspended, 'its own GPUs are free, but the limit is reached');
   kit.agents.end(elsewhere.id);
   await until(() => !long.run()!.isSuspended, 'it goes on');
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
 });
 
 test('weights and priorities reach the scheduler, and outlive the gateway with what was used', async () => {
@@ -206,16 +207,16 @@ test('weights and priorities reach the scheduler, and outlive the gateway with w
     quotas: { read: () => stored, write: (state: unknown) => void (stored = state as never) },
   };
   kit = startKit({ ...OPTIONS, files, config: { ...OPTIONS.config, userWeights: { ann: 3 } } });
-  const share = () => kit.brain.loop.core.state.shares.get(0)!;
+  const share = () => kit.controlPlane.loop.core.state.shares.get(0)!;
   const { client } = await notebook('long');
   assert.is(share().weight, 3);
   await client.reply(client.run(`${ALL}slow 20000`));
-  kit.brain.quotas.set('ann', { weight: 2, priority: -1 });
+  kit.controlPlane.quotas.set('ann', { weight: 2, priority: -1 });
   assert.equal([share().weight, share().priority], [2, -1]);
-  kit.brain.close();
-  kit.brain = brainOver(kit.agents, { ...OPTIONS, files });
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, { ...OPTIONS, files });
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   assert.equal([share().weight, share().priority, share().lately > 0], [2, -1, true]);
 });
 
@@ -243,13 +244,15 @@ for (const [what, code, isOld] of [
 test('keeps its duration and gives a reason after a gateway restart', async () => {
   const { long, quick } = await suspended();
   await pause(40_000);
-  kit.brain.close();
+  kit.controlPlane.close();
   kit.agents.end(quick.id);
-  kit.brain = brainOver(kit.agents, OPTIONS);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane = controlPlaneOver(kit.agents, OPTIONS);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
   await pause(100);
-  const said = kit.brain.suspensionNotices.linesOf(kit.brain.table.get(long.id)!.running!);
+  const said = kit.controlPlane.suspensionNotices.linesOf(
+    kit.controlPlane.table.get(long.id)!.running!,
+  );
   assert.match(said.join(' '), /suspended for 4\d.0 s so far. It gave way to other work/);
 });
 

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Brain } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/brain.ts';
 import { sharedFiles, takeFiles } from '../../../live/gateway/leadership/shared-state.ts';
 import { quotasFile } from '../../../live/gateway/quotas.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';
@@ -73,18 +73,18 @@ test('the other gateway gets the history, and keeps it while an older one leads'
 test('the week of an earlier version is taken over, and a cell counts while it runs', async () => {
   const quotas = quotasFile(data, log);
   quotas.write({ v: 1, own: {}, days: { 0: { bo: 3_600_000 * 2000 } } });
-  const witness = (brain: Brain) => ({ observers: [brain.quotas.observe] });
+  const witness = (controlPlane: ControlPlane) => ({ observers: [controlPlane.quotas.observe] });
   const kit = startKit({ witness, files: { quotas, usage: historyOf() } });
   try {
-    const { brain } = kit;
+    const { controlPlane } = kit;
     const registry = new Registry();
-    usageCounter(registry, brain.table, () => brain.quotas.history().sinceStart);
+    usageCounter(registry, controlPlane.table, () => controlPlane.quotas.history().sinceStart);
     const id = await create(kit, { KERNEL_GPUS: '1' });
     assert.match(await registry.metrics(), 'counter\nnbos_user_gpu_seconds_total{user="ann"} 0\n');
-    new Client('s').attach(brain, id).run('hang');
-    const seconds = (): number => brain.quotas.history().sinceStart.get('ann') ?? 0;
+    new Client('s').attach(controlPlane, id).run('hang');
+    const seconds = (): number => controlPlane.quotas.history().sinceStart.get('ann') ?? 0;
     await until(() => seconds() > 0, 'the cell counts');
-    brain.quotas.save();
+    controlPlane.quotas.save();
     assert.match(rows(historyOf()).join(), /^1970-01 bo 2,\S+ ann /);
   } finally {
     stopKit(kit);

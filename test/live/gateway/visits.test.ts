@@ -8,10 +8,18 @@ import type { Policy } from '../../../core/policies/policy.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, newBrain, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  Client,
+  create,
+  type Kit,
+  newControlPlane,
+  startKit,
+  stopKit,
+  until,
+} from './brain-kit.ts';
 import type { FakeMember } from './fake-group.ts';
 
-const test = virtualSuite('visits');
+const test = virtualSuite('per-cell kernels');
 let kit: Kit;
 
 function start(policy: Policy, hosts = 3, limits: Partial<GatewayLimits> = {}): void {
@@ -26,10 +34,10 @@ interface Notebook {
 }
 
 async function notebook(session = 's'): Promise<Notebook> {
-  await kit.brain.recovery.done;
+  await kit.controlPlane.recovery.done;
   const kernel = await create(kit);
-  const client = new Client(session).attach(kit.brain, kernel);
-  return { kernel, client, live: kit.brain.table.get(kernel)! };
+  const client = new Client(session).attach(kit.controlPlane, kernel);
+  return { kernel, client, live: kit.controlPlane.table.get(kernel)! };
 }
 
 function hostOf(live: LiveKernel): string {
@@ -62,15 +70,15 @@ async function comes(kernel: string, client: Client): Promise<string> {
 async function loseHost(live: LiveKernel): Promise<string> {
   const host = hostOf(live);
   kit.agents.kill(host);
-  await until(() => !kit.brain.hosts.isUp(host), 'it is lost');
+  await until(() => !kit.controlPlane.hosts.isUp(host), 'it is lost');
   return host;
 }
 
 async function startAgain(policy: Policy): Promise<void> {
-  kit.brain.close();
-  kit.brain = newBrain(kit.agents, {}, {}, undefined, undefined, policy);
-  kit.agents.connect(kit.brain);
-  await kit.brain.recovery.done;
+  kit.controlPlane.close();
+  kit.controlPlane = newControlPlane(kit.agents, {}, {}, undefined, undefined, policy);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
 }
 
 for (const policy of [batchFcfs, lcp] as Policy[]) {
@@ -90,7 +98,7 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
     assert.equal([...kit.agents.runs.values()], Array(8).fill(1));
     if (name === 'batch-fcfs') assert.ok(hosts.size > 1, 'it was on several hosts');
     else assert.is(hosts.size, 1);
-    kit.brain.loop.core.check();
+    kit.controlPlane.loop.core.check();
   });
 
   test(`${name}: what one user's kernel says of itself is not told to another user`, async () => {
@@ -161,7 +169,7 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
     assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
     assert.is.not(hostOf(live), lost);
     kit.agents.hello(lost);
-    await until(() => kit.brain.hosts.isUp(lost), 'it is back');
+    await until(() => kit.controlPlane.hosts.isUp(lost), 'it is back');
     assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   });
 
@@ -172,7 +180,7 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
     const lost = await loseHost(live);
     const waiting = client.run('print 1');
     const second = client.run('print 1');
-    await kit.brain.kernels.interrupt(live.id);
+    await kit.controlPlane.kernels.interrupt(live.id);
     assert.is((await client.reply(waiting))['ename'], 'KeyboardInterrupt');
     assert.is((await client.reply(second))['status'], 'aborted');
     kit.agents.hello(lost);
@@ -182,9 +190,9 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
 
   test(`${name}: the gateway starts again: at rest, with cells that wait, with one that runs`, async () => {
     start(policy);
-    const books = [await notebook('a'), await notebook('b'), await notebook('c')];
-    for (const { client } of books) await client.reply(client.run('print 1'));
-    const [resting, running, waiting] = books as [Notebook, Notebook, Notebook];
+    const coreState = [await notebook('a'), await notebook('b'), await notebook('c')];
+    for (const { client } of coreState) await client.reply(client.run('print 1'));
+    const [resting, running, waiting] = coreState as [Notebook, Notebook, Notebook];
     const runs = running.client.run('hang');
     const first = waiting.client.run('hang');
     await until(() => running.live.running !== undefined, 'it runs');
@@ -195,39 +203,39 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
       'taken',
     );
     await startAgain(policy);
-    for (const book of books) {
-      book.client.attach(kit.brain, book.kernel);
-      book.live = kit.brain.table.get(book.kernel)!;
+    for (const book of coreState) {
+      book.client.attach(kit.controlPlane, book.kernel);
+      book.live = kit.controlPlane.table.get(book.kernel)!;
     }
-    kit.brain.loop.core.check();
-    assert.is(kit.brain.loop.core.state.totals.running, 2);
-    await kit.brain.kernels.interrupt(running.kernel);
+    kit.controlPlane.loop.core.check();
+    assert.is(kit.controlPlane.loop.core.state.totals.running, 2);
+    await kit.controlPlane.kernels.interrupt(running.kernel);
     await running.client.reply(runs);
-    await kit.brain.kernels.interrupt(waiting.kernel);
+    await kit.controlPlane.kernels.interrupt(waiting.kernel);
     await waiting.client.reply(first);
     await waiting.client.reply(behind);
     for (const { client } of [resting, running, waiting]) {
       const reply = await client.reply(client.run('print 1'));
       assert.is(reply['status'], 'ok');
     }
-    kit.brain.loop.core.check();
+    kit.controlPlane.loop.core.check();
     for (const count of kit.agents.runs.values()) assert.is(count, 1);
   });
 
   test(`${name}: restart before the first cell, at rest, and while a cell runs`, async () => {
     start(policy);
     const { kernel, client, live } = await notebook();
-    await kit.brain.kernels.restart(kernel);
+    await kit.controlPlane.kernels.restart(kernel);
     await client.reply(client.run('print 1'));
-    await kit.brain.kernels.restart(kernel);
+    await kit.controlPlane.kernels.restart(kernel);
     assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
     const id = client.run('hang');
     await until(() => live.running !== undefined, 'it runs');
-    await kit.brain.kernels.restart(kernel);
+    await kit.controlPlane.kernels.restart(kernel);
     assert.is((await client.reply(id))['status'], 'aborted');
     const reply = await client.reply(client.run('print 1'));
     assert.equal([reply['status'], reply['execution_count']], ['ok', 1]);
-    kit.brain.loop.core.check();
+    kit.controlPlane.loop.core.check();
   });
 
   test(`${name}: a shutdown removes its log, at rest and while a cell runs`, async () => {
@@ -237,26 +245,26 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
       const id = client.run(code);
       if (code === 'hang') await until(() => live.running !== undefined, 'it runs');
       else await client.reply(id);
-      await kit.brain.kernels.remove(kernel);
+      await kit.controlPlane.kernels.remove(kernel);
       const { groups } = kit.agents;
       await until(() => groups.get(kernel)!.members.size === 0, 'nothing is left of it');
       const said = kit.agents.requests.findLast(({ t }) => t === 'stop-replica');
       assert.is(said?.t === 'stop-replica' && said.closed, true);
     }
-    kit.brain.loop.core.check();
+    kit.controlPlane.loop.core.check();
   });
 
   test(`${name}: a kernel of a policy of the other kind is left where it is`, async () => {
     start(policy);
     const { kernel, client } = await notebook();
     await client.reply(client.run('print 1'));
-    kit.brain.close();
-    kit.brain = newBrain(kit.agents);
-    kit.agents.connect(kit.brain);
-    await kit.brain.recovery.done;
-    assert.is(kit.brain.table.get(kernel), undefined);
+    kit.controlPlane.close();
+    kit.controlPlane = newControlPlane(kit.agents);
+    kit.agents.connect(kit.controlPlane);
+    await kit.controlPlane.recovery.done;
+    assert.is(kit.controlPlane.table.get(kernel), undefined);
     await startAgain(policy);
-    client.attach(kit.brain, kernel);
+    client.attach(kit.controlPlane, kernel);
     assert.is((await client.reply(client.run('print 1')))['execution_count'], 2);
   });
 }
@@ -268,7 +276,7 @@ test('batch-fcfs: there is no process between cells', async () => {
     await book.client.reply(book.client.run('print 1'));
     await isAtRest(book);
   }
-  assert.is(kit.brain.loop.core.state.containers.size, 0);
+  assert.is(kit.controlPlane.loop.core.state.containers.size, 0);
 });
 
 test('a beginning that fails: the cell is rejected as the store says, the kernel goes on', async () => {
@@ -305,7 +313,7 @@ test('lcp: the process stays for the next cell, and goes when another kernel nee
   for (const { client } of others) await client.reply(client.run('print 1'));
   await isAtRest(first);
   assert.is((await first.client.reply(first.client.run('print 1')))['execution_count'], 3);
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
 });
 
 test('lcp: back in its container after it was elsewhere', async () => {
@@ -319,13 +327,15 @@ test('lcp: back in its container after it was elsewhere', async () => {
   for (const other of others) other.client.run('hang');
   await until(() => others.filter(({ live: each }) => each.running).length === 4, 'all run');
   const id = client.run('print 1');
-  await kit.brain.kernels.interrupt(others.find((each) => hostOf(each.live) !== home)!.kernel);
+  await kit.controlPlane.kernels.interrupt(
+    others.find((each) => hostOf(each.live) !== home)!.kernel,
+  );
   await client.reply(id);
   assert.is.not(hostOf(live), home);
   for (const { kernel, live: each } of others)
-    if (each.running !== undefined) await kit.brain.kernels.interrupt(kernel);
+    if (each.running !== undefined) await kit.controlPlane.kernels.interrupt(kernel);
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 3);
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
 });
 
 test('lcp: a process that has died between cells is started again', async () => {
@@ -389,7 +399,7 @@ test('what a gateway before this one had begun elsewhere is told to go', async (
     return requests.some((each) => each.t === 'stop-replica' && each.member === 99);
   }, 'it is told to go');
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 2);
-  assert.is(kit.brain.table.get(kernel), live);
+  assert.is(kit.controlPlane.table.get(kernel), live);
 });
 
 test.run();

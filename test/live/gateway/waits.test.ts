@@ -20,10 +20,10 @@ function start(config: KitOptions['config'] = {}, more: KitOptions = {}): void {
 async function training(user: string, hint = '') {
   const about = { path: `${user}.ipynb`, name: user, type: 'notebook', id: user, env: {} };
   const owner = { id: user, admin: false };
-  const { id } = await kit.brain.kernels.create({ spec: 'python3', user: owner, ...about });
-  const client = new Client(user).attach(kit.brain, id);
+  const { id } = await kit.controlPlane.kernels.create({ spec: 'python3', user: owner, ...about });
+  const client = new Client(user).attach(kit.controlPlane, id);
   client.run(`# nbos: gpus=2 ${hint}\nhang`, { cellId: 'a' });
-  const kernel = kit.brain.table.get(id)!;
+  const kernel = kit.controlPlane.table.get(id)!;
   const [cell] = kernel.cells.values();
   await pause(1_000);
   const run = () => kit.agents.groups.get(id)!.run;
@@ -42,7 +42,7 @@ async function training(user: string, hint = '') {
         member: kernel.executor,
         channel: 'stdin',
       } as const;
-      kit.brain.notice('h1', head, framesOf(message('input_request')));
+      kit.controlPlane.notice('h1', head, framesOf(message('input_request')));
     },
     /** The texts under the cell, as a notebook shows them. */
     shown: (): string[] =>
@@ -75,9 +75,10 @@ test('a heavy user is told so, with an estimate that holds and changes no decisi
   const [text] = ann.shown();
   assert.match(text!, 'You have used more GPU time lately than the user who is running.');
   assert.match(text!, 'about 40 s');
-  const { core } = kit.brain.loop;
+  const { core } = kit.controlPlane.loop;
   const before = core.snapshot();
-  for (const { running } of kit.brain.table) kit.brain.suspensionNotices.linesOf(running!);
+  for (const { running } of kit.controlPlane.table)
+    kit.controlPlane.suspensionNotices.linesOf(running!);
   assert.equal(core.snapshot(), before);
   await pause(28_000);
   assert.not.ok(ann.runs());
@@ -131,7 +132,7 @@ test('a cell at a prompt gives way at once, and asks for its GPUs only when answ
   await until(ann.runs, 'it continues', 1_000);
   await pause(3_000);
   assert.ok(ann.runs(), 'it has a time slice');
-  kit.brain.loop.core.check();
+  kit.controlPlane.loop.core.check();
 });
 
 test('a cell at a breakpoint gives way whenever the debugger is quiet', async () => {
@@ -155,7 +156,7 @@ test('GPUs that a host lacks add no GPU-hours', async () => {
   const ann = await training('ann');
   ann.end();
   await pause(100);
-  const { totals } = kit.brain.loop.core.state;
+  const { totals } = kit.controlPlane.loop.core.state;
   assert.is(totals.provisionedGpuMs, 2_000 * totals.hostMs);
   assert.is(totals.usedHostGpuMs, totals.allocatedGpuMs);
 });

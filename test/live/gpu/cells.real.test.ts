@@ -41,12 +41,12 @@ testWithPart(
       const [first] = (await system.status()).hosts;
       assert.is(first!.gpus, 2);
       assert.is(first!.unguardedGpus, undefined);
-      const look = probe(devices.paths);
+      const probeCode = probe(devices.paths);
 
       const one = await system.notebook({ KERNEL_GPUS: '1' });
-      assert.is(await printed(one.client, look), "['ok', 'EPERM'] 0");
-      assert.is(await printed(one.client, look), "['ok', 'EPERM'] 0", 'the same one again');
-      assert.is(await printed(one.client, `# nbos: gpus=0${look}`), "['EPERM', 'EPERM']");
+      assert.is(await printed(one.client, probeCode), "['ok', 'EPERM'] 0");
+      assert.is(await printed(one.client, probeCode), "['ok', 'EPERM'] 0", 'the same one again');
+      assert.is(await printed(one.client, `# nbos: gpus=0${probeCode}`), "['EPERM', 'EPERM']");
 
       // Kept open between cells, until a kernel needs both.
       await printed(one.client, `state = 41\nkept = os.open('${devices.paths[0]}', os.O_RDONLY)`);
@@ -54,7 +54,7 @@ testWithPart(
       await new Promise((resolve) => setTimeout(resolve, 7_000));
       assert.is(await printed(one.client, `# nbos: gpus=0\n${still}`), '42 True');
       const two = await system.notebook({ KERNEL_GPUS: '2' });
-      assert.is(await printed(two.client, look), "['ok', 'ok'] 0,1");
+      assert.is(await printed(two.client, probeCode), "['ok', 'ok'] 0,1");
       assert.is(await printed(one.client, '# nbos: gpus=0\nprint(state + 1)'), '42');
       const open = 'print([f for f in os.listdir(D) if "nbos-" in os.path.realpath(D + f)])';
       assert.is(await printed(one.client, `# nbos: gpus=0\nD = '/proc/self/fd/'\n${open}`), '[]');

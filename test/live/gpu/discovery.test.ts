@@ -22,7 +22,7 @@ function driver(script: string, limitMs = 5_000) {
   return { program, limitMs, cards: join(folder, 'cards') };
 }
 
-const TWO_CARDS = `case "$1" in
+const TWO_GPUS = `case "$1" in
 --query-gpu=uuid,*) echo 'GPU-aa11, 0'; echo 'GPU-bb22, [N/A]'; echo 'GPU-cc33, 41' ;;
 --query-gpu=*)
 echo '1, GPU-bb22, 00000000:41:00.0, 81559, NVIDIA H100 80GB HBM3'
@@ -36,7 +36,7 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
     join(folder, 'cards', '0000:41:00.0', 'information'),
     'Model: \t\t NVIDIA H100\nDevice Minor: \t 5\nGPU Excluded:\t No\n',
   );
-  const places = driver(TWO_CARDS);
+  const places = driver(TWO_GPUS);
   assert.equal(await nvidiaGpus(places), [
     { index: 0, uuid: 'GPU-aa11', memoryMb: 0, name: 'Some, other card', path: '/dev/nvidia0' },
     {

@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
 
-/** An nvidia-smi with two cards; those that `lost` names have fallen off the bus. */
+/** An nvidia-smi with two GPUs; those that `lost` names have fallen off the bus. */
 const DRIVER = `#!/bin/sh
 cd "$(dirname "$0")"
 case "$1" in
@@ -41,13 +41,13 @@ async function shownOnPage({ url, token }: System): Promise<string | null> {
 
 testWithPart(test, missing, 'a card that is lost ends its cell and comes back', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-lost-'));
-  // Numbers that no card has: their device files are made here.
+  // Numbers that no GPU has: their device files are made here.
   const first = 20 + (process.pid % 30) * 2;
-  const cards = [first, first + 1];
-  const nodes = cards.map((card) => `/dev/nvidia${card}`);
+  const gpus = [first, first + 1];
+  const nodes = gpus.map((gpu) => `/dev/nvidia${gpu}`);
   const path = process.env['PATH'];
   const lose = (lost: readonly number[]): void => writeFileSync(join(folder, 'lost'), lost.join());
-  writeFileSync(join(folder, 'cards'), cards.map((card) => `${card}\n`).join(''));
+  writeFileSync(join(folder, 'cards'), gpus.map((gpu) => `${gpu}\n`).join(''));
   writeFileSync(join(folder, 'nvidia-smi'), DRIVER);
   chmodSync(join(folder, 'nvidia-smi'), 0o755);
   lose([]);
@@ -58,24 +58,24 @@ testWithPart(test, missing, 'a card that is lost ends its cell and comes back', 
     const hosts = ['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia'];
     system = await System.up([...hosts, '--set', 'gpuCheckMs=300']);
     const { client } = await system.notebook({ KERNEL_GPUS: '1' });
-    const look = 'import os; print(os.environ["CUDA_VISIBLE_DEVICES"])';
-    const card = Number((await client.run(look)).text);
-    assert.ok(cards.includes(card), `${card}`);
+    const probeCode = 'import os; print(os.environ["CUDA_VISIBLE_DEVICES"])';
+    const gpu = Number((await client.run(probeCode)).text);
+    assert.ok(gpus.includes(gpu), `${gpu}`);
     const running = client.run('kept = 1\nprint("runs")\nimport time; time.sleep(600)');
     await system.until('the cell runs', async () => {
       const [kernel] = (await system!.status()).kernels;
       return kernel?.state === 'busy';
     });
-    lose([card]);
+    lose([gpu]);
     const { reply } = await running;
-    const at = cards.indexOf(card);
+    const at = gpus.indexOf(gpu);
     const said = new RegExp(`GPU ${at} of h1 failed \\(nvidia-smi says .GPU is lost.\\) while`);
     assert.match(String(reply['evalue']), said);
     const { stdout } = await system.nbos(['hosts']);
     assert.match(stdout, `GPU ${at} is out of use: nvidia-smi says [GPU is lost]`);
     const shown = /^GPU \d of h1: out of use\. GPU \d is out of use: nvidia-smi says/;
     assert.match(String(await shownOnPage(system)), shown);
-    assert.is(Number((await client.run(look)).text), cards[1 - at], 'the other card');
+    assert.is(Number((await client.run(probeCode)).text), gpus[1 - at], 'the other card');
     lose([]);
     await system.until('the card is back', async () => {
       const [host] = (await system!.status()).hosts;

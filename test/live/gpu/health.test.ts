@@ -27,8 +27,8 @@ const WELL = [
   'GPU-bb, 00000000:5E:00.0, [N/A], P8, None',
 ];
 
-/** Two cards of a driver that says what the test lets it say. */
-function twoCards() {
+/** Two GPUs of a driver that says what the test lets it say. */
+function twoGpus() {
   const place = mkdtempSync(join(folder, 'driver-'));
   const file = (name: string): string => join(place, name);
   const script = `#!/bin/sh
@@ -45,8 +45,8 @@ esac`;
   chmodSync(file('nvidia-smi'), 0o755);
   mkdirSync(file('proc/self/ns'), { recursive: true });
   symlinkSync('pid:[4026531836]', file('proc/self/ns/pid'));
-  const says = (cards: readonly string[], status = 0): void => {
-    writeFileSync(file('cards'), cards.map((line) => `${line}\n`).join(''));
+  const says = (gpus: readonly string[], status = 0): void => {
+    writeFileSync(file('cards'), gpus.map((line) => `${line}\n`).join(''));
     writeFileSync(file('status'), String(status));
   };
   says(WELL);
@@ -64,8 +64,8 @@ esac`;
   return { access, says, file };
 }
 
-test('cards that are lost, need a reset or are not listed are dead', async () => {
-  const { access, says } = twoCards();
+test('GPUs that are lost, need a reset or are not listed are dead', async () => {
+  const { access, says } = twoGpus();
   assert.equal(await access.check([], 100), ['nothing', 'nothing']);
   const dead = (reason: string): GpuFinding => ({ cause: 'dead', reason });
   const answers: readonly [line: string, found: GpuFinding | 'nothing'][] = [
@@ -93,8 +93,8 @@ test('cards that are lost, need a reset or are not listed are dead', async () =>
   }
 });
 
-test('a driver that cannot go on because of one card names it; else it tells of none', async () => {
-  const { access, says } = twoCards();
+test('a driver that cannot go on because of one GPU names it; else it tells of none', async () => {
+  const { access, says } = twoGpus();
   await access.check([], 100);
   says(['Unable to determine the device handle for GPU1: 0000:5E:00.0: Unknown Error'], 15);
   const unreachable = { cause: 'dead', reason: 'the driver cannot reach it' };
@@ -109,7 +109,7 @@ test('a driver that cannot go on because of one card names it; else it tells of 
 });
 
 test('what an older driver does not know is not asked again, and is no fault', async () => {
-  const { access, says, file } = twoCards();
+  const { access, says, file } = twoGpus();
   writeFileSync(file('refused'), '--query\ngpu_recovery_action\n');
   says([WELL[0]!, 'GPU-bb, 00000000:5E:00.0, 41, P0, 2']);
   const reason = 'uncorrectable memory errors since its last reset: 2';
@@ -119,7 +119,7 @@ test('what an older driver does not know is not asked again, and is no fault', a
 });
 
 test("Xid errors count from now on, and not those of a user's program", async () => {
-  const { access, says, file } = twoCards();
+  const { access, says, file } = twoGpus();
   const xid = (bus: string, what: string): string =>
     `4,900,5000000,-;NVRM: Xid (PCI:0000:${bus}:00): ${what}\n SUBSYSTEM=pci\n`;
   writeFileSync(file('kmsg'), xid('3b', '79, GPU has fallen off the bus.'));
@@ -134,8 +134,8 @@ test("Xid errors count from now on, and not those of a user's program", async ()
   assert.equal(await access.check([], 100), ['unknown', fallen]);
 });
 
-test('a deadly Xid error counts until the driver shows that the card was reset', async () => {
-  const { access, says, file } = twoCards();
+test('a deadly Xid error counts until the driver shows that the GPU was reset', async () => {
+  const { access, says, file } = twoGpus();
   const second = async (fields: string): Promise<unknown> => {
     says([WELL[0]!, `GPU-bb, 00000000:5E:00.0, ${fields}`]);
     return (await access.check([], 100))[1];
@@ -150,7 +150,7 @@ test('a deadly Xid error counts until the driver shows that the card was reset',
 });
 
 test('process ids of a driver before 595 mean nothing in another pid namespace', async () => {
-  const { access, file } = twoCards();
+  const { access, file } = twoGpus();
   writeFileSync(file('programs'), '41, GPU-bb\n');
   const used = async (version: string): Promise<unknown> => {
     const line = `NVRM version: NVIDIA UNIX Open Kernel Module for x86_64  ${version}  Release\n`;
@@ -164,7 +164,7 @@ test('process ids of a driver before 595 mean nothing in another pid namespace',
 });
 
 test('programs that are no kernels of ours are foreign when they hold memory', async () => {
-  const { access, file } = twoCards();
+  const { access, file } = twoGpus();
   const lines = ['41, GPU-aa, 900, python3', '42, GPU-bb, 60, dcgm', '43, GPU-bb, [N/A], Xorg'];
   writeFileSync(file('programs'), lines.join('\n'));
   assert.equal(await access.check([{ id: 'k', pid: 41 }], 100), ['nothing', 'nothing']);
@@ -189,7 +189,7 @@ async function judged(answers: readonly Answer[], guard: DeviceGuard): Promise<s
   const health = new GpuHealth(guard, { check } as unknown as GpuAccess, LIMITS, log);
   const told: string[] = [];
   for (answer of answers) {
-    await health.look();
+    await health.poll();
     told.push(health.next().unfitGpus?.[0]?.cause ?? '');
   }
   return told;

@@ -49,7 +49,7 @@ test('devices are leased whole, all or none, and shared where asked', () => {
   assert.equal(gpus.take('k4', 2, [1], WHOLE), [0], 'asked again, it has the same');
 });
 
-test('a process has the devices again that it sees, whichever the books name', () => {
+test('a process has the devices again that it sees, whichever the state names', () => {
   const gpus = new HostGpus(3);
   assert.equal(gpus.take('k1', 1, [0], WHOLE), [0]);
   assert.equal(gpus.take('k2', 1, [1], WHOLE), [1]);
@@ -112,14 +112,14 @@ test('contexts of CUDA and shares must fit into the memory of a device', () => {
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_501)), [0]);
 });
 
-/** A host whose kernels k0, k1, … each keep the card of their number, with 1,000 MB on it. */
+/** A host whose kernels k0, k1, … each keep the GPU of their number, with 1,000 MB on it. */
 function kept(count: number, memory: Partial<GpuMemory> = {}): HostGpus {
   const gpus = new HostGpus(count, { memoryMb: [], contextMb: 0, parkedMb: 10_000, ...memory });
-  for (let card = 0; card < count; card++) {
-    gpus.take(`k${card}`, 0, [card]);
-    gpus.bind(`k${card}`, [card]);
-    gpus.describe(`k${card}`, { usedMb: 1_000, canPark: true });
-    gpus.release(`k${card}`, 0);
+  for (let gpu = 0; gpu < count; gpu++) {
+    gpus.take(`k${gpu}`, 0, [gpu]);
+    gpus.bind(`k${gpu}`, [gpu]);
+    gpus.describe(`k${gpu}`, { usedMb: 1_000, canPark: true });
+    gpus.release(`k${gpu}`, 0);
   }
   return gpus;
 }
@@ -150,13 +150,13 @@ test('parked memory has a budget, beyond which the kernel idle longest ends', ()
   assert.equal(gpus.askedBy('new'), [{ kernel: 'k1', way: 'restart' }], 'no variable is lost');
 });
 
-test('what an idle process keeps of a card is not handed out as a share', () => {
+test('what an idle process keeps of a GPU is not handed out as a share', () => {
   const gpus = kept(1, { memoryMb: [3_000], contextMb: 500 });
   assert.is(gpus.take('new', 1, [0], shareOf(1_001)), 'busy');
   assert.equal(gpus.take('new', 1, [0], shareOf(1_000)), [0]);
 });
 
-test('a card is opened only when the memory of its last process has fallen', async () => {
+test('a GPU is opened only when the memory of its last process has fallen', async () => {
   const [used, said]: [number[], string[]] = [[300, 0], []];
   const access = { ...fakeAccess({}, said), usedMb: async () => [...used] };
   const guard = new DeviceGuard(2, access, pino({ level: 'silent' }), { gpuFreeMs: 1 });
@@ -216,16 +216,16 @@ test('a device used without CUDA being told of is taken from its user when anoth
     'lease k2 102 [0]',
   ]);
   Object.assign(used, { k1: [0], k2: [0] });
-  await guard.look();
+  await guard.poll();
   const exit = 'it used GPU 0, which it does not have any more';
   assert.equal(one!.watch(101, 0), { letsGo: true, exit });
   assert.is(one!.watch(101, 0), undefined, 'it is told once');
   assert.is(two!.watch(102, 0), undefined);
   used['k2'] = [0, 1];
-  await guard.look();
+  await guard.poll();
   const never = 'it used GPU 1, which it was never given';
   assert.equal(two!.watch(102, 0), { letsGo: false, exit: never });
-  await guard.look();
+  await guard.poll();
   one!.forget();
   two!.forget();
   assert.is(two!.watch(0, 0), undefined);
@@ -240,25 +240,25 @@ test('devices that do nothing while a cell has them are told, until one of them 
     memoryMb: [8_000, 8_000],
   };
   const guard = new DeviceGuard(2, access, pino({ level: 'silent' }));
-  const of = guard.devicesOf('k1');
-  of.take(1, [0], WHOLE);
-  await of.open!(101, [0]);
-  assert.is(of.idleMs!(), 0);
-  await guard.look();
+  const devices = guard.devicesOf('k1');
+  devices.take(1, [0], WHOLE);
+  await devices.open!(101, [0]);
+  assert.is(devices.idleMs!(), 0);
+  await guard.poll();
   await new Promise((resolve) => setTimeout(resolve, 5));
-  assert.ok(of.idleMs!() > 0);
-  assert.equal(of.memory!(), { usedMb: 900, totalMb: 8_000 });
+  assert.ok(devices.idleMs!() > 0);
+  assert.equal(devices.memory!(), { usedMb: 900, totalMb: 8_000 });
   busy = [1, 0];
-  await guard.look();
-  assert.is(of.idleMs!(), 0);
+  await guard.poll();
+  assert.is(devices.idleMs!(), 0);
   busy = [0, 0];
-  await guard.look();
-  of.release(1);
-  assert.is(of.idleMs!(), 0, 'the cell has ended');
-  assert.is(of.memory!(), undefined);
+  await guard.poll();
+  devices.release(1);
+  assert.is(devices.idleMs!(), 0, 'the cell has ended');
+  assert.is(devices.memory!(), undefined);
 });
 
-test('a look that fails is told once, and the next one comes', async () => {
+test('a poll that fails is told once, and the next one comes', async () => {
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   let fails = 3;
@@ -270,10 +270,10 @@ test('a look that fails is told once, and the next one comes', async () => {
     },
   };
   const guard = new DeviceGuard(2, access, log, { gpuContextMb: 0, gpuLookMs: 10 });
-  const of = guard.devicesOf('k1');
+  const devices = guard.devicesOf('k1');
   const told: string[] = [];
   for (let now = 0; now < 100; now += 5) {
-    told.push(of.watch(101, now)?.exit ?? '');
+    told.push(devices.watch(101, now)?.exit ?? '');
     await new Promise((resolve) => setImmediate(resolve));
   }
   assert.is(lines.filter((line) => line.includes('cannot be seen')).length, 1);

@@ -10,7 +10,7 @@ import { deviceContainer, missingDevices, pretendDevices } from './device-contai
 
 const log = pino({ level: 'silent' });
 const WHOLE = { shared: false, vramMb: 0 };
-/** CUDA has started on every device of that container: looks come when the test asks. */
+/** CUDA has started on every device of that container: polls come when the test asks. */
 const LIMITS = { gpuContextMb: 500, gpuLookMs: 3_600_000 };
 
 const missing = missingEngines || missingDevices;
@@ -82,7 +82,7 @@ testWithPart(
       await one.of.open!(one.container.pid, [0]);
       assert.is(await one.container.tell('open', gpu0), 'ok');
       one.of.release(1);
-      await guard.look();
+      await guard.poll();
       assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
       const claimOf = ({ of, container }: typeof one): unknown => of.watch(container.pid, 0);
       assert.is(claimOf(one), undefined, 'what nobody else needs may be kept');
@@ -95,11 +95,11 @@ testWithPart(
 
       // The next tick reports a process of k1 that has the device open, but never had a lease.
       assert.is(claimOf(one), undefined);
-      await guard.look();
+      await guard.poll();
       const exit = 'it used GPU 0, which it was never given';
       assert.equal(claimOf(one), { letsGo: false, exit });
       await two.container.tell('open', gpu0);
-      await guard.look();
+      await guard.poll();
       assert.equal(guard.gpus.keptBy('k2')?.cards, [0, 1]);
       assert.is(claimOf(two), undefined);
     } finally {

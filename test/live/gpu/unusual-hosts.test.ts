@@ -16,7 +16,7 @@ const log = pino({ level: 'silent' });
 const ALL = { devices: [], count: undefined };
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
-/** As nvidia-smi 535 does it: a lost card fails every query but those for another card. */
+/** As nvidia-smi 535 does it: a lost GPU fails every query but those for another GPU. */
 const SCRIPT = `#!/bin/sh
 cd "$(dirname "$0")"
 lost=$(cat lost)
@@ -32,12 +32,12 @@ grep -e "$only" cards | case "$1" in
 *) cut -d, -f2,3 | sed 's/$/, 41, P0, None/' ;;
 esac`;
 
-/** Each card is its index, uuid, bus, memory, name and MIG mode. */
-function hostWith(...cards: string[]): NvidiaPlaces & { lose(uuid: string): void } {
+/** Each GPU is its index, uuid, bus, memory, name and MIG mode. */
+function hostWith(...gpus: string[]): NvidiaPlaces & { lose(uuid: string): void } {
   const place = mkdtempSync(join(folder, 'host-'));
   writeFileSync(join(place, 'nvidia-smi'), SCRIPT, { mode: 0o755 });
-  writeFileSync(join(place, 'cards'), `${cards.join('\n')}\n`);
-  for (const [index, uuid, bus] of cards.map((card) => card.split(', '))) {
+  writeFileSync(join(place, 'cards'), `${gpus.join('\n')}\n`);
+  for (const [index, uuid, bus] of gpus.map((gpu) => gpu.split(', '))) {
     const information = join(place, 'gpus', bus!.slice(4), 'information');
     mkdirSync(join(information, '..'), { recursive: true });
     // No machine that runs this test has these device files.
@@ -53,7 +53,7 @@ const THREE = ['a', 'b', 'c'].map(
   (name, at) => `${at}, GPU-${name}, 00000000:0${at}:00.0, 81920, A100, Disabled`,
 );
 
-test('a card in MIG mode is left out, and the doctor says why', async () => {
+test('a GPU in MIG mode is left out, and the doctor says why', async () => {
   const nvidia = hostWith('0, GPU-a, 00000000:00:09.0, 81559, NVIDIA H100, Enabled', THREE[1]!);
   const { gpus, leftOut } = await findGpus(ALL, nvidia);
   assert.equal(
@@ -66,7 +66,7 @@ test('a card in MIG mode is left out, and the doctor says why', async () => {
   assert.match(await refusal(instance), /MIG-1: MIG is not supported/);
 });
 
-test('an agent starts without a lost card, also when its command line names that card', async () => {
+test('an agent starts without a lost GPU, also when its command line names that GPU', async () => {
   const nvidia = hostWith(...THREE);
   nvidia.lose('GPU-b');
   for (const devices of [[], ['GPU-a', 'GPU-b', 'GPU-c']]) {
@@ -80,7 +80,7 @@ test('an agent starts without a lost card, also when its command line names that
   assert.equal([...(await nvidiaUsers(nvidia))], [[41, ['GPU-a', 'GPU-c']]]);
 });
 
-test('a card that is lost later is dead, and new containers do not ask for it', async () => {
+test('a GPU that is lost later is dead, and new containers do not ask for it', async () => {
   const nvidia = hostWith(...THREE);
   const access = new HostGpuAccess(await findGpus(ALL, nvidia), log, { nvidia });
   nvidia.lose('GPU-b');
@@ -93,7 +93,7 @@ test('a card that is lost later is dead, and new containers do not ask for it', 
   assert.is(access.numbers[2], 1);
 });
 
-test('WSL2 has its card, and leases are not enforced', async () => {
+test('WSL2 has its GPU, and leases are not enforced', async () => {
   const nvidia = hostWith('0, GPU-a, 00000000:01:00.0, 8192, NVIDIA GeForce RTX 3070, [N/A]');
   const access = new HostGpuAccess(await findGpus(ALL, nvidia), log, { nvidia });
   assert.equal([access.count, access.enforced], [1, 'none']);

@@ -8,7 +8,7 @@ const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'tracker_cases.py');
 const SEEDS = 5;
 const SEED = Number(process.env['NBOS_SEED'] ?? 1);
 
-/** c for a look that found a change, . for one that did not. */
+/** c for a poll that found a change, . for one that did not. */
 const SEEN = {
   plain: 'c.c.cc.',
   same_bytes_written: '.',

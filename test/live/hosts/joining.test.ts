@@ -9,7 +9,7 @@ const test = suite('joining');
 test('GPUs that a host lacks are never given out', async () => {
   const kit = startKit({ hosts: 2, config: { gpusPerHost: 3, replicas: 1 } });
   try {
-    const { hosts, loop } = kit.brain;
+    const { hosts, loop } = kit.controlPlane;
     await eventually(() => hosts.all().every(({ number }) => number !== -1));
     // The agents of these tests have two.
     await eventually(() => loop.core.state.hosts.every((host) => host.excludedDevices === 0b100));
@@ -25,7 +25,7 @@ test('GPUs that a host lacks are never given out', async () => {
 test('GPUs beyond what the gateway counts with are named', async () => {
   const kit = startKit({ hosts: 1, config: { gpusPerHost: 1, replicas: 1 } });
   try {
-    const { hosts } = kit.brain;
+    const { hosts } = kit.controlPlane;
     await eventually(() => hosts.isUp('h1'));
     assert.match(hosts.get('h1')!.note, /1 of its 2 GPUs are used.*--gpus-per-host 2/);
   } finally {
@@ -36,7 +36,7 @@ test('GPUs beyond what the gateway counts with are named', async () => {
 test('an id is taken while its host is heard, but for that host', async () => {
   const kit = startKit({ hosts: 2 });
   try {
-    const { hosts } = kit.brain;
+    const { hosts } = kit.controlPlane;
     await eventually(() => hosts.isUp('h1'));
     const hello = hosts.get('h1')!.hello!;
     assert.is(hosts.rivalOf(hello), '');

@@ -1,19 +1,19 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { StartTurns } from '../../../live/agent/kernel/start-turns.ts';
+import { StartQueue } from '../../../live/agent/kernel/start-turns.ts';
 
-function queued(turns: StartTurns) {
+function queued(startQueue: StartQueue) {
   const start = { hurry: new AbortController(), hasBegun: false, fail: () => {} };
   const work = (): Promise<void> =>
     new Promise((_, reject) => Object.assign(start, { hasBegun: true, fail: reject }));
-  turns.inTurn(start.hurry.signal, work).catch(() => undefined);
+  startQueue.run(start.hurry.signal, work).catch(() => undefined);
   return start;
 }
 
 test('standbys start two at a time and in order, but at once when a cell waits', async () => {
-  const turns = new StartTurns({ standbysAtOnce: 2, standbyTurnMs: 60_000 });
-  const starts = Array.from({ length: 5 }, () => queued(turns));
+  const startQueue = new StartQueue({ standbysAtOnce: 2, standbyTurnMs: 60_000 });
+  const starts = Array.from({ length: 5 }, () => queued(startQueue));
   const begun = async (): Promise<string> => {
     await settled();
     return starts.map(({ hasBegun }) => Number(hasBegun)).join('');
@@ -31,9 +31,9 @@ test('standbys start two at a time and in order, but at once when a cell waits',
 });
 
 test('a start that hangs passes its turn on', async () => {
-  const turns = new StartTurns({ standbysAtOnce: 1, standbyTurnMs: 1 });
-  const hanging = queued(turns);
-  await turns.inTurn(new AbortController().signal, async () => assert.ok(hanging.hasBegun));
+  const startQueue = new StartQueue({ standbysAtOnce: 1, standbyTurnMs: 1 });
+  const hanging = queued(startQueue);
+  await startQueue.run(new AbortController().signal, async () => assert.ok(hanging.hasBegun));
 });
 
 test.run();

@@ -1,9 +1,9 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PIECE_CHARS, parseInTurns, stringifyInTurns } from '../../../live/log/json-in-turns.ts';
+import { PIECE_CHARS, parseInChunks, stringifyInChunks } from '../../../live/log/json-in-turns.ts';
 
 const WORDS = ['', 'a', '"', '\\', '\\"', '],[', '},{"', ':', '__proto__', '7', 'ü😀', '\n'];
 const LONG = JSON.stringify('x'.repeat(PIECE_CHARS));
@@ -21,19 +21,19 @@ function valueFrom(random: () => number, chars: number, level = 0): unknown {
   return Object.fromEntries(members.map((member, at) => [keyAt(at), member]));
 }
 
-async function turnsDuring(work: Promise<unknown>): Promise<number> {
-  let turns = 0;
+async function iterationsDuring(work: Promise<unknown>): Promise<number> {
+  let iterations = 0;
   const done = work.then(() => true);
-  while (!(await Promise.race([done, turn(false)]))) turns++;
-  return turns;
+  while (!(await Promise.race([done, yieldToLoop(false)]))) iterations++;
+  return iterations;
 }
 
 test('random values are written and read as JSON does', async () => {
   for (let seed = 0; seed < 30; seed++) {
     const value = valueFrom(seedrandom(String(seed)), 3 * PIECE_CHARS);
-    assert.ok((await stringifyInTurns(value)) === JSON.stringify(value), `seed ${seed}`);
+    assert.ok((await stringifyInChunks(value)) === JSON.stringify(value), `seed ${seed}`);
     const text = JSON.stringify(value, null, seed % 2);
-    assert.ok(isDeepStrictEqual(await parseInTurns(text), JSON.parse(text)), `seed ${seed}`);
+    assert.ok(isDeepStrictEqual(await parseInChunks(text), JSON.parse(text)), `seed ${seed}`);
   }
 });
 
@@ -41,25 +41,25 @@ test('a large text that is no JSON is refused', async () => {
   const lists = ['[L,]', '[,L]', '[L,,L]', '[L L]', '[L}', '[L', '[L],[L]', '["L]'];
   const objects = ['{L}', '{"a":L,}', '{a:L}', '{"a" L}', '{"a":L}}'];
   for (const form of [...lists, ...objects]) {
-    const outcome = await parseInTurns(form.replaceAll('L', LONG)).catch((error) => error);
+    const outcome = await parseInChunks(form.replaceAll('L', LONG)).catch((error) => error);
     assert.instance(outcome, SyntaxError, form);
   }
 });
 
 test('a deep value is read and written too, and not gone through for each level', async () => {
   const text = `${'['.repeat(500)}${LONG}${']'.repeat(500)}`;
-  const again = parseInTurns(text).then(stringifyInTurns);
-  assert.ok((await turnsDuring(again)) < 50);
+  const again = parseInChunks(text).then(stringifyInChunks);
+  assert.ok((await iterationsDuring(again)) < 50);
   assert.ok((await again) === text);
 });
 
-test('the loop turns after each piece, and not at all for a small value', async () => {
+test('the event loop runs after each piece, and not at all for a small value', async () => {
   const buffers = Array.from({ length: 40_000 }, (_, bytes) => ({ hash: 'a'.repeat(64), bytes }));
   const value = { delta: { units: [{ buffers }] } };
   const text = JSON.stringify(value);
-  assert.ok((await turnsDuring(parseInTurns(text))) >= text.length / PIECE_CHARS);
-  assert.ok((await turnsDuring(stringifyInTurns(value))) >= text.length / PIECE_CHARS);
-  assert.is(await turnsDuring(parseInTurns('[1]').then(stringifyInTurns)), 0);
+  assert.ok((await iterationsDuring(parseInChunks(text))) >= text.length / PIECE_CHARS);
+  assert.ok((await iterationsDuring(stringifyInChunks(value))) >= text.length / PIECE_CHARS);
+  assert.is(await iterationsDuring(parseInChunks('[1]').then(stringifyInChunks)), 0);
 });
 
 test.run();

@@ -196,7 +196,7 @@ test('the first entry names the kernel, later ones annotate it', () => {
   assert.is(fed.log.saved, 7);
 });
 
-test('of a kernel that visits hosts, that a cell has run is to be saved, whatever it changed', () => {
+test('of a per-cell kernel, that a cell has run is to be saved, whatever it changed', () => {
   for (const [meta, changedAt] of [
     [META, 1],
     [{ ...META, visits: true as const, replicas: 1 }, 4],

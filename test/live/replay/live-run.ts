@@ -16,7 +16,7 @@ import { Machines } from '../hosts/machines.ts';
  * How much longer than its trace a replay may take, what each cell may wait for a container of its
  * own, which takes as long at any speed, and what else there is to do, ms.
  */
-const PATIENCE = 3;
+const GRACE_PERIOD = 3;
 const START_MS = 30_000;
 const SPARE_MS = 60_000;
 /** ms in the trace, and the spread of the logarithm */
@@ -102,7 +102,7 @@ async function replayed(plan: LivePlan, { system, files }: Place): Promise<LiveR
   const { sessions, endMs } = plan.trace;
   const starts = sessions.firstCell.slice(1).map((after, at) => after - sessions.firstCell[at]!);
   const limitMs =
-    Math.round((PATIENCE * endMs) / plan.speed) + START_MS * Math.max(...starts) + SPARE_MS;
+    Math.round((GRACE_PERIOD * endMs) / plan.speed) + START_MS * Math.max(...starts) + SPARE_MS;
   const words = ['--trace', trace, '--speed', String(plan.speed), '--limit', `${limitMs}ms`];
   const replay = ['replay', ...words, '--out', folder];
   const printed = await succeeds(system, replay, limitMs + SPARE_MS);

@@ -106,7 +106,7 @@ async function played(
     ...{ signal, clock },
     onState: (_, state, cell, reason) =>
       seen.states.push([state, cell?.index, reason].join(' ').trim()),
-    patienceMs: 30,
+    replyTimeoutMs: 30,
     open: (_, listener) => Promise.resolve(kernelFor(listener)),
     onCell: (outcome) => seen.outcomes.push(outcome),
     onNote: (text) => seen.notes.push(text),

@@ -47,7 +47,7 @@ test('the only process with a change ends for sleep only by force', async () => 
   assert.is(executor().replica!.position().process, 'resting');
 });
 
-test('a last look that finds what cannot be saved keeps the process', async () => {
+test('a last check that finds what cannot be saved keeps the process', async () => {
   await world.run(3_000);
   const python = executor().python!;
   python.collect = async () => ({
@@ -58,7 +58,7 @@ test('a last look that finds what cannot be saved keeps the process', async () =
   assert.is(executor().replica!.position().process, 'ready');
 });
 
-test('a slow last look does not end a cell that has started meanwhile', async () => {
+test('a slow last check does not end a cell that has started meanwhile', async () => {
   await world.run(3_000);
   executor().python!.collect = () => new Promise((done) => world.after(35_000, () => done(null)));
   const refusal = executor()

@@ -1,5 +1,5 @@
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { PATIENCE } from '../../../live/log/patience.ts';
+import { GRACE_PERIOD } from '../../../live/log/patience.ts';
 import type { AgentNotice } from '../../../live/wire/messages.ts';
 import { type Host, startOf, submitOf, type World } from './world.ts';
 
@@ -15,9 +15,9 @@ interface Asked {
   acceptedAt: number;
 }
 
-const LOOK_MS = 100;
+const POLL_MS = 100;
 const ASK_AGAIN_MS = 1_000;
-const HOST_LEASE_MS = PATIENCE.leastMs;
+const HOST_LEASE_MS = GRACE_PERIOD.leastMs;
 
 /** Runs cells one after the other on hosts of its choice, through whatever happens to them. */
 export class FakeGateway {
@@ -34,7 +34,7 @@ export class FakeGateway {
   constructor(world: World) {
     this.#world = world;
     world.onTold = (host, notice) => this.#hear(host, notice);
-    this.#look();
+    this.#poll();
   }
 
   submit(code: string): void {
@@ -98,9 +98,9 @@ export class FakeGateway {
     for (const asked of this.cells) if (asked.acceptedAt < this.#resetAt) asked.state = 'decided';
   }
 
-  #look(): void {
+  #poll(): void {
     const { now, hosts, random } = this.#world;
-    this.#world.after(LOOK_MS, () => this.#look());
+    this.#world.after(POLL_MS, () => this.#poll());
     for (const host of hosts) {
       if (this.#reaches(host)) this.#goneSince.delete(host.name);
       else if (!this.#goneSince.has(host.name)) this.#goneSince.set(host.name, now);

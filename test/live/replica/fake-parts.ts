@@ -107,17 +107,17 @@ export class FakeStore {
 
 export class FakePeers implements Peers {
   readonly host: string;
-  readonly #of: Host;
+  readonly #host: Host;
   readonly #alive: () => boolean;
 
-  constructor(of: Host, alive: () => boolean) {
-    this.host = of.name;
-    this.#of = of;
+  constructor(host: Host, alive: () => boolean) {
+    this.host = host.name;
+    this.#host = host;
     this.#alive = alive;
   }
 
   #deliver(to: string, call: (host: Host) => void): void {
-    const { world } = this.#of;
+    const { world } = this.#host;
     const { delayMs, loss } = world.options;
     if (!this.#alive() || world.random() < loss) return;
     world.after(delayMs * (1 + Math.floor(world.random() * 3)), () => {
@@ -131,12 +131,12 @@ export class FakePeers implements Peers {
   }
 
   async describe(to: string, request: DescribeRequest): Promise<string | undefined> {
-    const { world } = this.#of;
+    const { world } = this.#host;
     return world.connected(this.host, to) ? world.host(to).replica?.describe(request) : undefined;
   }
 
   forward(to: string, _kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
-    const { world } = this.#of;
+    const { world } = this.#host;
     return new Promise((resolve, reject) => {
       world.after(FORWARD_MS, () => reject(new NbosError('peer-unreachable', 'no answer')));
       this.#deliver(to, (host) => {
@@ -151,25 +151,25 @@ export class FakePeers implements Peers {
   }
 
   gatewaySilentMs(): number {
-    return this.#of.world.gatewaySilentMs;
+    return this.#host.world.gatewaySilentMs;
   }
 
   hearsGateway(host: string): boolean {
-    const { world, contact } = this.#of;
+    const { world, contact } = this.#host;
     const isRecent = (contact.get(host) ?? Number.NEGATIVE_INFINITY) > world.now - 1_000;
     return isRecent && !world.cut.has(`gateway>${host}`);
   }
 
   lastContact(host: string): number {
-    return this.#of.contact.get(host) ?? Number.NEGATIVE_INFINITY;
+    return this.#host.contact.get(host) ?? Number.NEGATIVE_INFINITY;
   }
 }
 
 export class FakeBlobs implements Blobs {
-  readonly #of: Host;
+  readonly #host: Host;
 
-  constructor(of: Host) {
-    this.#of = of;
+  constructor(host: Host) {
+    this.#host = host;
   }
 
   directory(): string {
@@ -182,7 +182,7 @@ export class FakeBlobs implements Blobs {
     hosts: readonly string[],
     quorum: number,
   ): Promise<void> {
-    const { world, name } = this.#of;
+    const { world, name } = this.#host;
     await new Promise<void>((resolve) => world.after(5, resolve));
     const reached = hosts.filter((host) => host === name || world.connected(name, host));
     if (reached.length < quorum) throw new NbosError('peer-unreachable', 'too few hosts');
@@ -190,22 +190,22 @@ export class FakeBlobs implements Blobs {
   }
 
   async ensure(_kernel: string, blobs: Parameters<Blobs['ensure']>[1]): Promise<void> {
-    const { world, name } = this.#of;
+    const { world, name } = this.#host;
     for (const { hash } of blobs) {
       const found = world.hosts.some(
         (host) => host.blobs.has(hash) && (host.name === name || world.connected(host.name, name)),
       );
       if (!found) throw new NbosError('blob-lost', `no host has ${hash}`);
-      this.#of.blobs.add(hash);
+      this.#host.blobs.add(hash);
     }
   }
 
   async collect(_kernel: string, keep: ReadonlySet<string>): Promise<void> {
-    for (const hash of this.#of.blobs) if (!keep.has(hash)) this.#of.blobs.delete(hash);
+    for (const hash of this.#host.blobs) if (!keep.has(hash)) this.#host.blobs.delete(hash);
   }
 
   async remove(): Promise<void> {
-    this.#of.blobs.clear();
+    this.#host.blobs.clear();
   }
 }
 

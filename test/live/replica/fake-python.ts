@@ -14,7 +14,7 @@ import type { Delta, Unit } from '../../../live/log/entries.ts';
 const bytes = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 
 /** What fake processes need of the world they run in. */
-export interface PythonOf {
+export interface FakePythonDependencies {
   /** Calls back after so many ms of the world's time. */
   after(ms: number, call: () => void): void;
   /** A cell ran: its id is appended to the witness. */
@@ -52,27 +52,27 @@ export class FakePython implements KernelRuntime {
   readonly lost: string[] = [];
   /** modules that it was last told not to import */
   hungImports: readonly string[] = [];
-  readonly #of: PythonOf;
+  readonly #deps: FakePythonDependencies;
   readonly #events: KernelEvents;
   #told = new Map<string, string>();
   #pinned = false;
   #later: (() => void)[] = [];
   #fail: ((error: Error) => void) | undefined;
 
-  constructor(of: PythonOf, events: KernelEvents) {
-    this.#of = of;
+  constructor(deps: FakePythonDependencies, events: KernelEvents) {
+    this.#deps = deps;
     this.#events = events;
   }
 
   async start(): Promise<void> {
-    await this.#wait(this.#of.startMs);
+    await this.#wait(this.#deps.startMs);
     this.#live();
     this.state = 'ready';
   }
 
   /** Waits in the world's time; stands still while paused, and for ever once dead. */
   async #wait(ms: number): Promise<void> {
-    await new Promise<void>((resolve) => this.#of.after(ms, resolve));
+    await new Promise<void>((resolve) => this.#deps.after(ms, resolve));
     while (this.paused) await new Promise<void>((resume) => this.#later.push(resume));
   }
 
@@ -100,7 +100,7 @@ export class FakePython implements KernelRuntime {
 
   async #execute(cell: CellRun): Promise<CellResult> {
     const parent = Buffer.from(cell.request.header);
-    this.#of.witness(cell.request.msgId);
+    this.#deps.witness(cell.request.msgId);
     const { code } = JSON.parse(cell.request.content) as { code: string };
     for (const word of code.split(';').map((each) => each.trim())) {
       await this.#wait(1);
@@ -166,10 +166,10 @@ export class FakePython implements KernelRuntime {
     this.#live();
     this.hungImports = hungImports;
     if (this.state === 'busy') throw new Error('state comes to a process that runs');
-    await this.#wait(this.#of.applyMs);
+    await this.#wait(this.#deps.applyMs);
     this.#live();
     for (const { id } of units)
-      if (this.#of.poison?.has(id)) {
+      if (this.#deps.poison?.has(id)) {
         this.die('poisoned');
         throw new Error(`unit ${id} ended the process`);
       }

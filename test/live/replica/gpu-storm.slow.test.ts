@@ -55,13 +55,13 @@ class Storm {
     }
   }
 
-  async book(count: number): Promise<number[]> {
-    let booked: number[] = [];
+  async allocate(count: number): Promise<number[]> {
+    let allocated: number[] = [];
     await this.until('GPUs are free', () => {
-      booked = [...this.free].slice(0, count).sort();
-      return booked.length === count && booked.every((gpu) => this.free.delete(gpu));
+      allocated = [...this.free].slice(0, count).sort();
+      return allocated.length === count && allocated.every((gpu) => this.free.delete(gpu));
     });
-    return booked;
+    return allocated;
   }
 }
 
@@ -72,7 +72,7 @@ class Notebook {
   readonly #world = new World({ seed: 1, hosts: 1 });
   readonly #host: Host = this.#world.hosts[0]!;
   #attempt = 0;
-  #booked: number[] = [];
+  #allocated: number[] = [];
   /** The value that `x` must have. */
   #ended = 0;
 
@@ -120,9 +120,9 @@ class Notebook {
   async #try(cell: number, code: string, gpus: number): Promise<boolean> {
     const [storm, world, replica] = [this.#storm, this.#world, this.#host.replica!];
     const attempt = ++this.#attempt;
-    this.#booked = await storm.book(gpus);
-    this.#say(`runs ${code} on [${this.#booked}]`);
-    const start = { ...startOf(cell, attempt, nextEpoch(), 1), devices: this.#booked };
+    this.#allocated = await storm.allocate(gpus);
+    this.#say(`runs ${code} on [${this.#allocated}]`);
+    const start = { ...startOf(cell, attempt, nextEpoch(), 1), devices: this.#allocated };
     await replica.propose([submitOf(cell, code), start as LogEntry]);
     let isReset = false;
     const hasYielded = () => notices(world, 'yielded').at(-1)?.[1].attempt === attempt;
@@ -149,7 +149,7 @@ class Notebook {
   }
 
   async #suspend(isOver: () => boolean): Promise<void> {
-    const [storm, replica, gpus] = [this.#storm, this.#host.replica!, this.#booked.length];
+    const [storm, replica, gpus] = [this.#storm, this.#host.replica!, this.#allocated.length];
     await sleep(storm.random() * 1_500);
     this.#say('is asked to suspend');
     const answer = await replica.suspend(this.#attempt, Number.MAX_SAFE_INTEGER);
@@ -158,14 +158,14 @@ class Notebook {
     this.#release();
     await sleep(storm.random() * 5_000);
     if (isOver()) return;
-    this.#booked = await storm.book(gpus);
+    this.#allocated = await storm.allocate(gpus);
     this.#say('is asked to resume');
     if ((await replica.resume(this.#attempt)).isResumed) seen.add('resumed');
   }
 
   #release(): void {
-    for (const gpu of this.#booked) this.#storm.free.add(gpu);
-    this.#booked = [];
+    for (const gpu of this.#allocated) this.#storm.free.add(gpu);
+    this.#allocated = [];
   }
 }
 

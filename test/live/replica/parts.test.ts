@@ -34,8 +34,8 @@ function deltaOf(delta: Partial<Delta>): Delta {
 }
 
 test('a fence stops a cell before the gateway gives it up, and lets it go on after that', () => {
-  const patience = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
-  const fence = new Fence({ patience, marginMs: 200, contactMs: 100 });
+  const gracePeriod = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
+  const fence = new Fence({ gracePeriod, marginMs: 200, contactMs: 100 });
   assert.is(fence.check(0, 800, 900), undefined);
   assert.is(fence.check(100, 801, 900), 'pause');
   assert.is(fence.check(200, 901, 1_000), undefined);
@@ -47,9 +47,9 @@ test('a fence stops a cell before the gateway gives it up, and lets it go on aft
 });
 
 test('a fence waits the longer, the longer the cell has run, up to a limit', () => {
-  const patience = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
+  const gracePeriod = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
   const allowedMs = (ranMs: number): number => {
-    const fence = new Fence({ patience, marginMs: 200, contactMs: 100 });
+    const fence = new Fence({ gracePeriod, marginMs: 200, contactMs: 100 });
     let silentMs = 0;
     while (fence.check(0, silentMs, ranMs + silentMs) === undefined) silentMs += 100;
     return silentMs - 100;

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
-import { PATIENCE } from '../../../live/log/patience.ts';
+import { GRACE_PERIOD } from '../../../live/log/patience.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 
@@ -22,7 +22,7 @@ async function suspended() {
   return { world, host, replica, cards };
 }
 
-test('a suspended cell stands still until its own cards are free', async () => {
+test('a suspended cell stands still until its own GPUs are free', async () => {
   const { world, replica, cards } = await suspended();
   cards.areFree = false;
   const resumed = replica.resume(1);
@@ -62,16 +62,16 @@ test('a cell that ends just as an isolated host pauses it leaves no paused proce
     pause: () => signals.push('pause'),
     resume: () => signals.push('resume'),
   });
-  const code = `sleep ${2 * PATIENCE.leastMs}`;
+  const code = `sleep ${2 * GRACE_PERIOD.leastMs}`;
   replica!.propose([submitOf(0, code), startOf(0, 1, nextEpoch(), 1)]).catch(() => undefined);
   await world.run(500);
   world.partition(name);
-  await world.run(3 * PATIENCE.leastMs, () => signals.length === 2);
+  await world.run(3 * GRACE_PERIOD.leastMs, () => signals.length === 2);
   assert.equal(signals, ['pause', 'resume']);
   await world.close();
 });
 
-test("a host's book gives a suspended cell its own cards back, and never ends it for memory", () => {
+test("a host's ledger gives a suspended cell its own GPUs back, and never ends it for memory", () => {
   const gpus = new HostGpus(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
   assert.equal(gpus.take('long', 0, [1]), [1]);
   assert.equal(gpus.suspend('long', 0, 800), [1]);

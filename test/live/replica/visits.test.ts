@@ -15,15 +15,15 @@ import { type Host, KERNEL, META, startOf, submitOf, World } from './world.ts';
 
 const LONGEST_MS = 20_000;
 
-interface Visited {
+interface PerCellSetup {
   world: World;
   host: Host;
   raw: ShakyStore;
   store: KernelStore;
 }
 
-/** One host with a kernel that visits, and a store. */
-async function visited(): Promise<Visited> {
+/** One host with a per-cell kernel, and a store. */
+async function perCellSetup(): Promise<PerCellSetup> {
   const world = new World({ seed: 1, hosts: 1 });
   const [host] = world.hosts as [Host];
   const raw = new ShakyStore();
@@ -72,8 +72,8 @@ async function code(work: Promise<unknown>): Promise<string> {
   );
 }
 
-test('a visit ends with its process; the next one has what was committed', async () => {
-  const { world, host } = await visited();
+test('a per-cell run ends with its process; the next one has what was committed', async () => {
+  const { world, host } = await perCellSetup();
   assert.is((await runCell(world, 0, 'x=1', 1))?.type, 'end');
   const first = host.python!;
   first.vars.set('late', 7);
@@ -95,7 +95,7 @@ test('a visit ends with its process; the next one has what was committed', async
 });
 
 test('a member at rest takes cells, drops them, is reset and renamed without a process', async () => {
-  const { world, host } = await visited();
+  const { world, host } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const { python } = host;
   await within(world, host.replica!.rest());
@@ -127,7 +127,7 @@ test('a member at rest takes cells, drops them, is reset and renamed without a p
 });
 
 test('an agent that starts again finds it at rest, and aborts the cell that ran', async () => {
-  const { world, host } = await visited();
+  const { world, host } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const start = startOf(1, 2, nextEpoch(), 1);
   host.replica!.propose([submitOf(1, 'x=2;sleep 9000'), start]).catch(() => undefined);
@@ -148,7 +148,7 @@ test('an agent that starts again finds it at rest, and aborts the cell that ran'
 });
 
 test('a START that finds it at rest has its process; one that dies is started as ever', async () => {
-  const { world, host } = await visited();
+  const { world, host } = await perCellSetup();
   await within(world, host.replica!.rest());
   assert.is((await runCell(world, 0, 'x=4', 1))?.type, 'end');
   assert.is((await runCell(world, 1, 'die', 1))?.type, 'abort');
@@ -159,7 +159,7 @@ test('a START that finds it at rest has its process; one that dies is started as
 });
 
 test('a process that is at rest while it starts, or runs, ends there', async () => {
-  const { world, host } = await visited();
+  const { world, host } = await perCellSetup();
   await within(world, host.replica!.rest());
   host.replica!.wake();
   const starting = host.python!;
@@ -178,7 +178,7 @@ test('a process that is at rest while it starts, or runs, ends there', async () 
 });
 
 test('a save that is asked for waits for nothing, and says when it is done', async () => {
-  const { world, host, raw, store } = await visited();
+  const { world, host, raw, store } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const asked = world.now;
   await within(world, Promise.all([host.replica!.save(), host.replica!.save()]));
@@ -208,7 +208,7 @@ test('a save that is asked for waits for nothing, and says when it is done', asy
 });
 
 test('what its user has thrown away is out of the store at once', async () => {
-  const { world, host, store } = await visited();
+  const { world, host, store } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   await within(world, host.replica!.save());
   const at = world.now;
@@ -222,7 +222,7 @@ test('what its user has thrown away is out of the store at once', async () => {
 });
 
 test('a save that cannot be is refused with what the store says, and made up for later', async () => {
-  const { world, host, raw } = await visited();
+  const { world, host, raw } = await perCellSetup();
   for (const [trouble, said] of [
     ['outage', 'store-unreachable'],
     ['denied', 'store-denied'],

@@ -13,11 +13,11 @@ import { parseEntry } from '../../../live/log/entry-codec.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
 import { FakeBlobs, FakeOutputs, FakePeers, FakeStore } from './fake-parts.ts';
-import { FakePython, type PythonOf } from './fake-python.ts';
+import { FakePython, type FakePythonDependencies } from './fake-python.ts';
 
 export const KERNEL = 'k1';
 export const TICK_MS = 50;
-const BEAT_MS = 250;
+const HEARTBEAT_MS = 250;
 
 export interface WorldOptions {
   seed: number;
@@ -83,7 +83,7 @@ export class World {
   async run(ms: number, until: () => boolean = () => false): Promise<boolean> {
     const end = this.now + ms;
     for (;;) {
-      for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
+      for (let round = 0; round < 3; round++) await new Promise(setImmediate);
       if (until()) return true;
       let next: Due | undefined;
       for (const due of this.#due)
@@ -149,7 +149,7 @@ export class Host {
   up = true;
   replica: Replica | undefined;
   python: FakePython | undefined;
-  pythonOf: PythonOf;
+  pythonOf: FakePythonDependencies;
   meta: KernelMeta = META;
   saver: Saver | undefined;
   /** devices of this host that are held */
@@ -232,7 +232,7 @@ export class Host {
       this.replica?.tick();
       this.saver?.tick();
     });
-    every(BEAT_MS, () => {
+    every(HEARTBEAT_MS, () => {
       for (const { name } of world.hosts)
         if (name !== this.name)
           world.after(world.options.delayMs, () => {

@@ -10,7 +10,7 @@ import type { Content, ObjectStore } from '../../../live/stores/store.ts';
 import { testWithPart } from '../../skip.ts';
 import type { Line } from './line.ts';
 
-export interface ContractOf {
+export interface ContractOptions {
   name: string;
   /** why there is no such store here; '' when there is one */
   missing: string;
@@ -54,7 +54,10 @@ type WithStore = (
 ) => void;
 
 /** What every store of state must do, whatever is behind it. */
-export function storeContract(test: Test, { name, missing, open, troubled }: ContractOf): void {
+export function storeContract(
+  test: Test,
+  { name, missing, open, troubled }: ContractOptions,
+): void {
   const withStore: WithStore = (what, body) =>
     testWithPart(test, missing, `${name}: ${what}`, async () => {
       const raw = await open();
@@ -283,7 +286,7 @@ function readings(withStore: WithStore): void {
     await store.put('k/busy', contents[0]!);
     let writing = true;
     const write = (async () => {
-      for (let turn = 0; turn < 9; turn++) await store.put('k/busy', contents[turn % 3]!);
+      for (let round = 0; round < 9; round++) await store.put('k/busy', contents[round % 3]!);
       writing = false;
     })();
     let read = 0;

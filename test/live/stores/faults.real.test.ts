@@ -68,9 +68,9 @@ const KINDS: readonly Kind[] = [
 ];
 
 /** For answers, which a busy server may take its time for. */
-const PATIENT = { tries: 2, retryMs: 50, stallMs: 60_000 };
+const LONG_TIMEOUTS = { tries: 2, retryMs: 50, stallMs: 60_000 };
 /** For silence. */
-const FAST = { ...PATIENT, stallMs: 1_500 };
+const FAST = { ...LONG_TIMEOUTS, stallMs: 1_500 };
 
 /** A line between store and server that can be cut, or made to end after so many bytes. */
 async function line(to: number) {
@@ -122,7 +122,7 @@ for (const { name, missing, start, url, prepare } of KINDS) {
       await prepare(server.port);
       await large(url(server.port));
       const between = await line(server.port);
-      const store = new CheckedStore(openStore(url(between.port)), PATIENT);
+      const store = new CheckedStore(openStore(url(between.port)), LONG_TIMEOUTS);
       const data = randomBytes(9_000_000);
       const content = contentOf(data);
       await store.put('k/x', content);
@@ -188,14 +188,14 @@ testWithPart(
     const server = await startRedis(['--maxmemory', '30mb', '--requirepass', 'secret']);
     try {
       const at = `redis://127.0.0.1:${server.port}/0/nbos`;
-      const anonymous = new CheckedStore(openStore(at, {}), PATIENT);
+      const anonymous = new CheckedStore(openStore(at, {}), LONG_TIMEOUTS);
       await rejects(anonymous.head('k/x'), 'store-denied');
       await anonymous.close();
-      const wrong = new CheckedStore(openStore(at, { REDIS_PASSWORD: 'no' }), PATIENT);
+      const wrong = new CheckedStore(openStore(at, { REDIS_PASSWORD: 'no' }), LONG_TIMEOUTS);
       await rejects(wrong.head('k/x'), 'store-denied');
       await wrong.close();
       const raw = openStore(at, { REDISCLI_AUTH: 'secret' });
-      const store = new CheckedStore(raw, PATIENT);
+      const store = new CheckedStore(raw, LONG_TIMEOUTS);
       await rejects(store.put('k/big', contentOf(randomBytes(60_000_000))), 'disk-full');
       const small = contentOf(randomBytes(5_000_000));
       await store.put('k/x', small);
@@ -229,13 +229,13 @@ testWithPart(
       const me = `user.name=${userInfo().username}`;
       await fetch(`${base}/mine?op=MKDIRS&permission=700&${me}`, { method: 'PUT' });
       const at = `127.0.0.1:${server.port}`;
-      const other = new CheckedStore(openStore(`webhdfs://stranger@${at}/mine/x`), PATIENT);
+      const other = new CheckedStore(openStore(`webhdfs://stranger@${at}/mine/x`), LONG_TIMEOUTS);
       await rejects(other.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
       await fetch(`${base}/small?op=MKDIRS&${me}`, { method: 'PUT' });
       const quota = 'op=SETQUOTA&namespacequota=100&storagespacequota=1000';
       const set = await fetch(`${base}/small?${quota}&${me}`, { method: 'PUT' });
       assert.is(set.status, 200, await set.text());
-      const small = new CheckedStore(openStore(`webhdfs://${at}/small/x`), PATIENT);
+      const small = new CheckedStore(openStore(`webhdfs://${at}/small/x`), LONG_TIMEOUTS);
       await rejects(small.put('k/x', contentOf(randomBytes(3_000_000))), 'disk-full');
       assert.equal(await small.list(''), []);
     } finally {
@@ -263,7 +263,7 @@ test('s3: expired credentials, a full server, a bucket that is not there', async
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', () => done()));
   const { port } = server.address() as AddressInfo;
   const at = `s3://b-1/p?endpoint=http://127.0.0.1:${port}`;
-  const store = new CheckedStore(openStore(at), PATIENT);
+  const store = new CheckedStore(openStore(at), LONG_TIMEOUTS);
   for (const [name, [, code]] of Object.entries(errors)) {
     now = name;
     await rejects(store.put('k/x', contentOf(Buffer.from('x'))), code);
@@ -278,7 +278,7 @@ test('s3: no credentials anywhere', async () => {
   const place = { bucket: 'b-1', prefix: '', endpoint: 'http://127.0.0.1:9', region: 'us-east-1' };
   const none = (): Promise<never> =>
     Promise.reject(Object.assign(new Error('none found'), { name: 'CredentialsProviderError' }));
-  const store = new CheckedStore(new S3Store(place, { credentials: none }), PATIENT);
+  const store = new CheckedStore(new S3Store(place, { credentials: none }), LONG_TIMEOUTS);
   await rejects(store.head('k/x'), 'store-denied');
   await store.close();
 });

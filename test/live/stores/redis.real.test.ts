@@ -49,7 +49,7 @@ testWithPart(test, missingRedis, 'a listing among 100,000 keys takes few round t
 testWithPart(test, missingRedis, 'doctor tells a cache from a store', async () => {
   const levelsOf = async (...options: string[]) => {
     const store = `redis://127.0.0.1:${(await redis(...options)).port}/0`;
-    const found = await STORE.look({ store, env: {} } as never);
+    const found = await STORE.run({ store, env: {} } as never);
     return found.map(({ level }) => level).filter((level) => level !== 'ok');
   };
   assert.equal(await levelsOf('--appendonly', 'yes'), []);

@@ -323,14 +323,14 @@ test('garbage, strangers to the words and messages before hello are dropped and 
     curveServerKey: gatewayKeys.publicKey,
   });
   raw.connect(links.endpoint);
-  const beat = JSON.stringify({ t: 'agent-beat', at: 1, positions: [] });
-  await raw.send(beat);
+  const heartbeat = JSON.stringify({ t: 'agent-beat', at: 1, positions: [] });
+  await raw.send(heartbeat);
   for (const bad of ['', 'x', '{', '[]', 'null', '7', '{"t":"hello"}', '{"t":"to-kernel"}'])
     await raw.send([bad]);
   await raw.send([JSON.stringify(hello('h2'))]);
   await raw.send('{"t":"agent-beat","at":"soon","positions":[]}');
   await raw.send('{"t":"answer","rq":-1,"ok":true}');
-  await raw.send(beat);
+  await raw.send(heartbeat);
   await eventually(() => notices.length === 1);
   assert.equal(hellos, ['h2']);
   assert.is(links.counts.dropped, 11);
@@ -342,8 +342,8 @@ bothWays('words and fields that a newer host adds are passed over, the others co
   const { links, notices } = await gateway();
   const { client } = agent(links.endpoint);
   const added = { t: 'tea-is-ready', cups: 2 } as unknown as AgentNotice;
-  const beat = { t: 'agent-beat', at: 1, positions: [], mood: 'good' } as AgentNotice;
-  await eventually(() => client.send(added) && client.send(beat));
+  const heartbeat = { t: 'agent-beat', at: 1, positions: [], mood: 'good' } as AgentNotice;
+  await eventually(() => client.send(added) && client.send(heartbeat));
   await eventually(() => notices.length === 1);
   assert.is(notices[0]!.notice.t, 'agent-beat');
   client.close();

@@ -4,14 +4,14 @@ import * as assert from 'uvu/assert';
 import { LINK_SLICE_MS, receiveAll } from '../../../live/wire/receive.ts';
 
 /** Turns of the loop for 200 messages of 1 ms each, on a pretended clock. */
-async function turnsFor(otherWorkMs: number, mostSliceMs?: number): Promise<number> {
+async function iterationsFor(otherWorkMs: number, mostSliceMs?: number): Promise<number> {
   const { now } = performance;
-  let [clockMs, turns] = [0, 0];
+  let [clockMs, iterations] = [0, 0];
   performance.now = () => clockMs;
-  let next = setImmediate(function turn() {
+  let next = setImmediate(function iterate() {
     clockMs += otherWorkMs;
-    turns++;
-    next = setImmediate(turn);
+    iterations++;
+    next = setImmediate(iterate);
   });
   async function* socket(): AsyncGenerator<Buffer[]> {
     for (let message = 0; message < 200; message++) yield [];
@@ -20,14 +20,14 @@ async function turnsFor(otherWorkMs: number, mostSliceMs?: number): Promise<numb
   await receiveAll(socket(), take, pino({ level: 'silent' }), () => false, mostSliceMs);
   clearImmediate(next);
   performance.now = now;
-  return turns;
+  return iterations;
 }
 
 test('a link keeps its share of a busy loop, and the socket of one kernel does not', async () => {
-  assert.is(await turnsFor(20, LINK_SLICE_MS), 10);
-  assert.is(await turnsFor(1_000, LINK_SLICE_MS), 4);
-  assert.is(await turnsFor(0, LINK_SLICE_MS), 100);
-  assert.is(await turnsFor(20), 100);
+  assert.is(await iterationsFor(20, LINK_SLICE_MS), 10);
+  assert.is(await iterationsFor(1_000, LINK_SLICE_MS), 4);
+  assert.is(await iterationsFor(0, LINK_SLICE_MS), 100);
+  assert.is(await iterationsFor(20), 100);
 });
 
 test.run();

@@ -100,7 +100,7 @@ test('it is told once, under the first cell that counts', async () => {
   const kit = startKit();
   try {
     const kernel = await create(kit, { KERNEL_WORKING_DIR: '/home/nobody/work' });
-    const client = new Client('s').attach(kit.brain, kernel);
+    const client = new Client('s').attach(kit.controlPlane, kernel);
     const hidden = client.run('print 1', {}, { store_history: false });
     await client.reply(hidden);
     const first = client.run('print 1');

@@ -4,7 +4,7 @@ import type { Operation } from './linearizability.ts';
 import type { Plan } from './plan.ts';
 import type { SimMember } from './sim-member.ts';
 
-const PATIENCE_INSTANTS = 25;
+const TIMEOUT_INSTANTS = 25;
 
 interface Pending {
   readonly operation: Operation;
@@ -42,7 +42,7 @@ export class Clients {
   /** Lets clients without a request make one of some member that is up. */
   step(now: number, members: readonly SimMember[]): void {
     for (const client of this.#clients) {
-      if (client.open > 0 && now - client.since > PATIENCE_INSTANTS) client.open = 0;
+      if (client.open > 0 && now - client.since > TIMEOUT_INSTANTS) client.open = 0;
       if (client.open > 0 || members.length === 0 || !this.#chance.hits(0.3)) continue;
       client.since = now;
       const leaders = members.filter(({ node }) => node!.role === 'leader');

@@ -93,7 +93,7 @@ export class SimMember {
 
   /** Does what the node wants done, as far as it comes at this instant. */
   work(now: number): void {
-    for (let turn = 0; turn < 3 && this.node !== undefined; turn++) {
+    for (let round = 0; round < 3 && this.node !== undefined; round++) {
       if (this.#writing === undefined) {
         const ready = this.node.ready();
         if (ready === undefined) break;

@@ -22,7 +22,7 @@ const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
   ['submit', /^(timestamp|time|date|datetime|ts)$/],
 ];
 
-const ROWS_LOOKED_AT = 200;
+const SAMPLED_ROWS = 200;
 
 /**
  * Guesses from their names which columns hold a job's fields. Given sample rows, it also requires
@@ -71,7 +71,7 @@ export function isRow({ names }: Header): boolean {
  */
 export function proposeColumns(header: Header, text: string): string {
   const whole = text.slice(0, text.lastIndexOf('\n'));
-  const lines = whole.split('\n').slice(header.line, header.line + ROWS_LOOKED_AT);
+  const lines = whole.split('\n').slice(header.line, header.line + SAMPLED_ROWS);
   const rows = lines
     .filter((line) => line.trim() !== '')
     .map((line) => splitLine(line, header.separator));

@@ -85,13 +85,13 @@ async function dateOrderOf(
 ): Promise<DateOrder | undefined> {
   let order: DateOrder | undefined;
   const enough = new Error('seen enough');
-  const look = (row: TableRow): void => {
+  const sample = (row: TableRow): void => {
     const date = unorderedDate(row.text(0).trim());
     if (date !== undefined) order = date[0] > 12 ? 'dmy' : date[1] > 12 ? 'mdy' : undefined;
     if (date === undefined || order !== undefined) throw enough;
   };
   try {
-    await readTable(path, { required: [column], header }, look);
+    await readTable(path, { required: [column], header }, sample);
   } catch (error) {
     if (error !== enough) throw error;
   }

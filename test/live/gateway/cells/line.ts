@@ -3,10 +3,10 @@ import { type Cell, isUnstarted, type Line } from '../../../../live/gateway/kern
 import type { SubmitEntry } from '../../../../live/log/entries.ts';
 
 /** A kernel as far as its cells see it. */
-export function newLine(visits: boolean, cells: ReadonlyMap<unknown, Cell>): Line {
+export function newLine(isPerCell: boolean, cells: ReadonlyMap<unknown, Cell>): Line {
   return {
     waiting: () => [...cells.values()].filter(isUnstarted),
-    ...{ session: 0, visits, running: undefined as Cell | undefined },
+    ...{ session: 0, isPerCell, running: undefined as Cell | undefined },
     ...{ deferred: undefined as Cell | undefined, nextAttempt: 1, epoch: 0, count: 0 },
     ...{ executor: 0, executed: 0, lastOutput: -1 },
   };

@@ -18,12 +18,12 @@ function run(world: World): void {
   world.check();
 }
 
-for (const visits of [false, true]) {
-  const what = visits ? 'a process for its cells only' : 'replicas';
+for (const isPerCell of [false, true]) {
+  const what = isPerCell ? 'a process for its cells only' : 'replicas';
   test(`${what}: every cell is answered once, and runs before that`, () => {
     const seen = new Set<string>();
     for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT; seed++) {
-      const world = new World(new Dice(seed), visits);
+      const world = new World(new Dice(seed), isPerCell);
       try {
         run(world);
       } catch (error) {
@@ -34,7 +34,7 @@ for (const visits of [false, true]) {
       for (const kind of world.seen) seen.add(kind);
     }
     if (COUNT === 1) return;
-    for (const kind of visits ? ['saved', 'log-begun'] : ['taken-over', 'not-started', 'free'])
+    for (const kind of isPerCell ? ['saved', 'log-begun'] : ['taken-over', 'not-started', 'free'])
       assert.ok(seen.has(kind), `${kind} never happened`);
   });
 }

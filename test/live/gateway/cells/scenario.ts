@@ -11,7 +11,7 @@ import { newLine, replyOf, submitOf, TIMINGS } from './line.ts';
 /**
  * Runs one scenario: blocks of commands and, below a line `----`, what they give.
  *
- *   kernel [visits]                 a new kernel, to which the cells below belong
+ *   kernel [per-cell]               a new kernel, to which the cells below belong
  *   AT CELL received [goes-on] [uncounted]
  *   AT CELL taken-over
  *   AT CELL bound EXECUTION
@@ -40,7 +40,7 @@ export function runScenario(text: string): string {
     for (const command of commands.split('\n')) {
       if (command.startsWith('#')) continue;
       if (command.startsWith('kernel')) {
-        line = newLine(command.endsWith('visits'), cells);
+        line = newLine(command.endsWith('per-cell'), cells);
         cells.clear();
       } else lines.push(...run(line, cells, command));
     }

@@ -22,7 +22,7 @@ const RESTARTED: Ending = { reason: 'kernel-restarted', message: 'restarted' };
  */
 export class World {
   readonly dice: Dice;
-  readonly visits: boolean;
+  readonly isPerCell: boolean;
   readonly line: Line;
   /** those that are not answered */
   readonly cells = new Map<number, Cell>();
@@ -48,10 +48,10 @@ export class World {
   /** the member that there is, where there is one at a time */
   #member = 1;
 
-  constructor(dice: Dice, visits: boolean) {
+  constructor(dice: Dice, isPerCell: boolean) {
     this.dice = dice;
-    this.visits = visits;
-    this.line = newLine(visits, this.cells);
+    this.isPerCell = isPerCell;
+    this.line = newLine(isPerCell, this.cells);
   }
 
   /** What brings cells to their ends when nothing fails. */
@@ -105,7 +105,7 @@ export class World {
     if (bound === undefined) return false;
     const { cell, ticket } = bound;
     this.#tell(cell, { kind: 'bound', execution: ticket, ticket });
-    if (this.visits) this.#comes = bound;
+    if (this.isPerCell) this.#comes = bound;
     else this.#place(cell, this.dice.between(this.dice.chance(90) ? 1 : 0, 3));
     return true;
   }
@@ -141,7 +141,7 @@ export class World {
   /** What a gateway before this one had proposed comes into the log late. */
   commitForeign(): boolean {
     const log = this.#log;
-    if (log === undefined || this.visits || this.#pending.some(({ type }) => type === 'submit'))
+    if (log === undefined || this.isPerCell || this.#pending.some(({ type }) => type === 'submit'))
       return false;
     const cell = this.#nextCell++;
     this.#foreign.add(cell);
@@ -170,7 +170,7 @@ export class World {
 
   #applied(entry: AppliedEntry): void {
     if (entry.type === 'submit' && this.#foreign.has(entry.cell))
-      this.#calls.push(() => this.#look());
+      this.#calls.push(() => this.#fetchReport());
     else if (entry.type === 'submit')
       this.#tell(entry.cell, { kind: 'submitted', isRepeated: entry.duplicate });
     else if (entry.type === 'start') this.#started(entry);
@@ -186,7 +186,7 @@ export class World {
 
   #started({ won, running, ...entry }: Extract<AppliedEntry, { type: 'start' }>): void {
     const { cell, attempt, epoch, executor } = entry;
-    const isAway = this.visits && executor !== this.#member;
+    const isAway = this.isPerCell && executor !== this.#member;
     this.line.epoch = Math.max(this.line.epoch, epoch);
     this.line.nextAttempt = Math.max(this.line.nextAttempt, attempt + 1);
     if (won) this.#tell(cell, { kind: 'started', attempt, epoch, executor, isAway });
@@ -239,7 +239,7 @@ export class World {
 
   /** Core's container is lost, and the only log with its host, where there is one host at a time. */
   loseHost(): boolean {
-    const isAlone = this.visits && this.dice.chance(50);
+    const isAlone = this.isPerCell && this.dice.chance(50);
     if (isAlone) {
       this.#log = undefined;
       this.#run = undefined;
@@ -342,8 +342,8 @@ export class World {
         this.answered.add(cell.cell);
         this.cells.delete(cell.cell);
         break;
-      case 'look':
-        this.#calls.push(() => this.#look());
+      case 'request-report':
+        this.#calls.push(() => this.#fetchReport());
         break;
       case 'reply-as-before':
         assert.unreachable(`cell ${cell.cell} was never asked for before`);
@@ -351,7 +351,7 @@ export class World {
   }
 
   /** A report of the log: it names cells that are not known here, and those that run. */
-  #look(): void {
+  #fetchReport(): void {
     while (this.hear());
     const isNew = (cell: number): boolean => !this.cells.has(cell) && !this.answered.has(cell);
     const add = (cell: number): Cell => {

@@ -1,22 +1,22 @@
-import type { Brain } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/brain.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 
-/** Where the gateway's kernels and core's books contradict each other. */
-export function disagreements(brain: Brain): string[] {
-  const { core } = brain.loop;
+/** Where the gateway's kernels and core's state contradict each other. */
+export function disagreements(controlPlane: ControlPlane): string[] {
+  const { core } = controlPlane.loop;
   core.check();
   const orphans = core.state.sessions.flatMap((session) =>
-    session?.state === 'open' && brain.table.bySession(session.id) === undefined
+    session?.state === 'open' && controlPlane.table.bySession(session.id) === undefined
       ? [`session ${session.id} is open without a kernel`]
       : [],
   );
-  const ofKernels = [...brain.table].flatMap((kernel) =>
-    [...ofKernel(brain, kernel)].map((wrong) => `kernel ${kernel.id}: ${wrong}`),
+  const ofKernels = [...controlPlane.table].flatMap((kernel) =>
+    [...ofKernel(controlPlane, kernel)].map((wrong) => `kernel ${kernel.id}: ${wrong}`),
   );
   return [...orphans, ...ofKernels];
 }
 
-function* ofKernel({ loop, hosts }: Brain, kernel: LiveKernel): Generator<string> {
+function* ofKernel({ loop, hosts }: ControlPlane, kernel: LiveKernel): Generator<string> {
   const { sessions, containers } = loop.core.state;
   const session = sessions[kernel.session];
   if (session?.state !== 'open') return yield 'its session is not open';
@@ -25,9 +25,10 @@ function* ofKernel({ loop, hosts }: Brain, kernel: LiveKernel): Generator<string
   if (kernel.isKept && kernel.links.size > 0) yield 'it is retained and has clients';
   for (const { member, container, host } of kernel.members.values()) {
     if (container === -1) continue;
-    const booked = containers.get(container);
-    if (booked === undefined) yield `core does not know the container of replica ${member}`;
-    else if (booked.host !== hosts.get(host)?.number) yield `replica ${member} is not on ${host}`;
+    const allocated = containers.get(container);
+    if (allocated === undefined) yield `core does not know the container of replica ${member}`;
+    else if (allocated.host !== hosts.get(host)?.number)
+      yield `replica ${member} is not on ${host}`;
   }
   for (const { container, state } of session.replicas) {
     if (state !== 'ready' || kernel.memberOfContainer(container)?.ready === true) continue;

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { Brain } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/brain.ts';
 import { Client } from '../brain-kit.ts';
 
 interface SentCell {
@@ -25,15 +25,15 @@ export class Notebook {
   /** Variables that a restart has removed, as its answer said. */
   readonly removed = new Set<string>();
 
-  constructor(path: string, kernel: string, brain: Brain) {
+  constructor(path: string, kernel: string, controlPlane: ControlPlane) {
     this.path = path;
     this.session = `s${kernel.slice(-3)}`;
     this.kernel = kernel;
-    this.client = this.attach(brain);
+    this.client = this.attach(controlPlane);
   }
 
-  attach(brain: Brain): Client {
-    this.client = new Client(this.session).attach(brain, this.kernel);
+  attach(controlPlane: ControlPlane): Client {
+    this.client = new Client(this.session).attach(controlPlane, this.kernel);
     this.#clients.push(this.client);
     return this.client;
   }

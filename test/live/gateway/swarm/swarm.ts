@@ -3,11 +3,11 @@ import { NbosError } from '../../../../core/errors.ts';
 import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
 import { lcp } from '../../../../core/policies/lcp.ts';
 import { reservation } from '../../../../core/policies/reservation.ts';
-import type { Brain } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/brain.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 import {
-  brainOver,
+  controlPlaneOver,
   type KitOptions,
   locateNowhere,
   pause,
@@ -22,12 +22,12 @@ const STEPS = 40;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
 /** More than there are hosts, so that cells must give way. */
 const CROWD = [...PATHS, '/d.ipynb', '/e.ipynb', '/f.ipynb'];
-const BEAT_MS = 250;
+const HEARTBEAT_MS = 250;
 /** Gateways take their numbers from the clock, and no two start in the same moment. */
 const GATEWAY_START_MS = 20;
 const SECOND = { minutes: 1 / 60, days: 1 / 86_400 };
 const LIMITS = {
-  beatMs: BEAT_MS,
+  beatMs: HEARTBEAT_MS,
   suspectMs: 600,
   patienceLeastMs: 900,
   recoveryMs: 500,
@@ -77,10 +77,10 @@ type Action = (notebook: Notebook) => unknown;
  * leaves some kinds of action out, so that the others meet more often.
  */
 export class Swarm {
-  readonly agents = new FakeAgents(4, BEAT_MS);
+  readonly agents = new FakeAgents(4, HEARTBEAT_MS);
   /** what was done and when, for the message of a failure */
   readonly history: string[] = [];
-  #brain: Brain;
+  #controlPlane: ControlPlane;
   readonly #draw: (n: number) => number;
   readonly #options: KitOptions;
   readonly #actions: [string, Action][];
@@ -121,8 +121,8 @@ export class Swarm {
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
     this.#actions = this.#chooseActions();
     this.history.push(`${kind.name} ${JSON.stringify(limits)}`);
-    this.#brain = brainOver(this.agents, this.#options);
-    this.agents.connect(this.#brain);
+    this.#controlPlane = controlPlaneOver(this.agents, this.#options);
+    this.agents.connect(this.#controlPlane);
     this.#delayProposals();
   }
 
@@ -143,12 +143,13 @@ export class Swarm {
       (notebook) => this.#run(notebook),
     ]);
     const some: Record<string, Action> = {
-      interrupt: ({ kernel, state }) => state === 'open' && this.#brain.kernels.interrupt(kernel),
+      interrupt: ({ kernel, state }) =>
+        state === 'open' && this.#controlPlane.kernels.interrupt(kernel),
       'kill the process': ({ kernel }) => this.agents.die(kernel),
       'replace the gateway': () => this.#replaceGateway(),
       'lose a host': () => this.#loseHost(1),
       'lose a majority': () => this.#loseHost(this.#isSingle ? 1 : 2),
-      'move every cell': () => Object.assign(this.#brain, { moveEveryCell: draw(2) === 0 }),
+      'move every cell': () => Object.assign(this.#controlPlane, { moveEveryCell: draw(2) === 0 }),
       reconnect: (notebook) => this.#reconnect(notebook),
       restart: (notebook) => this.#restart(notebook),
       hibernate: (notebook) => this.#hibernate(notebook),
@@ -185,9 +186,9 @@ export class Swarm {
   }
 
   async live(): Promise<void> {
-    const paths = this.#takesTurns ? CROWD : PATHS;
+    const paths = this.#isFairShare ? CROWD : PATHS;
     for (const path of paths) await this.#open(path);
-    if (this.#takesTurns) for (const each of this.#notebooks) each.run(this.#hinted('hang'));
+    if (this.#isFairShare) for (const each of this.#notebooks) each.run(this.#hinted('hang'));
     for (let step = 0; step < STEPS; step++) {
       const path = paths[this.#draw(paths.length)]!;
       const [name, act] = this.#actions[this.#draw(this.#actions.length)]!;
@@ -204,17 +205,17 @@ export class Swarm {
 
   /** The kernels as the gateway has them now. */
   describe(): string[] {
-    return [...this.#brain.table].map((kernel) => {
+    return [...this.#controlPlane.table].map((kernel) => {
       const { id, state, life, lastFailure, cells, members } = kernel;
       const open = [...cells.values()].map((cell) => cell.state);
       const replicas = [...members.values()].map(({ position, ...member }) => member);
-      const booked = this.#brain.loop.core.state.sessions[kernel.session]?.replicas;
+      const booked = this.#controlPlane.loop.core.state.sessions[kernel.session]?.replicas;
       return JSON.stringify({ id, state, life, lastFailure, open, replicas, booked });
     });
   }
 
   close(): void {
-    this.#brain.close();
+    this.#controlPlane.close();
     this.agents.close();
   }
 
@@ -227,18 +228,18 @@ export class Swarm {
   }
 
   #kernelOf({ kernel }: Notebook): LiveKernel {
-    const known = this.#brain.table.get(kernel);
+    const known = this.#controlPlane.table.get(kernel);
     assert.ok(known, `the gateway does not know kernel ${kernel}`);
     return known;
   }
 
   async #open(path: string): Promise<void> {
-    const brain = this.#brain;
+    const controlPlane = this.#controlPlane;
     const wished = `00000000-0000-0000-0000-${String(++this.#kernels).padStart(12, '0')}`;
     const request = { spec: 'python3', user: USER, path, name: '', type: 'notebook', id: path };
     const former = this.#newest(path);
     const isDue = former?.state === 'retained' && !this.#kernelOf(former).lostQuorum;
-    const model = await brain.kernels
+    const model = await controlPlane.kernels
       .create({ ...request, env: { KERNEL_ID: wished } })
       .catch((error) => assert.match(error.code, /^(quota|kernel-failed)$/, error.stack));
     if (model === undefined) return;
@@ -248,24 +249,24 @@ export class Swarm {
       assert.is(known.state, 'retained');
       this.#notebooks.push(...this.#notebooks.splice(this.#notebooks.indexOf(known), 1));
       known.state = 'open';
-      known.attach(brain);
+      known.attach(controlPlane);
       known.sendAgain();
       return;
     }
-    const notebook = new Notebook(path, model.id, brain);
+    const notebook = new Notebook(path, model.id, controlPlane);
     this.#notebooks.push(notebook);
-    // Before its first cell, a visiting kernel is nowhere but in its gateway.
-    if (this.#kernelOf(notebook).visits) notebook.run('print 1');
+    // Before its first cell, a per-cell kernel is nowhere but in its gateway.
+    if (this.#kernelOf(notebook).isPerCell) notebook.run('print 1');
   }
 
   #run(notebook: Notebook): void {
     const set = `set v${notebook.cells.length}`;
     const codes = [set, set, set, 'print 3', 'fail', `slow ${this.#draw(30)}`, 'hang'];
     const code = codes[this.#draw(codes.length)]!;
-    notebook.run(this.#takesTurns ? this.#hinted(code) : code);
+    notebook.run(this.#isFairShare ? this.#hinted(code) : code);
   }
 
-  get #takesTurns(): boolean {
+  get #isFairShare(): boolean {
     return this.#options.config?.queueOrder === 'fair';
   }
 
@@ -277,14 +278,16 @@ export class Swarm {
   #reconnect(notebook: Notebook): void {
     if (notebook.state !== 'open') return;
     notebook.client.attachment!.detach();
-    notebook.attach(this.#brain);
+    notebook.attach(this.#controlPlane);
   }
 
   /** Nobody is connected either, so that the kernel may be archived before its user returns. */
   async #hibernate(notebook: Notebook): Promise<void> {
     if (notebook.state !== 'open') return;
     try {
-      this.#brain.lifecycle.hibernate(this.#kernelOf(notebook), false).catch(() => undefined);
+      this.#controlPlane.lifecycle
+        .hibernate(this.#kernelOf(notebook), false)
+        .catch(() => undefined);
     } catch (error) {
       assert.is((error as NbosError).code, 'change-refused');
       return;
@@ -292,14 +295,14 @@ export class Swarm {
     if (this.#draw(2) === 0) return;
     notebook.client.attachment!.detach();
     await pause(this.#draw(4_500));
-    notebook.attach(this.#brain);
+    notebook.attach(this.#controlPlane);
   }
 
   #restart(notebook: Notebook): void {
     if (notebook.state !== 'open') return;
     const before = notebook.acknowledged();
     notebook.excuse();
-    this.#brain.kernels.restart(notebook.kernel).then(
+    this.#controlPlane.kernels.restart(notebook.kernel).then(
       ({ execution_state: state }) => {
         if (state === 'restarting') return;
         for (const name of before) notebook.removed.add(name);
@@ -311,7 +314,7 @@ export class Swarm {
   /** A fork has all acknowledged variables. One that fails leaves no kernel behind. */
   async #fork(notebook: Notebook): Promise<void> {
     if (notebook.state !== 'open') return;
-    const { table, kernels, fork } = this.#brain;
+    const { table, kernels, fork } = this.#controlPlane;
     const wanted = notebook.acknowledged();
     const forking = fork(this.#kernelOf(notebook), USER, { name: 'fork.ipynb' }).catch((error) =>
       assert.instance(error, NbosError, error.stack),
@@ -339,7 +342,7 @@ export class Swarm {
   #rename({ kernel, path, state }: Notebook): void {
     if (state !== 'open') return;
     const fields = { path, name: `n${this.#draw(100)}`, type: 'notebook', id: path };
-    this.#brain.kernels.annotate(kernel, fields).catch(() => undefined);
+    this.#controlPlane.kernels.annotate(kernel, fields).catch(() => undefined);
   }
 
   async #shutDown(notebook: Notebook, isFinal: boolean): Promise<void> {
@@ -347,9 +350,10 @@ export class Swarm {
     // A kernel that went on from the store after its only host was lost may have none left.
     const units = this.agents.groups.get(notebook.kernel)?.log.units;
     const hasVariables =
-      notebook.acknowledged().some((name) => units?.has(name)) && !this.#kernelOf(notebook).visits;
+      notebook.acknowledged().some((name) => units?.has(name)) &&
+      !this.#kernelOf(notebook).isPerCell;
     notebook.state = 'retained';
-    const removed = this.#brain.kernels.remove(notebook.kernel, isFinal);
+    const removed = this.#controlPlane.kernels.remove(notebook.kernel, isFinal);
     const isDeleted = this.#deleted.has(notebook.kernel);
     if (isFinal) assert.ok(isDeleted, 'a final shutdown deletes');
     else if (hasVariables) assert.not(isDeleted, 'a shutdown has deleted variables');
@@ -358,7 +362,7 @@ export class Swarm {
 
   /** An operator takes one host out of service, or back into it. */
   #drain(): void {
-    const { drains, hosts, provisioning } = this.#brain;
+    const { drains, hosts, provisioning } = this.#controlPlane;
     if (this.#drained === '') {
       this.#drained = this.agents.hosts[this.#draw(this.agents.hosts.length)]!;
       drains.begin(hosts.get(this.#drained)!);
@@ -394,7 +398,7 @@ export class Swarm {
   #storeForgets(): void {
     this.agents.saved.clear();
     for (const notebook of this.#notebooks) {
-      const kernel = this.#brain.table.get(notebook.kernel);
+      const kernel = this.#controlPlane.table.get(notebook.kernel);
       const isListed = this.#options
         .files!.forgotten!.read()!
         .kernels.some(({ meta }) => meta.kernel === notebook.kernel);
@@ -405,7 +409,7 @@ export class Swarm {
   async #replaceGateway(): Promise<void> {
     // The next gateway would not know of a kernel whose hosts are all away.
     if (this.#isSingle || this.#down.size > 1) this.#heal();
-    const before = this.#brain;
+    const before = this.#controlPlane;
     // Before a host has its log, a kernel ends with its gateway.
     const isNowhere = ({ kernel }: Notebook): boolean =>
       this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
@@ -413,24 +417,24 @@ export class Swarm {
     before.close();
     await pause(GATEWAY_START_MS);
     this.#forGc = new Set(this.#deleted);
-    const brain = brainOver(this.agents, this.#options);
-    this.#brain = brain;
+    const controlPlane = controlPlaneOver(this.agents, this.#options);
+    this.#controlPlane = controlPlane;
     this.#gateways++;
     this.agents.connect(
-      brain,
+      controlPlane,
       this.agents.hosts.filter((host) => !this.#down.has(host)),
     );
-    await brain.recovery.done;
+    await controlPlane.recovery.done;
     for (const notebook of this.#notebooks) {
       const { kernel } = notebook;
-      const isKnown = (): boolean => this.#deleted.has(kernel) || !!brain.table.get(kernel);
+      const isKnown = (): boolean => this.#deleted.has(kernel) || !!controlPlane.table.get(kernel);
       await this.#until(isKnown, `kernel ${kernel} is known`);
       // A shutdown or reopening that no majority had taken is lost with its gateway.
-      const isKept = brain.table.get(kernel)?.isKept ?? true;
-      if (notebook.state === 'retained' && !isKept) await brain.kernels.remove(kernel);
+      const isKept = controlPlane.table.get(kernel)?.isKept ?? true;
+      if (notebook.state === 'retained' && !isKept) await controlPlane.kernels.remove(kernel);
       else if (notebook.state === 'open' && isKept) notebook.state = 'retained';
       if (notebook.state !== 'open') continue;
-      notebook.attach(brain);
+      notebook.attach(controlPlane);
       notebook.sendAgain();
     }
   }
@@ -450,8 +454,8 @@ export class Swarm {
 
   /** What must hold after every step. */
   #check(): void {
-    assert.equal(disagreements(this.#brain), []);
-    const { used, most } = this.#brain.quotas.usageOf(USER.id).gpus;
+    assert.equal(disagreements(this.#controlPlane), []);
+    const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
     const isExact = most > 0 && !this.#happened.has('replace the gateway');
     if (isExact) assert.ok(used <= most, `${used} of ${most} GPUs`);
     for (const notebook of this.#notebooks) {
@@ -494,9 +498,9 @@ export class Swarm {
       open = notebook.unanswered().length + kernel.cells.size;
       await this.#until(() => {
         // Cells that cannot be suspended may be in the way.
-        for (const each of this.#takesTurns ? this.#brain.table : [kernel])
+        for (const each of this.#isFairShare ? this.#controlPlane.table : [kernel])
           if (each.running !== undefined && !each.isKept)
-            void this.#brain.kernels.interrupt(each.id);
+            void this.#controlPlane.kernels.interrupt(each.id);
         return notebook.unanswered().length + kernel.cells.size !== open;
       }, `the cells of kernel ${kernel.id} are answered`);
     }
@@ -516,7 +520,7 @@ export class Swarm {
     if (reply['status'] !== 'ok' && this.#happened.has('store forgets')) {
       assert.match(this.#kernelOf(notebook).lastFailure, /does not have it/);
       assert.equal(notebook.acknowledged(), []);
-      await this.#brain.kernels.restart(kernel);
+      await this.#controlPlane.kernels.restart(kernel);
       reply = await run();
     }
     assert.is(reply['status'], 'ok', JSON.stringify(reply));
@@ -542,7 +546,7 @@ export class Swarm {
 
   /** Each kernel on hosts has three replicas, on as few hosts as that takes. */
   async #hostsSettle(): Promise<void> {
-    const { hosts, loop } = this.#brain;
+    const { hosts, loop } = this.#controlPlane;
     const isWhole = ({ kernel }: Notebook): boolean => {
       const places = [...this.agents.groups.get(kernel)!.members.values()];
       return places.length === 3 && places.every(({ host }) => hosts.isUp(host));
