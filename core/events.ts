@@ -1,6 +1,6 @@
-import type { JobFacts } from './books/execution-book.ts';
 import type { ResourceVector } from './books/resources.ts';
 import type { GpuWork, KeptGpus, ProcessFacts } from './cards/kept.ts';
+import type { JobFacts } from './job-facts.ts';
 
 /**
  * Input to the scheduler: client requests, outcomes of effects, timers and host changes. Every

@@ -1,8 +1,8 @@
-import { NO_JOB_FACTS } from '../core/books/execution-book.ts';
 import { vector } from '../core/books/resources.ts';
 import { optionsOf } from '../core/books/state.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
+import { NO_JOB_FACTS } from '../core/job-facts.ts';
 import type { ExecutionView, Policy } from '../core/policies/policy.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import type { Trace } from '../traces/native/trace.ts';

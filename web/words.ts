@@ -1,5 +1,5 @@
+import type { DelayStep, RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
-import type { DelayStep, RunStep } from '../core/record/columns.ts';
 import { reasonText } from '../core/record/reasons.ts';
 import type { CellView } from './model/view.ts';
 

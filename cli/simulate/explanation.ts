@@ -1,9 +1,9 @@
 import { delayOf, STEP } from '../../core/books/execution-book.ts';
+import { DELAY_STEPS } from '../../core/cell-steps.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { tctOf } from '../../core/record/cell-row.ts';
-import { DELAY_STEPS } from '../../core/record/columns.ts';
 import type { PastCell } from '../../core/record/history.ts';
 import { reasonText, refusalText } from '../../core/record/reasons.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';

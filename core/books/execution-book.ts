@@ -1,5 +1,6 @@
+import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
-import { DELAY_STEPS, RUN_STEPS } from '../record/columns.ts';
+import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../record/reasons.ts';
 import type { Lease } from './host-book.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
@@ -41,19 +42,6 @@ export interface Part extends Lease {
   readonly need: Readonly<ResourceVector>;
   container: number;
 }
-
-/** What a trace says of a job besides its resources. Only policies read it. */
-export interface JobFacts {
-  /** '' where the trace names none */
-  readonly model: string;
-  readonly user: string;
-  /** as in the trace, which decides whether high or low comes first; 0 where it has none */
-  readonly priority: number;
-  /** when it should be done, on the clock of `submittedAtMs`; -1 for no deadline */
-  readonly deadlineMs: number;
-}
-
-export const NO_JOB_FACTS: JobFacts = { model: '', user: '', priority: 0, deadlineMs: -1 };
 
 /** One execution of a cell. Plain data; records are reused once replied. */
 export interface Execution extends Lease {

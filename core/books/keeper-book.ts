@@ -1,4 +1,15 @@
-import type { Keeper } from '../cards/giving-way.ts';
+/** A process in which CUDA has started. */
+export interface Keeper {
+  /** the process's GPUs, in the order in which it sees them */
+  cards: readonly number[];
+  isParked: boolean;
+  /** memory on all its GPUs, contexts included */
+  keptMb: number;
+  canPark: boolean;
+  canRestart: boolean;
+  /** sequence number of the process's latest lease on its host; the lowest has been idle longest */
+  turn: number;
+}
 
 /**
  * The scheduler's record of a replica's process that has used GPUs. The scheduler predicts what the

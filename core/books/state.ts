@@ -1,17 +1,13 @@
 import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
+import { NO_JOB_FACTS } from '../job-facts.ts';
 import type { Placement } from '../policies/placements/placement.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import { newTotals, type Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
 import { Contenders } from './contenders.ts';
-import {
-  type Execution,
-  type ExecutionTable,
-  NO_JOB_FACTS,
-  newExecutionTable,
-} from './execution-book.ts';
+import { type Execution, type ExecutionTable, newExecutionTable } from './execution-book.ts';
 import type { Host } from './host-book.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';

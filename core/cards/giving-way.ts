@@ -1,20 +1,9 @@
+import type { Keeper } from '../books/keeper-book.ts';
+
 /**
  * Decides which idle process gives up its GPUs to a cell, and how. The scheduler and the host's
  * agent both use these functions, so the simulator parks and restarts the same processes as a host.
  */
-
-/** A process in which CUDA has started. */
-export interface Keeper {
-  /** the process's GPUs, in the order in which it sees them */
-  cards: readonly number[];
-  isParked: boolean;
-  /** memory on all its GPUs, contexts included */
-  keptMb: number;
-  canPark: boolean;
-  canRestart: boolean;
-  /** sequence number of the process's latest lease on its host; the lowest has been idle longest */
-  turn: number;
-}
 
 /** How a process frees its GPUs, or its host memory, for another kernel. */
 export type WayOut = 'park' | 'restart';

@@ -1,5 +1,5 @@
-import type { JobFacts } from '../books/execution-book.ts';
 import type { Config, HostType } from '../config/options.ts';
+import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../record/reasons.ts';
 
 /**

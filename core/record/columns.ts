@@ -1,3 +1,5 @@
+import { DELAY_STEPS, type DelayStep, RUN_STEPS, type RunStep } from '../cell-steps.ts';
+
 /**
  * The columns of every report, in order: name, kind and meaning. `npm run docs` writes them to
  * docs/reference/columns.md.
@@ -56,24 +58,6 @@ function integer(name: string, meaning: string): Column {
 function number(name: string, meaning: string): Column {
   return { name, kind: 'number', meaning };
 }
-
-/** The steps between submission and user code, in the order in which they are charged. */
-export const DELAY_STEPS = [
-  'gateway',
-  'queue',
-  'provisioning',
-  'container_start',
-  'migration',
-  'state_read',
-  'election',
-  'device_load',
-  'lost',
-] as const;
-export type DelayStep = (typeof DELAY_STEPS)[number];
-
-/** The steps from user code to reply. */
-export const RUN_STEPS = ['run', 'suspended', 'device_unload', 'state_commit', 'reply'] as const;
-export type RunStep = (typeof RUN_STEPS)[number];
 
 const STEP_MEANINGS: Record<DelayStep | RunStep, string> = {
   gateway: 'request hop from the client to the scheduler',

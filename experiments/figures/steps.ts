@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot';
-import { DELAY_STEPS, RUN_STEPS } from '../../core/record/columns.ts';
+import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { drawPanel } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';

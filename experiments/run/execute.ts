@@ -1,11 +1,11 @@
 import type { Policy } from '../../core/policies/policy.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 import { buildTrace, loadFile, type TraceSpec } from '../matrix/trace-source.ts';
 import type { PoolOptions } from './pool.ts';
+import type { RunOutcome } from './result.ts';
 import type { RunNews } from './worker-loop.ts';
 
 /** How to repeat a run: kept in its run.json. */
@@ -17,15 +17,6 @@ export interface RunSource {
   /** name or absolute path */
   readonly policy: string;
   readonly policyHash: string;
-}
-
-export interface RunOutcome {
-  readonly summary: Summary;
-  /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
-  readonly notes: readonly string[];
-  readonly warnings: readonly string[];
-  /** measured times, which differ from one execution to the next; never part of a report's rows */
-  readonly timings: Readonly<Record<string, number>>;
 }
 
 export interface RunOrder {

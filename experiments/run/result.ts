@@ -2,6 +2,15 @@ import type { Config } from '../../core/config/options.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { describe, type MatrixPoint } from '../matrix/matrix.ts';
 
+export interface RunOutcome {
+  readonly summary: Summary;
+  /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
+  readonly notes: readonly string[];
+  readonly warnings: readonly string[];
+  /** measured times, which differ from one execution to the next; never part of a report's rows */
+  readonly timings: Readonly<Record<string, number>>;
+}
+
 /** The result of a run, with its position in the matrix. */
 export interface ResultRow extends MatrixPoint {
   readonly key: string;

@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { makeFolder, unwritable, writeWholeFile } from '../../traces/files/output.ts';
 import { removeRun } from '../../traces/files/run-folder.ts';
 import { readVersioned } from '../../traces/files/versioned.ts';
-import type { RunOutcome } from './execute.ts';
+import type { RunOutcome } from './result.ts';
 
 export interface StoredResult extends RunOutcome {
   readonly key: string;

@@ -1,4 +1,4 @@
-import type { DelayStep, RunStep } from '../../core/record/columns.ts';
+import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
 import type { Refusal } from '../../core/record/reasons.ts';
 
 /**

@@ -1,7 +1,7 @@
+import type { Keeper } from '../../../core/books/keeper-book.ts';
 import {
   displacedBy,
   EFFORT,
-  type Keeper,
   survey,
   type WayOut,
   wayOut,
